@@ -23,6 +23,7 @@ mod long_steps;
 mod markers;
 mod plans;
 mod progress;
+mod reconciliation;
 mod shares;
 mod step;
 mod streams;
@@ -31,6 +32,7 @@ mod subscription;
 mod tests;
 mod transactions;
 mod walk;
+mod working_copies;
 
 use std::collections::BTreeMap;
 

@@ -124,7 +124,7 @@ impl Session {
             }
             Purpose::Group(id) => self.group_settled(now, machine, &id, &outcome, out),
             Purpose::ConsumerGroup(id) => self.consumers_settled(now, machine, &id, &outcome, out),
-            Purpose::StreamsGroup(id) => self.streams_settled(now, machine.state(), id, &outcome, out),
+            Purpose::StreamsGroup(id) => self.streams_settled(now, machine.state(), &id, &outcome, out),
             Purpose::Part { call, position } => self.part_settled(call, position, outcome, out),
             Purpose::DeleteOffsets { call, refused } => self.offsets_deleted(call, refused, outcome, out),
             Purpose::PlanMoves => self.plan_moves_settled(outcome),

@@ -3,18 +3,19 @@
 use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::LEVEL_OF_ASSIGNMENT;
 use thalweg_proto::v1::{
-    ConsumerHeartbeat, ConsumerHeartbeatResult, DescribedConsumerGroup, KafkaError, LoadReport, MemberHeartbeat,
-    RebalanceConsumersRequest, RebalanceConsumersResponse,
+    ConsumerHeartbeat, ConsumerHeartbeatResult, DescribedConsumerGroup, KafkaError, LeaveResponse, LoadReport,
+    MemberHeartbeat, RebalanceConsumersRequest, RebalanceConsumersResponse,
 };
 
-use super::Held;
 use super::group::{Cx, Group};
+use super::{Held, Refusal};
 use crate::registry::consumers::{PROTOCOL_TYPE, check_not_share, unknown_member};
 use crate::registry::state::State;
 use crate::registry::streams::check_not_streams;
 use crate::registry::{Machine, error, features, limits};
 use crate::session::events::{Effect, Reply};
-use crate::session::group::GroupCall;
+use crate::session::group::{GroupCall, refused_join, refused_sync};
+use crate::session::working_copies::WorkingCopy;
 use crate::session::{Session, Ticket};
 
 impl Session {
@@ -35,8 +36,8 @@ impl Session {
             self.refresh_consumers(now, machine.state(), &id);
             let checked = limits::check_consumer(machine.state(), &id, &heartbeat);
             let result = checked.and_then(|()| match self.consumers.open(now, machine, &id) {
-                Some((live, _)) if live.is_downgrading => Err(busy(&id)),
-                Some((live, cx)) => live.group.heartbeat(&cx, heartbeat),
+                Some((group, _)) if group.is_downgrading => Err(busy(&id)),
+                Some((group, cx)) => group.heartbeat(&cx, heartbeat),
                 None => self.first_heartbeat(now, machine, &id, heartbeat, out),
             });
             results.push(
@@ -92,8 +93,7 @@ impl Session {
         }
         let result = group.heartbeat(&cx, request)?;
         self.groups.dissolve(id, out);
-        self.consumers.insert(group);
-        self.consumers.touched.insert(id.to_owned());
+        self.consumers.copies.insert(id, group);
         Ok(result)
     }
 
@@ -108,12 +108,13 @@ impl Session {
         out: &mut Vec<Effect>,
     ) -> Option<GroupCall> {
         self.refresh_consumers(now, machine.state(), id);
-        let Some((live, cx)) = self.consumers.open(now, machine, id) else { return Some(call) };
-        if live.is_downgrading || live.group.members.is_empty() {
-            live.deferred.push((ticket, call));
+        let Some((group, cx)) = self.consumers.open(now, machine, id) else { return Some(call) };
+        if group.is_downgrading || group.members.is_empty() {
+            group.deferred.push((ticket, call));
         } else {
-            let reply = live.group.classic_call(&cx, call);
-            self.consumers.respond(id, Held::Reply(ticket, Box::new(reply)), out);
+            let refusal = refusal_of(&call);
+            let reply = Box::new(group.classic_call(&cx, call));
+            self.consumers.respond(id, Held::Reply { ticket, reply, refusal }, out);
         }
         None
     }
@@ -127,14 +128,14 @@ impl Session {
     ) -> KafkaError {
         self.refresh_consumers(now, machine.state(), &request.group_id);
         match self.consumers.open(now, machine, &request.group_id) {
-            Some((live, _)) => live.group.classic_heartbeat(now, request).err().unwrap_or_default(),
+            Some((group, _)) => group.classic_heartbeat(now, request).err().unwrap_or_default(),
             None => self.groups.heartbeat(now, request),
         }
     }
 
     pub(crate) fn describe_consumer_group(&self, now: MonoTime, state: &State, id: &str) -> DescribedConsumerGroup {
-        match self.consumers.live.get(id) {
-            Some(live) => live.group.describe(),
+        match self.consumers.copies.get(id) {
+            Some(group) => group.describe(),
             None if self.is_consumer_group(state, id) => Group::restore(state, id, now).describe(),
             None => DescribedConsumerGroup {
                 error: Some(not_found(state, id)),
@@ -155,20 +156,31 @@ impl Session {
         let (id, state) = (&request.group_id, machine.state());
         let exists = self.is_consumer_group(state, id);
         let result = match self.consumers.open(now, machine, id) {
-            Some((live, _)) if live.is_downgrading => Err(busy(id)),
-            Some((live, cx)) => live.group.rebalance(&cx, request.dry_run),
+            Some((group, _)) if group.is_downgrading => Err(busy(id)),
+            Some((group, cx)) => group.rebalance(&cx, request.dry_run),
             None if exists => Err(error(ErrorCode::InvalidRequest, format!("group '{id}' has no members"))),
             None => Err(not_found(state, id)),
         };
-        let response =
-            result.unwrap_or_else(|refused| RebalanceConsumersResponse { error: Some(refused), ..Default::default() });
-        self.consumers.respond(id, Held::Reply(ticket, Box::new(Reply::RebalanceConsumers(response))), out);
+        let reply = Box::new(result.map_or_else(refused_rebalance, Reply::RebalanceConsumers));
+        self.consumers.respond(id, Held::Reply { ticket, reply, refusal: refused_rebalance }, out);
     }
 
     pub(in crate::session) fn report_load(&mut self, now: MonoTime, report: &LoadReport) -> Reply {
         self.consumers.loads.report(now, report);
         Reply::ReportLoad
     }
+}
+
+fn refusal_of(call: &GroupCall) -> Refusal {
+    match call {
+        GroupCall::Join { .. } => |cause| refused_join("", cause),
+        GroupCall::Sync(_) => refused_sync,
+        GroupCall::Leave(_) => |cause| Reply::Leave(LeaveResponse { error: Some(cause), members: Vec::new() }),
+    }
+}
+
+fn refused_rebalance(cause: KafkaError) -> Reply {
+    Reply::RebalanceConsumers(RebalanceConsumersResponse { error: Some(cause), ..Default::default() })
 }
 
 fn not_found(state: &State, id: &str) -> KafkaError {

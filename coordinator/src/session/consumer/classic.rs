@@ -21,6 +21,7 @@ use crate::registry::{error, limits, ok};
 use crate::session::events::Reply;
 use crate::session::group::{GroupCall, MEMBER_ID_REQUIRED_SINCE, refused_join, refused_sync};
 use crate::session::journal::Departure;
+use crate::session::reconciliation::Ownership;
 use crate::session::subscription;
 
 impl Group {
@@ -41,9 +42,12 @@ impl Group {
             let member = Member {
                 profile: joiner.profile,
                 subscription: self.subscriptions.acquire(joiner.subscription),
-                epoch: self.epoch,
-                assigned: owned.iter().map(|tp| (*tp, self.epoch)).collect(),
-                target: owned,
+                ownership: Ownership {
+                    epoch: self.epoch,
+                    assigned: owned.iter().map(|tp| (*tp, self.epoch)).collect(),
+                    target: owned,
+                    ..Ownership::default()
+                },
                 ..Member::default()
             };
             self.attach(&id, Box::new(member));
@@ -54,7 +58,7 @@ impl Group {
 
     /// The classic group to become, once only classic members are left and all have synced the same generation.
     pub fn to_classic(&self, state: &State) -> Option<GroupRecord> {
-        let is_ready = |member: &Member| !self.must_rejoin(member) && member.rebalance_deadline.is_none();
+        let is_ready = |member: &Member| !self.must_rejoin(member) && member.ownership.rebalance_deadline.is_none();
         if !self.wants_downgrade() || !self.is_stable() || !self.members.values().all(|member| is_ready(member)) {
             return None;
         }
@@ -136,12 +140,12 @@ impl Group {
         self.assign_if_due(cx);
         self.drop_deleted_from_target(cx.state, &id);
         let member = self.members.get_mut(&id).ok_or_else(|| unknown_member(&self.header.group_id, &id))?;
-        member.reconcile(self.header.assignment_epoch, true, Some(&joiner.owned), &mut self.taken);
-        if member.revoking.is_empty() {
-            member.rebalance_deadline = None;
+        member.ownership.reconcile(self.header.assignment_epoch, true, Some(&joiner.owned), &mut self.taken);
+        if member.ownership.revoking.is_empty() {
+            member.ownership.rebalance_deadline = None;
         }
         member.start_rebalance_timer(cx.now);
-        let generation_id = member.epoch;
+        let generation_id = member.ownership.epoch;
         self.mark_changed(&id);
         self.renew(cx.now, &id);
         Ok(Reply::Join(JoinResponse {
@@ -167,7 +171,7 @@ impl Group {
         }
         let assignment = encoded_assignment(cx.state, member);
         if let Some(member) = self.members.get_mut(&member_id) {
-            member.rebalance_deadline = None;
+            member.ownership.rebalance_deadline = None;
         }
         self.renew(cx.now, &member_id);
         Ok(SyncResponse { error: Some(ok()), protocol_type, protocol_name, assignment })
@@ -191,10 +195,10 @@ impl Group {
     /// A member whose partitions stay is not asked to join again, except for a conversion.
     fn must_rejoin(&self, member: &Member) -> bool {
         is_converted(member)
-            || !member.revoking.is_empty()
-            || member.assigned.keys().any(|tp| !member.target.contains(tp))
-            || member.target.iter().any(|tp| !self.taken.contains(tp))
-            || (self.wants_downgrade() && member.epoch < self.header.assignment_epoch)
+            || !member.ownership.revoking.is_empty()
+            || member.ownership.assigned.keys().any(|tp| !member.ownership.target.contains(tp))
+            || member.ownership.target.iter().any(|tp| !self.taken.contains(tp))
+            || (self.wants_downgrade() && member.ownership.epoch < self.header.assignment_epoch)
     }
 
     fn wants_downgrade(&self) -> bool {
@@ -206,8 +210,8 @@ impl Group {
         if !member.is_classic() {
             return Err(unknown_member(self.id(), id));
         }
-        if member.epoch != generation {
-            let message = format!("the member is at generation {}, not {generation}", member.epoch);
+        if member.ownership.epoch != generation {
+            let message = format!("the member is at generation {}, not {generation}", member.ownership.epoch);
             return Err(error(ErrorCode::IllegalGeneration, message));
         }
         Ok(member)
@@ -286,7 +290,7 @@ fn resolve(state: &State, named: Vec<(&str, i32)>) -> BTreeSet<Tp> {
 }
 
 fn encoded_assignment(state: &State, member: &Member) -> Bytes {
-    let sets = to_sets(member.assigned.keys()).into_iter();
+    let sets = to_sets(member.ownership.assigned.keys()).into_iter();
     let named: Vec<_> = sets.filter_map(|set| Some((state.topic_name(set.topic_id())?, set.partitions))).collect();
     subscription::encode_assignment(&named)
 }

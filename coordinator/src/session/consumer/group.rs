@@ -15,8 +15,10 @@ use super::subscriptions::{Subscriptions, topics_of};
 use crate::registry::consumers::{check_other_epoch, unknown_member};
 use crate::registry::state::State;
 use crate::registry::{error, offsets, ok};
-use crate::session::group::PendingIds;
+use crate::session::Ticket;
+use crate::session::group::{GroupCall, PendingIds};
 use crate::session::journal::{Departure, MEMBERS_MAX, Note};
+use crate::session::working_copies::WorkingCopy;
 
 /// The inputs of every step.
 pub(super) struct Cx<'a> {
@@ -54,8 +56,10 @@ pub(super) struct Group {
     pub notes: Vec<Note>,
     pub is_rebalancing: bool,
     pub is_dirty: bool,
-    /// A change was proposed since the group was restored.
-    pub has_proposed: bool,
+    /// The command in flight makes it a classic group, so it must not change.
+    pub is_downgrading: bool,
+    /// Classic requests that wait until the group's type is settled.
+    pub deferred: Vec<(Ticket, GroupCall)>,
     pub classic_count: usize,
     changed_members: BTreeSet<String>,
     /// As of the last proposed change.
@@ -65,9 +69,8 @@ pub(super) struct Group {
     next_expiry: Option<MonoTime>,
 }
 
-impl Group {
-    /// The stored group with every timer in full, or a new one.
-    pub fn restore(state: &State, id: &str, now: MonoTime) -> Group {
+impl WorkingCopy for Group {
+    fn restore(state: &State, id: &str, now: MonoTime) -> Group {
         let stored_epoch = state.last_generation(id);
         // A member epoch of 0 means "joining".
         let epoch = stored_epoch.max(1);
@@ -78,7 +81,7 @@ impl Group {
         group.subscriptions = Subscriptions::restore(stored);
         for (id, member) in &stored.members {
             let member = Member::restore(member);
-            group.taken.extend(member.owned());
+            group.taken.extend(member.ownership.owned());
             group.attach(id, Box::new(member));
             group.renew(now, id);
         }
@@ -87,6 +90,29 @@ impl Group {
         group
     }
 
+    fn has_stored_members(state: &State, id: &str) -> bool {
+        state.consumers.has_members(id)
+    }
+
+    fn has_stored_version(&self, state: &State) -> bool {
+        self.header.version == state.consumers.version(self.id())
+    }
+
+    fn is_dirty(&self) -> bool {
+        self.is_dirty
+    }
+
+    fn is_finished(&self) -> bool {
+        self.is_downgrading || (self.members.is_empty() && !self.is_dirty)
+    }
+
+    fn next_deadline(&self) -> Option<MonoTime> {
+        let deadlines = [self.next_expiry, self.pending.next_deadline(), self.next_assignment()];
+        deadlines.into_iter().flatten().min().filter(|_| !self.is_downgrading)
+    }
+}
+
+impl Group {
     pub fn id(&self) -> &str {
         &self.header.group_id
     }
@@ -146,7 +172,7 @@ impl Group {
             return Ok(());
         }
         let member = self.member(&commit.member_id, None)?;
-        if member.epoch > 0 && member.epoch == commit.generation_id {
+        if member.ownership.epoch > 0 && member.ownership.epoch == commit.generation_id {
             Ok(())
         } else if member.settings.is_none() && !member.is_classic() {
             offsets::check_committer(state, commit)
@@ -226,11 +252,11 @@ impl Group {
 
     /// Dropped topics leave the member's target at once, without waiting for the assignor.
     fn subscribe(&mut self, state: &State, member: &mut Member, subscription: ConsumerSubscription) {
-        if !member.target.is_empty() {
+        if !member.ownership.target.is_empty() {
             let topics: BTreeSet<_> = topics_of(&subscription).filter_map(|name| Some(state.topic(name)?.id)).collect();
-            let count = member.target.len();
-            member.target.retain(|(topic, _)| topics.contains(topic));
-            if member.target.len() < count {
+            let count = member.ownership.target.len();
+            member.ownership.target.retain(|(topic, _)| topics.contains(topic));
+            if member.ownership.target.len() < count {
                 self.epoch = self.epoch.saturating_add(1);
                 self.header.assignment_epoch = self.epoch;
             }
@@ -243,22 +269,22 @@ impl Group {
     pub fn drop_deleted_from_target(&mut self, state: &State, id: &str) {
         let is_assigning = self.is_assigning();
         let Some(member) = self.members.get_mut(id).filter(|_| is_assigning) else { return };
-        let count = member.target.len();
-        member.target.retain(|tp| exists(state, tp));
-        if member.target.len() < count {
+        let count = member.ownership.target.len();
+        member.ownership.target.retain(|tp| exists(state, tp));
+        if member.ownership.target.len() < count {
             self.mark_changed(id);
         }
     }
 
     pub fn remove(&mut self, id: &str, why: Departure) {
         let Some(member) = self.detach(id) else { return };
-        for tp in member.owned().filter(|_| !mutant!("assign-frees-on-leave")) {
+        for tp in member.ownership.owned().filter(|_| !mutant!("assign-frees-on-leave")) {
             self.taken.remove(tp);
         }
         self.subscriptions.release(member.subscription);
         self.raise_epoch(Note::Left(member.who(id), why));
         self.unresolved.clear();
-        self.departed.push((id.to_owned(), member.target));
+        self.departed.push((id.to_owned(), member.ownership.target));
     }
 
     pub fn attach(&mut self, id: &str, member: Box<Member>) {
@@ -283,7 +309,7 @@ impl Group {
     pub fn mark_changed(&mut self, id: &str) {
         self.is_dirty = true;
         self.changed_members.insert(id.to_owned());
-        if self.members.get(id).is_some_and(|member| !member.is_reconciled()) {
+        if self.members.get(id).is_some_and(|member| !member.ownership.is_reconciled()) {
             self.unreconciled.insert(id.to_owned());
         } else {
             self.unreconciled.remove(id);
@@ -303,14 +329,10 @@ impl Group {
         let classic_ms = member.profile.classic.as_ref().map(|classic| classic.session_timeout_ms);
         let timeout_ms = classic_ms.or(member.settings.map(|own| own.session_timeout_ms)).unwrap_or(default_ms);
         member.session_deadline = now.plus_ms(timeout_ms.into());
-        if !member.revoking.is_empty() {
+        if !member.ownership.revoking.is_empty() {
             member.start_rebalance_timer(now);
         }
         self.next_expiry = self.next_expiry.into_iter().chain([member.deadline()]).min();
-    }
-
-    pub fn next_deadline(&self) -> Option<MonoTime> {
-        [self.next_expiry, self.pending.next_deadline(), self.next_assignment()].into_iter().flatten().min()
     }
 
     /// Runs the timers that are due. Afterwards [`Group::next_deadline`] is in the future.
@@ -323,8 +345,9 @@ impl Group {
         if self.is_rebalancing && self.is_stable() {
             self.is_rebalancing = false;
             let members = self.members.iter().take(MEMBERS_MAX);
-            self.notes
-                .push(Note::Reconciled(members.map(|(id, one)| (one.who(id), one.target.len() as u32)).collect()));
+            self.notes.push(Note::Reconciled(
+                members.map(|(id, one)| (one.who(id), one.ownership.target.len() as u32)).collect(),
+            ));
         }
     }
 
@@ -340,7 +363,7 @@ impl Group {
 
     /// The command that stores everything changed since the last one.
     pub fn take_change(&mut self) -> ChangeConsumerGroup {
-        (self.is_dirty, self.has_proposed) = (false, true);
+        self.is_dirty = false;
         self.header.version += 1;
         let members = std::mem::take(&mut self.changed_members).into_iter().map(|member_id| {
             let member = self.members.get(&member_id).map(|member| Box::new(member.to_record()));

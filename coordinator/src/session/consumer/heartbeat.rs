@@ -8,10 +8,11 @@ use thalweg_proto::v1::{
 };
 
 use super::group::{Cx, Group};
-use super::member::{EPOCH_AWAY, Member, Tp, partitions, to_sets};
+use super::member::{Member, Tp, partitions, to_sets};
 use crate::registry::consumers::unknown_member;
 use crate::registry::error;
 use crate::session::journal::Departure;
+use crate::session::reconciliation::{EPOCH_AWAY, Report};
 
 impl Group {
     /// # Errors
@@ -56,7 +57,9 @@ impl Group {
         if let Some(outdated) = outdated {
             // Otherwise this member would get all partitions of a new topic, and give most of them up a moment later.
             let peers = self.members.iter().filter(|(_, peer)| {
-                peer.subscription == outdated && peer.epoch > 0 && peer.catalog_version != Some(catalog_version)
+                peer.subscription == outdated
+                    && peer.ownership.epoch > 0
+                    && peer.catalog_version != Some(catalog_version)
             });
             self.unresolved = peers.map(|(id, _)| id.clone()).collect();
             self.unresolved_deadline = cx.now.plus_ms((self.settings().session_timeout_ms / 3).into());
@@ -76,22 +79,17 @@ impl Group {
             let error = Some(error(ErrorCode::CoordinatorNotAvailable, message));
             return Ok(ConsumerHeartbeatResult { error, ..Default::default() });
         }
-        let needs_assignment = is_full || member.settings.is_none() || member.epoch != epoch;
+        let needs_assignment = is_full || member.settings.is_none() || member.ownership.epoch != epoch;
         member.settings = settings;
         member.catalog_version = Some(catalog_version);
-        member.epoch = member.epoch.max(epoch);
-        let step = member.reconcile(self.header.assignment_epoch, epoch == 0, reported.as_ref(), &mut self.taken);
+        let report = Report { epoch, owned: reported.as_ref() };
+        let step = member.ownership.heartbeat(self.header.assignment_epoch, report, &mut self.taken);
         member.note_report(reported.as_ref(), step);
-        if member.epoch != epoch {
-            member.previous_epoch = epoch;
-        }
         let result = ConsumerHeartbeatResult {
-            member_epoch: member.epoch,
+            member_epoch: member.ownership.epoch,
             assignment: (needs_assignment || step.has_new_assignment)
-                .then(|| PartitionSets { topics: to_sets(member.assigned.keys()) }),
-            is_waiting: is_assigning
-                || (member.revoking.is_empty() && member.assigned.len() < member.target.len())
-                || member.needs_full_heartbeat(cx.state),
+                .then(|| PartitionSets { topics: to_sets(member.ownership.assigned.keys()) }),
+            is_waiting: is_assigning || member.ownership.is_waiting() || member.needs_full_heartbeat(cx.state),
             feed_index: cx.feed_index,
             ..Default::default()
         };
@@ -114,7 +112,9 @@ impl Group {
     fn check_instance_is_free(&self, id: &str, instance: Option<&str>) -> Result<(), KafkaError> {
         let Some(instance) = instance else { return Ok(()) };
         let holder = self.instances.get(instance).filter(|holder| *holder != id).and_then(|id| self.members.get(id));
-        if holder.is_none_or(|holder| holder.epoch == EPOCH_AWAY || holder.is_classic()) || mutant!("assign-instance") {
+        if holder.is_none_or(|holder| holder.ownership.epoch == EPOCH_AWAY || holder.is_classic())
+            || mutant!("assign-instance")
+        {
             return Ok(());
         }
         let message = format!(
@@ -125,15 +125,14 @@ impl Group {
     }
 
     fn check_epoch(&self, member: &Member, epoch: i32, reported: Option<&BTreeSet<Tp>>) -> Result<(), KafkaError> {
-        let highest = if member.settings.is_some() { member.epoch } else { self.header.assignment_epoch };
-        let owns = |tp: &Tp| member.assigned.contains_key(tp) || member.revoking.contains_key(tp);
-        let missed_response =
-            epoch == member.previous_epoch && reported.is_some_and(|reported| reported.iter().all(owns));
-        if member.epoch > 0 && ((member.epoch..=highest).contains(&epoch) || missed_response) {
+        let upper_bound = member.settings.is_none().then_some(self.header.assignment_epoch);
+        if member.ownership.accepts(epoch, upper_bound, reported) {
             return Ok(());
         }
-        let message =
-            format!("the member's epoch is {}, not {epoch}; give up all partitions and join again", member.epoch);
+        let message = format!(
+            "the member's epoch is {}, not {epoch}; give up all partitions and join again",
+            member.ownership.epoch
+        );
         Err(error(ErrorCode::FencedMemberEpoch, message))
     }
 
@@ -176,7 +175,7 @@ impl Group {
             self.checked_feed_index = None;
         }
         if let Some(member) = self.members.get_mut(id).filter(|_| request.member_epoch == 0) {
-            member.rebalance_deadline = None;
+            member.ownership.rebalance_deadline = None;
         }
         Ok(())
     }
@@ -185,8 +184,8 @@ impl Group {
         let Some(member) = self.members.get_mut(id).filter(|_| epoch == EPOCH_AWAY) else {
             return self.remove(id, Departure::Left(String::new()));
         };
-        member.epoch = EPOCH_AWAY;
-        member.release_if_away(&mut self.taken);
+        member.ownership.epoch = EPOCH_AWAY;
+        member.ownership.release_if_away(&mut self.taken);
         self.mark_changed(id);
         self.renew(cx.now, id);
     }

@@ -153,7 +153,7 @@ impl Group {
         let (mut problem, mut topics) = (Problem::default(), Vec::new());
         let mut owners: BTreeMap<Tp, usize> = BTreeMap::new();
         for (position, member) in self.members.values().enumerate() {
-            owners.extend(member.target.iter().map(|tp| (*tp, position)));
+            owners.extend(member.ownership.target.iter().map(|tp| (*tp, position)));
             let rack = racks.by_name.get(member.profile.rack()).copied().unwrap_or(0);
             problem.members.push(assignor::Member { subscription: positions[&member.subscription], rack });
         }
@@ -200,9 +200,9 @@ impl Group {
         }
         let mut changed = Vec::new();
         for ((id, member), target) in self.members.iter_mut().zip(targets) {
-            if member.target != target {
-                member.target = target;
-                member.release_if_away(&mut self.taken);
+            if member.ownership.target != target {
+                member.ownership.target = target;
+                member.ownership.release_if_away(&mut self.taken);
                 changed.push(id.clone());
             }
         }

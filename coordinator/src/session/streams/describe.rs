@@ -89,7 +89,8 @@ impl Group {
 
     /// An input topic may have fewer partitions than its subtopology has tasks.
     fn partitions(&self, member: &Member, role: Role) -> Vec<TopicPartitions> {
-        let tasks: Vec<Task> = member.assigned.keys().filter(|(own, _)| *own == role).map(|(_, task)| *task).collect();
+        let tasks: Vec<Task> =
+            member.ownership.assigned.keys().filter(|(own, _)| *own == role).map(|(_, task)| *task).collect();
         let mut topics = Vec::new();
         for tasks in tasks.chunk_by(|a, b| a.0 == b.0) {
             for topic in inputs_of(&self.topology.subtopologies[tasks[0].0]) {

@@ -11,10 +11,12 @@ use thalweg_proto::v1::{
 };
 
 use super::layout::Layout;
-use super::member::{EPOCH_AWAY, Member, Replica, Role, Taken};
+use super::member::{Member, Replica, Role, Taken};
 use crate::registry::state::State;
 use crate::registry::{Machine, error};
 use crate::session::journal::{Departure, MEMBERS_MAX, Note};
+use crate::session::reconciliation::{Claims, EPOCH_AWAY};
+use crate::session::working_copies::WorkingCopy;
 
 /// The leader's working copy, which may be ahead of the registries.
 ///
@@ -47,8 +49,6 @@ pub(super) struct Group {
     pub is_rebalancing: bool,
     pub is_dirty: bool,
     pub has_new_topology: bool,
-    /// A change was proposed since the group was restored.
-    pub has_proposed: bool,
     unreconciled: BTreeSet<String>,
     changed_members: BTreeSet<String>,
     /// As of the last proposed change.
@@ -58,9 +58,8 @@ pub(super) struct Group {
     next_expiry: Option<MonoTime>,
 }
 
-impl Group {
-    /// The stored group with every timer in full, or a new one.
-    pub fn restore(state: &State, id: &str, now: MonoTime) -> Group {
+impl WorkingCopy for Group {
+    fn restore(state: &State, id: &str, now: MonoTime) -> Group {
         let stored_epoch = state.last_generation(id);
         // A member epoch of 0 means "joining".
         let epoch = stored_epoch.max(1);
@@ -72,10 +71,9 @@ impl Group {
         group.layout = Layout::of(state, &group.topology);
         for (id, member) in &stored.members {
             let member = Member::restore(&group.topology, member);
-            for replica in
-                member.assigned.keys().chain(member.revoking.keys().filter(|_| !mutant!("streams-restore-revoking")))
-            {
-                group.taken.take(&member.profile.process_id, *replica);
+            let revoking = member.ownership.revoking.keys().filter(|_| !mutant!("streams-restore-revoking"));
+            for replica in member.ownership.assigned.keys().chain(revoking) {
+                group.taken.for_process(&member.profile.process_id).claim(*replica);
             }
             group.attach(id, Box::new(member));
             group.renew(now, id);
@@ -85,6 +83,28 @@ impl Group {
         group
     }
 
+    fn has_stored_members(state: &State, id: &str) -> bool {
+        state.streams.has_members(id)
+    }
+
+    fn has_stored_version(&self, state: &State) -> bool {
+        self.header.version == state.streams.version(&self.id)
+    }
+
+    fn is_dirty(&self) -> bool {
+        self.is_dirty
+    }
+
+    fn is_finished(&self) -> bool {
+        self.members.is_empty() && !self.is_dirty
+    }
+
+    fn next_deadline(&self) -> Option<MonoTime> {
+        self.next_expiry.into_iter().chain(self.next_assignment()).min()
+    }
+}
+
+impl Group {
     pub fn settings(&self) -> &StreamsSettings {
         self.header.settings.as_ref().unwrap_or(&NO_SETTINGS)
     }
@@ -128,13 +148,15 @@ impl Group {
         let Some(mut member) = self.detach(id) else { return };
         member.release_all(&mut self.taken);
         self.raise_epoch(Note::Left(member.who(id), why));
-        self.departed.insert(id.to_owned(), member.target);
+        self.departed.insert(id.to_owned(), member.ownership.target);
         self.end_shutdown_if_done();
     }
 
     /// The request must not stop the members of the next start.
     pub fn end_shutdown_if_done(&mut self) {
-        if self.header.shutdown_member_id.is_some() && self.members.values().all(|one| one.epoch == EPOCH_AWAY) {
+        if self.header.shutdown_member_id.is_some()
+            && self.members.values().all(|one| one.ownership.epoch == EPOCH_AWAY)
+        {
             self.header.shutdown_member_id = None;
         }
     }
@@ -162,7 +184,7 @@ impl Group {
     pub fn mark_changed(&mut self, id: &str) {
         self.is_dirty = true;
         self.changed_members.insert(id.to_owned());
-        if self.members.get(id).is_some_and(|member| !member.is_reconciled()) {
+        if self.members.get(id).is_some_and(|member| !member.ownership.is_reconciled()) {
             self.unreconciled.insert(id.to_owned());
         } else {
             self.unreconciled.remove(id);
@@ -187,14 +209,10 @@ impl Group {
         let Some(member) = self.members.get_mut(id) else { return };
         let timeout_ms = member.settings.as_ref().map_or(default_ms, |own| own.session_timeout_ms);
         member.session_deadline = now.plus_ms(timeout_ms.into());
-        if !member.revoking.is_empty() {
-            member.revocation_deadline.get_or_insert(now.plus_ms(member.profile.rebalance_timeout_ms.into()));
+        if !member.ownership.revoking.is_empty() {
+            member.ownership.rebalance_deadline.get_or_insert(now.plus_ms(member.profile.rebalance_timeout_ms.into()));
         }
         self.next_expiry = self.next_expiry.into_iter().chain([member.deadline()]).min();
-    }
-
-    pub fn next_deadline(&self) -> Option<MonoTime> {
-        self.next_expiry.into_iter().chain(self.next_assignment()).min()
     }
 
     /// Runs the timers that are due. Afterwards [`Group::next_deadline`] is in the future.
@@ -205,7 +223,9 @@ impl Group {
         self.assign_if_due(now, machine);
         if self.is_rebalancing && !self.is_assigning() && self.unreconciled.is_empty() {
             self.is_rebalancing = false;
-            let count = |member: &Member| member.target.iter().filter(|(role, _)| *role == Role::Active).count() as u32;
+            let count = |member: &Member| {
+                member.ownership.target.iter().filter(|(role, _)| *role == Role::Active).count() as u32
+            };
             let members = self.members.iter().take(MEMBERS_MAX).map(|(id, member)| (member.who(id), count(member)));
             self.notes.push(Note::Reconciled(members.collect()));
         }
@@ -223,7 +243,7 @@ impl Group {
 
     /// The command that stores everything changed since the last one.
     pub fn take_change(&mut self) -> ChangeStreamsGroup {
-        (self.is_dirty, self.has_proposed) = (false, true);
+        self.is_dirty = false;
         self.header.version += 1;
         let members = std::mem::take(&mut self.changed_members).into_iter().map(|member_id| {
             let member = self.members.get(&member_id).map(|member| Box::new(member.to_record(&self.topology)));

@@ -12,10 +12,11 @@ use thalweg_proto::v1::{
 
 use super::group::{Group, profile_bytes};
 use super::layout::{self, status};
-use super::member::{EPOCH_AWAY, Member, Replica, Task, position, replicas, to_tasks};
+use super::member::{Member, Replica, Task, position, replicas, to_tasks};
 use crate::registry::consumers::unknown_member;
 use crate::registry::{Machine, error};
 use crate::session::journal::{Departure, Note, Who};
+use crate::session::reconciliation::{EPOCH_AWAY, Report};
 
 impl Group {
     /// # Errors
@@ -50,18 +51,16 @@ impl Group {
         self.assign_if_due(now, machine);
 
         let member = self.members.get_mut(id).ok_or_else(|| unknown_member(&self.id, id))?;
-        let has_missed_response = member.epoch != epoch;
-        member.epoch = member.epoch.max(epoch);
-        let step = member.reconcile(self.header.assignment_epoch, reported.as_ref(), &mut self.taken);
-        if member.epoch != epoch {
-            member.previous_epoch = epoch;
-        }
+        let has_missed_response = member.ownership.epoch != epoch;
+        let report = Report { epoch, owned: reported.as_ref() };
+        let mut claims = self.taken.for_process(&member.profile.process_id);
+        let step = member.ownership.heartbeat(self.header.assignment_epoch, report, &mut claims);
         // After an error, a client reports its tasks, and it may have missed an assignment.
-        let is_behind = reported.is_some_and(|reported| !reported.iter().eq(member.assigned.keys()));
+        let is_behind = reported.is_some_and(|reported| !reported.iter().eq(member.ownership.assigned.keys()));
         let needs_assignment = epoch == 0 || is_first || has_missed_response || is_behind || step.has_new_assignment;
-        let assignment = needs_assignment.then(|| to_tasks(&self.topology, member.assigned.keys()));
-        let (member_epoch, has_endpoint) = (member.epoch, member.profile.endpoint.is_some());
-        let awaits_tasks = member.revoking.is_empty() && member.assigned.len() < member.target.len();
+        let assignment = needs_assignment.then(|| to_tasks(&self.topology, member.ownership.assigned.keys()));
+        let (member_epoch, has_endpoint) = (member.ownership.epoch, member.profile.endpoint.is_some());
+        let awaits_tasks = member.ownership.is_waiting();
         if epoch == 0 || step.has_released || step.has_new_assignment {
             self.mark_changed(id);
         }
@@ -114,11 +113,9 @@ impl Group {
         reported: Option<&BTreeSet<Replica>>,
     ) -> Result<(), KafkaError> {
         let (member, epoch) = (self.member(id, None)?, request.member_epoch);
-        let highest = if member.settings.is_some() { member.epoch } else { self.header.assignment_epoch };
-        let has_missed_response = epoch == member.previous_epoch
-            && reported.is_some_and(|reported| reported.iter().all(|replica| member.owns(replica)));
-        let cause = if member.epoch <= 0 || !((member.epoch..=highest).contains(&epoch) || has_missed_response) {
-            format!("the member's epoch is {}, not {epoch}", member.epoch)
+        let upper_bound = member.settings.is_none().then_some(self.header.assignment_epoch);
+        let cause = if !member.ownership.accepts(epoch, upper_bound, reported) {
+            format!("the member's epoch is {}, not {epoch}", member.ownership.epoch)
         } else if request.process_id.as_ref().is_some_and(|process| *process != member.profile.process_id) {
             "the member has another process id".to_owned()
         } else {
@@ -139,7 +136,7 @@ impl Group {
         self.check_topology(&topology)?;
         let holder = request.instance_id.as_ref().and_then(|instance| self.instances.get(instance));
         let old_id = holder.map_or(id, String::as_str).to_owned();
-        if old_id != id && self.members.get(&old_id).is_some_and(|holder| holder.epoch != EPOCH_AWAY) {
+        if old_id != id && self.members.get(&old_id).is_some_and(|holder| holder.ownership.epoch != EPOCH_AWAY) {
             let message = format!(
                 "another member of group '{}' has this instance id; close it, or wait for its session to expire",
                 self.id
@@ -170,7 +167,7 @@ impl Group {
         let cause = old.as_ref().map_or(Some("joined"), |old| placement_change(&old.profile, &profile));
         let mut member = old.unwrap_or_default();
         member.release_all(&mut self.taken);
-        (member.profile, member.epoch) = (profile, 0);
+        (member.profile, member.ownership.epoch) = (profile, 0);
         if let Some(cause) = cause {
             self.raise_epoch(Note::Changed(cause, member.who(id)));
         }
@@ -260,7 +257,7 @@ impl Group {
         let Some(member) = self.members.get_mut(id).filter(|_| epoch == EPOCH_AWAY) else {
             return self.remove(id, Departure::Left(String::new()));
         };
-        member.epoch = EPOCH_AWAY;
+        member.ownership.epoch = EPOCH_AWAY;
         member.release_all(&mut self.taken);
         if member.profile.endpoint.is_some() {
             self.raise_endpoint_epoch();

@@ -1,4 +1,4 @@
-//! A member of a streams group, and its reconciliation with its target.
+//! A member of a streams group, and its tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +8,7 @@ use thalweg_proto::v1::{
 };
 
 use crate::session::journal::Who;
+use crate::session::reconciliation::{Claims, Ownership};
 
 /// The position of a subtopology in the topology, and a partition.
 pub(super) type Task = (usize, i32);
@@ -24,17 +25,9 @@ pub(super) type Replica = (Role, Task);
 #[derive(Default)]
 pub(super) struct Member {
     pub profile: StreamsProfile,
-    pub epoch: i32,
-    /// The epoch that the member still has if the last response was lost.
-    pub previous_epoch: i32,
-    /// What it may run, each with the epoch at which it got it.
-    pub assigned: BTreeMap<Replica, i32>,
-    /// What it was told to give up and may still run.
-    pub revoking: BTreeMap<Replica, i32>,
-    pub target: BTreeSet<Replica>,
+    pub ownership: Ownership<Replica>,
     pub session_deadline: MonoTime,
-    pub revocation_deadline: Option<MonoTime>,
-    /// From its last heartbeat to this leader. Before the first, `epoch` is only a lower bound.
+    /// From its last heartbeat to this leader. Before the first, its epoch is only a lower bound.
     pub settings: Option<StreamsSettings>,
     /// Its local state, as last reported to this leader.
     pub offsets: BTreeMap<Task, i64>,
@@ -49,23 +42,36 @@ pub(super) struct Taken {
     by_process: BTreeMap<String, BTreeSet<Task>>,
 }
 
+/// [`Taken`] for the members of one process.
+pub(super) struct ProcessClaims<'a> {
+    taken: &'a mut Taken,
+    process: &'a str,
+}
+
 impl Taken {
-    /// Takes the replica if it is free for that process.
-    pub fn take(&mut self, process: &str, (role, task): Replica) -> bool {
-        if self.by_process.get(process).is_some_and(|tasks| tasks.contains(&task))
-            || (role == Role::Active && !self.active.insert(task) && !mutant!("streams-awaits-release"))
+    pub fn for_process<'a>(&'a mut self, process: &'a str) -> ProcessClaims<'a> {
+        ProcessClaims { taken: self, process }
+    }
+}
+
+impl Claims<Replica> for ProcessClaims<'_> {
+    fn claim(&mut self, (role, task): Replica) -> bool {
+        let Taken { active, by_process } = &mut *self.taken;
+        if by_process.get(self.process).is_some_and(|tasks| tasks.contains(&task))
+            || (role == Role::Active && !active.insert(task) && !mutant!("streams-awaits-release"))
         {
             return false;
         }
-        self.by_process.entry(process.to_owned()).or_default().insert(task)
+        by_process.entry(self.process.to_owned()).or_default().insert(task)
     }
 
-    fn free(&mut self, process: &str, (role, task): Replica) {
+    fn free(&mut self, (role, task): Replica) {
+        let Taken { active, by_process } = &mut *self.taken;
         if role == Role::Active {
-            self.active.remove(&task);
+            active.remove(&task);
         }
-        if self.by_process.get_mut(process).is_some_and(|tasks| tasks.remove(&task) && tasks.is_empty()) {
-            self.by_process.remove(process);
+        if by_process.get_mut(self.process).is_some_and(|tasks| tasks.remove(&task) && tasks.is_empty()) {
+            by_process.remove(self.process);
         }
     }
 }
@@ -77,11 +83,14 @@ impl Member {
         };
         Member {
             profile: stored.profile.clone().unwrap_or_default(),
-            epoch: stored.epoch,
-            previous_epoch: stored.previous_epoch,
-            assigned: read(&stored.assigned),
-            revoking: read(&stored.revoking),
-            target: read(&stored.target).into_keys().collect(),
+            ownership: Ownership {
+                epoch: stored.epoch,
+                previous_epoch: stored.previous_epoch,
+                assigned: read(&stored.assigned),
+                revoking: read(&stored.revoking),
+                target: read(&stored.target).into_keys().collect(),
+                rebalance_deadline: None,
+            },
             ..Member::default()
         }
     }
@@ -97,11 +106,11 @@ impl Member {
         };
         StreamsMember {
             profile: Some(self.profile.clone()),
-            epoch: self.epoch,
-            previous_epoch: self.previous_epoch,
-            assigned: with_epochs(&self.assigned),
-            revoking: with_epochs(&self.revoking),
-            target: Some(to_tasks(topology, &self.target)),
+            epoch: self.ownership.epoch,
+            previous_epoch: self.ownership.previous_epoch,
+            assigned: with_epochs(&self.ownership.assigned),
+            revoking: with_epochs(&self.ownership.revoking),
+            target: Some(to_tasks(topology, &self.ownership.target)),
         }
     }
 
@@ -114,82 +123,13 @@ impl Member {
         }
     }
 
-    pub fn is_reconciled(&self) -> bool {
-        self.revoking.is_empty() && self.assigned.keys().eq(&self.target)
-    }
-
-    pub fn owns(&self, replica: &Replica) -> bool {
-        self.assigned.contains_key(replica) || self.revoking.contains_key(replica)
-    }
-
     pub fn deadline(&self) -> MonoTime {
-        self.revocation_deadline.map_or(self.session_deadline, |deadline| deadline.min(self.session_deadline))
+        self.ownership.rebalance_deadline.map_or(self.session_deadline, |deadline| deadline.min(self.session_deadline))
     }
 
-    /// Takes one step towards the target: the member first gives up tasks, and then gets the free ones.
-    ///
-    /// `reported` is what the member says it runs.
-    pub fn reconcile(&mut self, target_epoch: i32, reported: Option<&BTreeSet<Replica>>, taken: &mut Taken) -> Step {
-        let mut step = Step::default();
-        if !self.revoking.is_empty() {
-            if !self.release(reported, taken) {
-                return step;
-            }
-            step.has_released = true;
-            // A new epoch fences late commits for the released tasks.
-            self.epoch = target_epoch.min(self.epoch.saturating_add(1));
-        }
-        self.assigned.retain(|replica, since| {
-            let stays = self.target.contains(replica);
-            if !stays {
-                self.revoking.insert(*replica, *since);
-            }
-            stays
-        });
-        step.has_new_assignment = !self.revoking.is_empty();
-        // This report predates the revocation. If it lacks assigned tasks, the client may still be starting them and the revoked
-        // ones. It will report again, because its new assignment differs from the report.
-        let reported = reported.filter(|reported| self.assigned.keys().all(|replica| reported.contains(replica)));
-        if step.has_new_assignment && !self.release(reported, taken) {
-            return step;
-        }
-        self.epoch = target_epoch;
-        if self.assigned.len() < self.target.len() {
-            for replica in &self.target {
-                if taken.take(&self.profile.process_id, *replica) {
-                    self.assigned.insert(*replica, target_epoch);
-                    step.has_new_assignment = true;
-                }
-            }
-        }
-        step
-    }
-
-    /// For a member that runs nothing. It keeps its target, so no other member gets those tasks.
     pub fn release_all(&mut self, taken: &mut Taken) {
-        self.revoking.append(&mut self.assigned);
-        self.release(Some(&BTreeSet::new()), taken);
+        self.ownership.release_all(&mut taken.for_process(&self.profile.process_id));
     }
-
-    /// Frees the revoked tasks if the member reports none of them.
-    fn release(&mut self, reported: Option<&BTreeSet<Replica>>, taken: &mut Taken) -> bool {
-        if reported.is_none_or(|reported| self.revoking.keys().any(|replica| reported.contains(replica)))
-            && !mutant!("streams-needs-report")
-        {
-            return false;
-        }
-        for replica in std::mem::take(&mut self.revoking).into_keys() {
-            taken.free(&self.profile.process_id, replica);
-        }
-        self.revocation_deadline = None;
-        true
-    }
-}
-
-#[derive(Clone, Copy, Default)]
-pub(super) struct Step {
-    pub has_released: bool,
-    pub has_new_assignment: bool,
 }
 
 pub(super) fn position(topology: &StreamsTopology, subtopology: &str) -> Option<usize> {
@@ -223,6 +163,3 @@ pub(super) fn to_tasks<'a>(topology: &StreamsTopology, sorted: impl IntoIterator
     }
     tasks
 }
-
-/// The epoch of a static member that has left and is expected back.
-pub(super) const EPOCH_AWAY: i32 = -2;

@@ -54,7 +54,11 @@ impl Group {
         if !self.is_assigning() {
             self.raise_epoch(Note::Changed("the topics changed", Who::default()));
         }
-        if self.members.values().any(|member| member.profile.endpoint.is_some() && !member.assigned.is_empty()) {
+        if self
+            .members
+            .values()
+            .any(|member| member.profile.endpoint.is_some() && !member.ownership.assigned.is_empty())
+        {
             self.raise_endpoint_epoch();
         }
     }
@@ -83,7 +87,7 @@ impl Group {
                 problem.processes.push(tags.collect());
             }
             problem.members.push(process);
-            for (role, task) in &member.target {
+            for (role, task) in &member.ownership.target {
                 let Ok(task) = tasks.binary_search(task) else { continue };
                 match role {
                     Role::Active => problem.tasks[task].present.active = Some(at),
@@ -113,8 +117,8 @@ impl Group {
         let mut changed = Vec::new();
         for (id, member) in &mut self.members {
             let target = targets.remove(id.as_str()).unwrap_or_default();
-            if member.target != target {
-                member.target = target;
+            if member.ownership.target != target {
+                member.ownership.target = target;
                 changed.push(id.clone());
             }
         }

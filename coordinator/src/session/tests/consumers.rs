@@ -140,6 +140,14 @@ fn a_change_from_an_earlier_term_cannot_follow_a_response_of_the_new_leader() {
 }
 
 #[test]
+fn a_new_leader_refuses_an_oversized_heartbeat_without_waiting_for_a_timer() {
+    let mut leader = start(4);
+    leader.send_heartbeat(beat("a", 0));
+    leader.fail_over();
+    assert_ne!(code(&leader.send_heartbeat(beat(&"b".repeat(1 << 16), 0)).error), 0);
+}
+
+#[test]
 fn a_member_that_keeps_revoked_partitions_is_removed_at_its_rebalance_timeout() {
     let mut leader = start(4);
     let slow = leader.send_heartbeat(beat("slow", 0)).member_epoch;
