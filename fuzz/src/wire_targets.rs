@@ -9,8 +9,8 @@ use thalweg_wire::DecodeError;
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, Batches};
 use thalweg_wire::compression::{Compression, compress, decompress};
 use thalweg_wire::frame::FrameDecoder;
-use thalweg_wire::header::{decode_extended_request_header, decode_request_header, decode_response_header};
-use thalweg_wire::messages::{MessageInfo, all, extended};
+use thalweg_wire::header::{read_request_header, read_response_header};
+use thalweg_wire::messages::{MessageSpec, specs};
 use thalweg_wire::records::{ProduceRules, Records, check_produced};
 
 use super::counting_allocator::peak_bytes;
@@ -26,29 +26,24 @@ pub fn frame_header_request(data: &[u8]) {
 }
 
 fn request(frame: &Bytes) {
-    let (header, peak) = peak_bytes(|| decode_request_header(frame));
+    let (header, peak) = peak_bytes(|| read_request_header(frame));
     assert!(peak <= memory_bound(frame.len()), "the header took {peak} bytes");
     if let Ok((header, body)) = header {
-        message(find(|info| info.is_request && info.key == header.api_key), &body, header.api_version);
-    }
-    for (key, info) in extended().iter().filter(|(_, info)| info.is_request) {
-        if let Ok((header, body)) = decode_extended_request_header(frame, *key) {
-            message(info, &body, header.api_version);
-        }
+        message(find(|info| info.is_request && info.api == header.api), &body, header.api_version);
     }
 }
 
 /// Bytes from a server, as a client reads them: key and version (2 bytes each), response header, body.
 pub fn response(data: &[u8]) {
     let Some((&[key, version], rest)) = data.split_first_chunk() else { return };
-    let Some(info) = MESSAGES.iter().find(|info| !info.is_request && info.key.code() == i16::from(key)) else { return };
+    let Some(info) = MESSAGES.iter().find(|info| !info.is_request && info.api.code() == i16::from(key)) else { return };
     let version = i16::from(version);
-    if let Ok((_, body)) = decode_response_header(&Bytes::copy_from_slice(rest), info.key, version) {
+    if let Ok((_, body)) = read_response_header(&Bytes::copy_from_slice(rest), info.api, version) {
         message(info, &body, version);
     }
 }
 
-fn message(info: &MessageInfo, body: &Bytes, version: i16) {
+fn message(info: &MessageSpec, body: &Bytes, version: i16) {
     // With a long tail the counts that a fuzzer comes up with can be true, which is when memory is at stake.
     let mut padded = body.to_vec();
     padded.resize(body.len() + PADDING_BYTES, body.last().map_or(0, |last| last & 1));
@@ -62,7 +57,7 @@ fn message(info: &MessageInfo, body: &Bytes, version: i16) {
     assert_eq!(canonical, again, "{} version {version}", info.name);
 }
 
-fn decode(info: &MessageInfo, body: &Bytes, version: i16) -> Result<(), DecodeError> {
+fn decode(info: &MessageSpec, body: &Bytes, version: i16) -> Result<(), DecodeError> {
     let (result, peak) = peak_bytes(|| (info.decode)(body, version));
     assert!(peak <= memory_bound(body.len()), "{} took {peak} bytes for {}", info.name, body.len());
     result
@@ -137,7 +132,7 @@ pub fn topic_name(data: &[u8]) {
     }
 }
 
-fn find(wanted: impl Fn(&MessageInfo) -> bool) -> &'static MessageInfo {
+fn find(wanted: impl Fn(&MessageSpec) -> bool) -> &'static MessageSpec {
     MESSAGES.iter().find(|info| wanted(info)).expect("every served key has its messages")
 }
 
@@ -153,7 +148,7 @@ fn crc32c(bytes: &[u8]) -> u32 {
     })
 }
 
-static MESSAGES: LazyLock<Vec<MessageInfo>> = LazyLock::new(all);
+static MESSAGES: LazyLock<Vec<MessageSpec>> = LazyLock::new(specs);
 
 const PADDING_BYTES: usize = 16 << 10;
 const UNPACKED_BYTES_MAX: usize = 1 << 20;

@@ -10,7 +10,7 @@ use std::path::Path;
 use bytes::{Bytes, BytesMut};
 use thalweg_model::{ProducerEpoch, ProducerId, Timestamp};
 use thalweg_wire::compression::Compression;
-use thalweg_wire::messages::{MessageInfo, all};
+use thalweg_wire::messages::{MessageSpec, specs};
 use thalweg_wire::records::{BuildError, RecordBatchBuilder};
 
 #[path = "../tests/wire/support.rs"]
@@ -26,11 +26,11 @@ fn main() -> io::Result<()> {
 
 fn print() -> io::Result<()> {
     let mut out = io::BufWriter::new(io::stdout().lock());
-    for (info, version) in support::every_version(all()) {
+    for (info, version) in support::every_version(specs()) {
         let kind = if info.is_request { "request" } else { "response" };
         for seed in 0..20 {
             let sample = support::sample(&info, version, seed);
-            writeln!(out, "{kind} {} {version} {}", info.key.code(), hex(&sample.bytes))?;
+            writeln!(out, "{kind} {} {version} {}", info.api.code(), hex(&sample.bytes))?;
         }
     }
     for codec in Compression::ALL {
@@ -68,7 +68,7 @@ fn corpus() -> io::Result<()> {
 }
 
 fn corpus_messages() -> io::Result<()> {
-    for (info, version) in support::every_version(all()) {
+    for (info, version) in support::every_version(specs()) {
         let sample = support::sample(&info, version, 1);
         let name = format!("{}_{version}", info.name);
         corpus_message(&info, version, &name, &sample.bytes)?;
@@ -83,21 +83,21 @@ fn corpus_messages() -> io::Result<()> {
     Ok(())
 }
 
-fn corpus_message(info: &MessageInfo, version: i16, name: &str, body: &[u8]) -> io::Result<()> {
+fn corpus_message(info: &MessageSpec, version: i16, name: &str, body: &[u8]) -> io::Result<()> {
     if !info.is_request {
-        let mut response = vec![info.key.code() as u8, version as u8, 0, 0, 0, 1];
-        response.resize(response.len() + info.key.response_header_version(version) as usize, 0);
+        let mut response = vec![info.api.code() as u8, version as u8, 0, 0, 0, 1];
+        response.resize(response.len() + info.api.response_header_version(version) as usize, 0);
         response.extend_from_slice(body);
         return write("response", name, &response);
     }
-    if !info.key.accepts(version) {
+    if !info.api.accepts(version) {
         return Ok(());
     }
     let mut frame = BytesMut::new();
-    frame.extend_from_slice(&info.key.code().to_be_bytes());
+    frame.extend_from_slice(&info.api.code().to_be_bytes());
     frame.extend_from_slice(&version.to_be_bytes());
     frame.extend_from_slice(&[0, 0, 0, 1, 0, 1, b'c']);
-    if info.key.is_flexible(version) {
+    if info.api.is_flexible(version) {
         frame.extend_from_slice(&[0]);
     }
     frame.extend_from_slice(body);

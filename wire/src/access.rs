@@ -4,8 +4,7 @@ use core::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// The kind of an Inspect request whose subject is an [`AccessRequest`]. It returns an [`AccessReport`].
-pub const INSPECT_KIND: i8 = 90;
+pub use crate::compat::KIND_ACCESS as INSPECT_KIND;
 
 /// An operation to decide on. The numbers are those of [`thalweg_model::acl`].
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]

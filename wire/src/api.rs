@@ -3,69 +3,63 @@
 use std::fmt;
 use std::ops::RangeInclusive;
 
+pub use crate::compat::ApiKey;
+
 macro_rules! apis {
     ($(
         $(#[$meta:meta])*
-        $key:literal $name:ident known $known:expr, flexible $flexible:expr $(, served $served:expr)?;
+        $key:literal $name:ident known $known:expr, flexible $flexible:expr, served $served:expr;
     )+) => {
-        /// A Kafka API that this crate can read and write.
+        /// A Kafka API that this crate can read and write, and that the broker serves.
+        #[doc(hidden)]
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
-        pub enum ApiKey {
+        pub enum Api {
             $($(#[$meta])* $name = $key,)+
         }
 
-        impl ApiKey {
+        impl Api {
             /// Every key, ascending.
-            pub const ALL: &[ApiKey] = &[$(ApiKey::$name),+];
+            pub const ALL: &[Api] = &[$(Api::$name),+];
 
             /// `None` for a key that is not in the table.
-            pub fn from_code(code: i16) -> Option<ApiKey> {
+            pub fn from_code(code: i16) -> Option<Api> {
                 match code {
-                    $($key => Some(ApiKey::$name),)+
+                    $($key => Some(Api::$name),)+
                     _ => None,
                 }
             }
 
             /// Kafka's name, such as `OffsetForLeaderEpoch`.
-            pub fn name(self) -> &'static str {
+            pub const fn name(self) -> &'static str {
                 match self {
-                    $(ApiKey::$name => stringify!($name),)+
+                    $(Api::$name => stringify!($name),)+
                 }
             }
 
             /// The versions that can be read and written: Kafka 4.4's.
-            pub fn known_versions(self) -> RangeInclusive<i16> {
+            pub const fn known_versions(self) -> RangeInclusive<i16> {
                 match self {
-                    $(ApiKey::$name => $known,)+
+                    $(Api::$name => $known,)+
                 }
             }
 
             /// The first version with compact lengths and tagged fields; `i16::MAX` for none.
             pub fn flexible_from(self) -> i16 {
                 match self {
-                    $(ApiKey::$name => $flexible,)+
+                    $(Api::$name => $flexible,)+
                 }
             }
 
-            /// What the broker lists in ApiVersions; `None` if it does not serve the API.
+            /// What the broker lists in ApiVersions.
             ///
             /// Every version in a range is implemented. Maxima rise later, minima never.
-            pub fn advertised_versions(self) -> Option<RangeInclusive<i16>> {
+            pub fn advertised_versions(self) -> RangeInclusive<i16> {
                 match self {
-                    $(ApiKey::$name => none_or!($($served)?),)+
+                    $(Api::$name => $served,)+
                 }
             }
         }
-    };
-}
-
-macro_rules! none_or {
-    () => {
-        None
-    };
-    ($value:expr) => {
-        Some($value)
     };
 }
 
@@ -134,6 +128,8 @@ apis! {
     77 ShareGroupDescribe known 1..=1, flexible 0, served 1..=1;
     78 ShareFetch known 1..=2, flexible 0, served 1..=2;
     79 ShareAcknowledge known 1..=2, flexible 0, served 1..=2;
+    88 StreamsGroupHeartbeat known 0..=1, flexible 0, served 0..=1;
+    89 StreamsGroupDescribe known 0..=1, flexible 0, served 0..=1;
     90 DescribeShareGroupOffsets known 0..=1, flexible 0, served 0..=1;
     91 AlterShareGroupOffsets known 0..=0, flexible 0, served 0..=0;
     92 DeleteShareGroupOffsets known 0..=0, flexible 0, served 0..=0;
@@ -141,26 +137,26 @@ apis! {
     1000 Inspect known 0..=0, flexible 0, served 0..=0;
 }
 
-impl ApiKey {
+impl Api {
     /// The number on the wire.
-    pub fn code(self) -> i16 {
+    pub const fn code(self) -> i16 {
         self as i16
     }
 
-    /// What the broker answers: advertised and readable. `None` if it does not serve the API.
-    pub fn accepted_versions(self) -> Option<RangeInclusive<i16>> {
-        let advertised = self.advertised_versions()?;
-        Some(*advertised.start().max(self.known_versions().start())..=*advertised.end())
+    /// What the broker answers: advertised and readable.
+    pub fn accepted_versions(self) -> RangeInclusive<i16> {
+        let advertised = self.advertised_versions();
+        *advertised.start().max(self.known_versions().start())..=*advertised.end()
     }
 
     /// Whether the broker answers this version; for any other but ApiVersions it closes the connection.
     pub fn accepts(self, version: i16) -> bool {
-        self.accepted_versions().is_some_and(|versions| versions.contains(&version))
+        self.accepted_versions().contains(&version)
     }
 
     /// Whether Kafka does not know it: then only our own client is told of it.
     pub fn is_private(self) -> bool {
-        self == ApiKey::Inspect
+        self == Api::Inspect
     }
 
     /// Whether `version` has compact lengths and tagged fields.
@@ -175,11 +171,11 @@ impl ApiKey {
 
     /// 1 for flexible versions, else 0; 0 always for ApiVersions, so that any client can read it (KIP-511).
     pub fn response_header_version(self, version: i16) -> i16 {
-        i16::from(self.is_flexible(version) && self != ApiKey::ApiVersions)
+        i16::from(self.is_flexible(version) && self != Api::ApiVersions)
     }
 }
 
-impl fmt::Display for ApiKey {
+impl fmt::Display for Api {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
@@ -192,10 +188,11 @@ mod tests {
 
     #[test]
     fn the_table_agrees_with_the_messages() {
-        for key in ApiKey::ALL {
-            let found: Vec<_> = messages::all().into_iter().filter(|info| info.key == *key).collect();
+        for key in Api::ALL {
+            let found: Vec<_> = messages::specs().into_iter().filter(|info| info.api == *key).collect();
             assert_eq!(found.iter().map(|info| info.is_request).collect::<Vec<_>>(), [true, false], "{key}");
             for info in found {
+                assert!(info.name.starts_with(key.name()), "{key}");
                 assert_eq!(info.version_min..=info.version_max, key.known_versions(), "{}", info.name);
                 assert_eq!(info.flexible_from, key.flexible_from(), "{}", info.name);
             }
@@ -205,35 +202,35 @@ mod tests {
     /// Kafka clients break on a hole in a range and on a range outside what we can read.
     #[test]
     fn served_versions_are_known_except_for_produce_0_to_2() {
-        for key in ApiKey::ALL {
-            let Some(advertised) = key.advertised_versions() else { continue };
+        for key in Api::ALL {
+            let advertised = key.advertised_versions();
             let known = key.known_versions();
             assert!(advertised.end() <= known.end(), "{key}");
-            let lowest = if *key == ApiKey::Produce { 0 } else { *known.start() };
+            let lowest = if *key == Api::Produce { 0 } else { *known.start() };
             assert_eq!(*advertised.start(), lowest, "{key}");
         }
-        assert_eq!(ApiKey::Produce.accepted_versions(), Some(3..=13));
-        assert!(!ApiKey::Produce.accepts(2) && !ApiKey::Produce.accepts(14) && ApiKey::Produce.accepts(3));
+        assert_eq!(Api::Produce.accepted_versions(), 3..=13);
+        assert!(!Api::Produce.accepts(2) && !Api::Produce.accepts(14) && Api::Produce.accepts(3));
     }
 
     #[test]
     fn keys_ascend_and_read_back() {
-        assert!(ApiKey::ALL.windows(2).all(|pair| pair[0] < pair[1]));
-        for key in ApiKey::ALL {
-            assert_eq!(ApiKey::from_code(key.code()), Some(*key));
+        assert!(Api::ALL.windows(2).all(|pair| pair[0] < pair[1]));
+        for key in Api::ALL {
+            assert_eq!(Api::from_code(key.code()), Some(*key));
         }
-        assert_eq!(ApiKey::from_code(4), None);
-        assert_eq!(ApiKey::from_code(-1), None);
+        assert_eq!(Api::from_code(4), None);
+        assert_eq!(Api::from_code(-1), None);
     }
 
     #[test]
     fn api_versions_answers_have_header_0_in_every_version() {
         for version in 0..=5 {
-            assert_eq!(ApiKey::ApiVersions.response_header_version(version), 0);
+            assert_eq!(Api::ApiVersions.response_header_version(version), 0);
         }
-        assert_eq!(ApiKey::ApiVersions.request_header_version(3), 2);
-        assert_eq!(ApiKey::Metadata.response_header_version(9), 1);
-        assert_eq!(ApiKey::Metadata.response_header_version(8), 0);
-        assert_eq!(ApiKey::SaslHandshake.request_header_version(1), 1);
+        assert_eq!(Api::ApiVersions.request_header_version(3), 2);
+        assert_eq!(Api::Metadata.response_header_version(9), 1);
+        assert_eq!(Api::Metadata.response_header_version(8), 0);
+        assert_eq!(Api::SaslHandshake.request_header_version(1), 1);
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-pub const INSPECT_KIND: i8 = 35;
+pub use crate::compat::KIND_CLOCKS as INSPECT_KIND;
 
 /// The nodes that do not trust their wall clocks, as far as one broker knows.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]

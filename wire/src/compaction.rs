@@ -2,12 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The kind of an Inspect request whose subject is a [`CompactionRequest`].
-pub const INSPECT_KIND: i8 = 70;
+pub use crate::compat::KIND_COMPACTION as INSPECT_KIND;
 
+/// The subject of `Question::Compaction`. It gains no variants: a new question is a variant of `Question`.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(tag = "request", rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum CompactionRequest {
     /// Returns a [`ReplicaCompaction`] for each replica of the topic that is or was compacted.
     Status { topic: String },

@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The kind of an Inspect request without a subject that returns an [`ExposureReport`].
-pub const INSPECT_KIND: i8 = 107;
+pub use crate::compat::KIND_EXPOSURE as INSPECT_KIND;
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]

@@ -6,9 +6,9 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use thalweg_model::TopicId;
 
-use crate::api::ApiKey;
+use crate::api::Api;
 use crate::codec::{Context, EncodeError, Field, Message, Structure, array_count, put_uvarint};
-use crate::header::encode_response_header;
+use crate::header::write_response_header;
 use crate::messages::FetchResponse as FetchResponseBody;
 use crate::messages::fetch::{NodeEndpoint, PartitionData};
 
@@ -65,14 +65,14 @@ pub fn encode_fetch_response<T>(
     correlation_id: i32,
 ) -> Result<Vec<Part<T>>, EncodeError> {
     if !FetchResponseBody::VERSIONS.contains(&version) {
-        return Err(EncodeError::UnsupportedVersion { api: ApiKey::Fetch, version });
+        return Err(EncodeError::UnsupportedVersion { api: FetchResponseBody::KEY, version });
     }
     // All pieces between the holes are cut from one buffer, which rarely has to grow.
     let entries: usize = answer.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
     let bytes = BytesMut::with_capacity((1 + entries) * ENTRY_BYTES);
     let mut writer = Writer { cx: FetchResponseBody::context(version), done: Vec::new(), bytes };
     writer.bytes.put_i32(0); // the frame's size, known at the end
-    encode_response_header(&mut writer.bytes, ApiKey::Fetch, version, correlation_id);
+    write_response_header(&mut writer.bytes, Api::Fetch, version, correlation_id);
     writer.answer(answer)?;
     writer.finish()
 }

@@ -2,11 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Computes the moves that would even out a consumer group's load. The subject is the group id, the response a [`GroupPlan`].
-pub const KIND_PLAN: i8 = 111;
-
-/// Like [`KIND_PLAN`], and makes the moves.
-pub const KIND_APPLY: i8 = 112;
+pub use crate::compat::{KIND_APPLY, KIND_PLAN};
 
 /// Loads are the bytes per second that producers write.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]

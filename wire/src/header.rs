@@ -4,15 +4,19 @@ use bytes::{BufMut, Bytes, BytesMut};
 use thalweg_model::limits::{STRING_BYTES_MAX, prefix};
 use thiserror::Error;
 
-use crate::api::ApiKey;
+use crate::api::Api;
 use crate::codec::{DecodeError, DecodeErrorKind, EncodeError, Message, Reader, put_uvarint};
-use crate::extended_api::ExtendedApiKey;
+pub use crate::compat::{
+    RequestError, RequestHeader, decode_extended_request_header, decode_request_header, decode_response_header,
+    encode_response_header,
+};
 use crate::frame::{FrameError, finish_frame, start_frame};
 
 /// Who asks what.
+#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RequestHeader {
-    pub api_key: ApiKey,
+pub struct Header {
+    pub api: Api,
     pub api_version: i16,
     /// Chosen by the client; the answer repeats it.
     pub correlation_id: i32,
@@ -21,13 +25,14 @@ pub struct RequestHeader {
 }
 
 /// Why a request cannot be answered in its own form. The peer's fault.
+#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum RequestError {
+pub enum HeaderError {
     #[error("unknown api key {api_key} (version {api_version})")]
     UnknownApi { api_key: i16, api_version: i16, correlation_id: i32 },
     /// For ApiVersions answer error 35 in version 0, for any other API close the connection (KIP-511).
-    #[error("{api_key} version {api_version} is not served")]
-    UnsupportedVersion { api_key: ApiKey, api_version: i16, correlation_id: i32 },
+    #[error("{api} version {api_version} is not served")]
+    UnsupportedVersion { api: Api, api_version: i16, correlation_id: i32 },
     #[error("request header: {0}")]
     Malformed(#[from] DecodeError),
 }
@@ -35,26 +40,9 @@ pub enum RequestError {
 /// Reads the header of a request for the broker; the body that follows comes back unread, as a slice of `frame`.
 ///
 /// # Errors
-/// The version is outside [`ApiKey::accepted_versions`], the key is not served, or the header is cut short.
-pub fn decode_request_header(frame: &Bytes) -> Result<(RequestHeader, Bytes), RequestError> {
-    read_request_header(frame, None)
-}
-
-/// As [`decode_request_header`], for a frame that begins with `key`. The header holds the key's carrier.
-///
-/// # Errors
-/// [`RequestError::UnknownApi`] for another key, or a version outside [`ExtendedApiKey::versions`]; or the header is cut short.
-pub fn decode_extended_request_header(
-    frame: &Bytes,
-    key: ExtendedApiKey,
-) -> Result<(RequestHeader, Bytes), RequestError> {
-    read_request_header(frame, Some(key))
-}
-
-fn read_request_header(
-    frame: &Bytes,
-    extended: Option<ExtendedApiKey>,
-) -> Result<(RequestHeader, Bytes), RequestError> {
+/// The version is outside [`Api::accepted_versions`], the key is not served, or the header is cut short.
+#[doc(hidden)]
+pub fn read_request_header(frame: &Bytes) -> Result<(Header, Bytes), HeaderError> {
     let mut reader = Reader::new(frame.clone());
     reader.enter("api_key");
     let code = reader.i16()?;
@@ -62,22 +50,18 @@ fn read_request_header(
     let api_version = reader.i16()?;
     reader.enter("correlation_id");
     let correlation_id = reader.i32()?;
-    let api_key = match extended {
-        Some(key) => (key.code() == code && key.versions().contains(&api_version)).then(|| key.carrier()),
-        None => ApiKey::from_code(code).filter(|key| key.advertised_versions().is_some()),
-    };
-    let Some(api_key) = api_key else {
-        return Err(RequestError::UnknownApi { api_key: code, api_version, correlation_id });
+    let Some(api) = Api::from_code(code) else {
+        return Err(HeaderError::UnknownApi { api_key: code, api_version, correlation_id });
     };
     // The rest of the header depends on the version, so an unknown one cannot be read any further.
-    if extended.is_none() && !api_key.accepts(api_version) {
-        return Err(RequestError::UnsupportedVersion { api_key, api_version, correlation_id });
+    if !api.accepts(api_version) {
+        return Err(HeaderError::UnsupportedVersion { api, api_version, correlation_id });
     }
     let client_id = read_client_id(&mut reader)?;
-    if api_key.is_flexible(api_version) {
+    if api.is_flexible(api_version) {
         reader.skip_tags()?;
     }
-    Ok((RequestHeader { api_key, api_version, correlation_id, client_id }, reader.into_rest()))
+    Ok((Header { api, api_version, correlation_id, client_id }, reader.into_rest()))
 }
 
 /// Appends a whole request, with frame size and header; for clients.
@@ -115,13 +99,13 @@ pub fn encode_response<M: Message>(
     response: &M,
 ) -> Result<(), EncodeFrameError> {
     let start = start_frame(out);
-    encode_response_header(out, M::KEY, version, correlation_id);
+    write_response_header(out, M::API, version, correlation_id);
     response.encode(out, version)?;
     Ok(finish_frame(out, start)?)
 }
 
 /// Appends a response header.
-pub fn encode_response_header(out: &mut BytesMut, key: ApiKey, version: i16, correlation_id: i32) {
+pub(crate) fn write_response_header(out: &mut BytesMut, key: Api, version: i16, correlation_id: i32) {
     out.put_i32(correlation_id);
     if key.response_header_version(version) == 1 {
         put_uvarint(out, 0);
@@ -132,7 +116,8 @@ pub fn encode_response_header(out: &mut BytesMut, key: ApiKey, version: i16, cor
 ///
 /// # Errors
 /// The server's fault: cut short.
-pub fn decode_response_header(frame: &Bytes, key: ApiKey, version: i16) -> Result<(i32, Bytes), DecodeError> {
+#[doc(hidden)]
+pub fn read_response_header(frame: &Bytes, key: Api, version: i16) -> Result<(i32, Bytes), DecodeError> {
     let mut reader = Reader::new(frame.clone());
     reader.enter("correlation_id");
     let correlation_id = reader.i32()?;
@@ -167,8 +152,8 @@ mod tests {
     use super::*;
     use crate::messages::{ApiVersionsRequest, MetadataRequest};
 
-    fn header(bytes: &[u8]) -> Result<(RequestHeader, Bytes), RequestError> {
-        decode_request_header(&Bytes::copy_from_slice(bytes))
+    fn header(bytes: &[u8]) -> Result<(Header, Bytes), HeaderError> {
+        read_request_header(&Bytes::copy_from_slice(bytes))
     }
 
     #[test]
@@ -177,26 +162,22 @@ mod tests {
             let mut out = BytesMut::new();
             encode_request(&mut out, version, 7, client_id, &MetadataRequest::default()).unwrap();
             let frame = out.freeze().slice(4..);
-            let (header, body) = decode_request_header(&frame).unwrap();
-            assert_eq!((header.api_key, header.api_version, header.correlation_id), (ApiKey::Metadata, version, 7));
+            let (header, body) = read_request_header(&frame).unwrap();
+            assert_eq!((header.api, header.api_version, header.correlation_id), (Api::Metadata, version, 7));
             assert_eq!(header.client_id.as_deref(), client_id);
             assert_eq!(MetadataRequest::decode_body(&body, version).unwrap(), MetadataRequest::default());
         }
     }
 
     #[test]
-    fn an_extended_request_has_its_own_key_on_the_wire_and_its_own_entry_point() {
-        let mut out = BytesMut::new();
-        encode_request(&mut out, 1, 7, Some("c"), &crate::messages::StreamsGroupDescribeRequest::default()).unwrap();
-        let mut frame = out.split_off(4);
-        let unknown = |api_version| Err(RequestError::UnknownApi { api_key: 89, api_version, correlation_id: 7 });
-        let read = |frame: &[u8], key| decode_extended_request_header(&Bytes::copy_from_slice(frame), key);
-        let (decoded, _) = read(&frame, ExtendedApiKey::StreamsGroupDescribe).unwrap();
-        assert_eq!((decoded.api_key, decoded.client_id.as_deref()), (ApiKey::ConsumerGroupDescribe, Some("c")));
-        assert_eq!(header(&frame), unknown(1));
-        assert_eq!(read(&frame, ExtendedApiKey::StreamsGroupHeartbeat), unknown(1));
-        frame[3] = 2;
-        assert_eq!(read(&frame, ExtendedApiKey::StreamsGroupDescribe), unknown(2));
+    fn every_api_is_read_under_its_own_key() {
+        for &api in Api::ALL {
+            let read = |version: i16| header(&[api.code(), version, 0, 7, -1, 0].map(i16::to_be_bytes).concat());
+            let newest = *api.accepted_versions().end();
+            assert_eq!(read(newest).unwrap().0.api, api);
+            let error = HeaderError::UnsupportedVersion { api, api_version: newest + 1, correlation_id: 7 };
+            assert_eq!(read(newest + 1), Err(error));
+        }
     }
 
     #[test]
@@ -211,11 +192,11 @@ mod tests {
 
     #[test]
     fn an_unknown_key_or_version_is_named_with_its_correlation_id() {
-        let unknown = RequestError::UnknownApi { api_key: 4, api_version: 1, correlation_id: 5 };
+        let unknown = HeaderError::UnknownApi { api_key: 4, api_version: 1, correlation_id: 5 };
         assert_eq!(header(&[0, 4, 0, 1, 0, 0, 0, 5]).unwrap_err(), unknown);
-        for (key, version) in [(ApiKey::ApiVersions, 9), (ApiKey::Produce, 2), (ApiKey::Produce, 14)] {
+        for (key, version) in [(Api::ApiVersions, 9), (Api::Produce, 2), (Api::Produce, 14)] {
             let bytes = [0, key.code() as u8, 0, version as u8, 0, 0, 0, 5, 0xff, 0xff];
-            let error = RequestError::UnsupportedVersion { api_key: key, api_version: version, correlation_id: 5 };
+            let error = HeaderError::UnsupportedVersion { api: key, api_version: version, correlation_id: 5 };
             assert_eq!(header(&bytes).unwrap_err(), error);
         }
     }
@@ -224,7 +205,7 @@ mod tests {
     fn a_cut_header_is_an_error_at_every_length() {
         let bytes = [0, 18, 0, 3, 0, 0, 0, 1, 0, 1, b'x', 1, 0, 2, 9, 9];
         for length in 0..bytes.len() {
-            assert!(matches!(header(&bytes[..length]), Err(RequestError::Malformed(_))), "{length} bytes");
+            assert!(matches!(header(&bytes[..length]), Err(HeaderError::Malformed(_))), "{length} bytes");
         }
         assert!(header(&bytes).is_ok());
     }

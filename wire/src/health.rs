@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::compat::{KIND_BROKER, KIND_DELETE_STRAY, KIND_DIAGNOSTICS, KIND_METADATA_LAG, KIND_QUORUM};
+
 /// The coordinators, as seen from the node that queried them.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
@@ -114,17 +116,3 @@ impl MemberState {
         }
     }
 }
-
-/// The Inspect kind that returns a [`QuorumReport`].
-pub const KIND_QUORUM: i8 = 30;
-/// The Inspect kind that returns a [`BrokerHealth`].
-pub const KIND_BROKER: i8 = 31;
-/// The Inspect kind that deletes the [`Stray`] whose name is the subject.
-pub const KIND_DELETE_STRAY: i8 = 32;
-/// The Inspect kind that returns a [`MetadataLag`].
-pub const KIND_METADATA_LAG: i8 = 33;
-/// The Inspect kind that returns the node's configuration, metrics and recent log entries, as a string of JSON.
-pub const KIND_DIAGNOSTICS: i8 = 34;
-/// The Inspect kind that returns a [`VoterRack`] for each voter.
-#[doc(hidden)]
-pub const KIND_VOTER_RACKS: i8 = 29;

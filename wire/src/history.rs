@@ -4,6 +4,8 @@
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::compat::{KIND_LAG_HISTORY, KIND_LAGS, KIND_THROUGHPUT};
+
 /// Client traffic per second, in the interval that ends at `time_ms`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -30,10 +32,3 @@ impl GroupLag {
         self.seconds = self.seconds.max(other.seconds);
     }
 }
-
-/// The Inspect kind that returns the [`ThroughputSample`]s of the last hour.
-pub const KIND_THROUGHPUT: i8 = 125;
-/// The Inspect kind that returns [`GroupLag`] by time for the group that is the subject.
-pub const KIND_LAG_HISTORY: i8 = 126;
-/// The Inspect kind that returns the current [`GroupLag`] by group.
-pub const KIND_LAGS: i8 = 127;

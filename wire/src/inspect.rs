@@ -3,50 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What a request is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InspectKind {
-    /// A group by id: [`GroupReport`].
-    Group,
-    /// A topic by name, as far as the broker leads it: [`TopicReport`].
-    Topic,
-    /// The broker itself: [`NodeReport`].
-    Node,
-    /// Where replicas lie: [`crate::placement::PlacementReport`].
-    Placement,
-    /// Carries out the [`crate::placement::Order`] that is the subject; the answer is an empty document.
-    Order,
-    /// What clients write to and read from partitions that the broker leads: [`TrafficReport`].
-    Traffic,
-}
-
-impl InspectKind {
-    pub const ALL: [InspectKind; 6] = [
-        InspectKind::Group,
-        InspectKind::Topic,
-        InspectKind::Node,
-        InspectKind::Placement,
-        InspectKind::Order,
-        InspectKind::Traffic,
-    ];
-
-    /// The number on the wire.
-    pub fn code(self) -> i8 {
-        match self {
-            InspectKind::Group => 1,
-            InspectKind::Topic => 2,
-            InspectKind::Node => 3,
-            InspectKind::Placement => 4,
-            InspectKind::Order => 5,
-            InspectKind::Traffic => 6,
-        }
-    }
-
-    /// `None` for one that this version does not know.
-    pub fn from_code(code: i8) -> Option<InspectKind> {
-        InspectKind::ALL.into_iter().find(|kind| kind.code() == code)
-    }
-}
+pub use crate::compat::InspectKind;
 
 /// What a group went through lately.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -295,13 +252,5 @@ mod tests {
         assert_eq!(older, GroupReport::default());
         let newer: NodeReport = serde_json::from_str(r#"{"node_id":3,"weather":"fine"}"#).unwrap();
         assert_eq!(newer.node_id, 3);
-    }
-
-    #[test]
-    fn kinds_read_back() {
-        for kind in InspectKind::ALL {
-            assert_eq!(InspectKind::from_code(kind.code()), Some(kind));
-        }
-        assert_eq!(InspectKind::from_code(0), None);
     }
 }

@@ -10,10 +10,10 @@ pub mod api;
 pub mod batch;
 pub mod clocks;
 pub mod compaction;
+mod compat;
 pub mod compression;
 pub mod error;
 pub mod exposure;
-pub mod extended_api;
 pub mod fetch_response;
 pub mod frame;
 pub mod group_rebalance;
@@ -27,12 +27,16 @@ pub mod messages;
 #[doc(hidden)]
 pub mod obstacles;
 pub mod placement;
+mod question;
 pub mod queues;
 pub mod re2;
 pub mod records;
 pub mod replicas;
 pub mod tiering;
 
-pub use api::ApiKey;
+#[doc(hidden)]
+pub use api::Api;
 pub use codec::{DecodeError, DecodeErrorKind, EncodeError, Message, Reader, Request};
-pub use extended_api::ExtendedApiKey;
+pub use compat::{ApiKey, ExtendedApiKey, extended_api};
+#[doc(hidden)]
+pub use question::Question;

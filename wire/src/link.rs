@@ -5,14 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The subject is a link's name, or empty for all links. Returns a [`LinkReport`] for each.
-pub const KIND_LINKS: i8 = 60;
-/// The subject is a [`LinkOrder`].
-pub const KIND_LINK_ORDER: i8 = 61;
-/// The subject is a topic. Returns a [`TopicLink`], or `null` unless a link has the topic.
-pub const KIND_TOPIC_LINK: i8 = 62;
-/// Between brokers. The subject is a [`LoginOffer`]. Returns whether the broker has the login now.
-pub const KIND_LOGIN_OFFER: i8 = 63;
+pub use crate::compat::{KIND_LINK_ORDER, KIND_LINKS, KIND_LOGIN_OFFER, KIND_TOPIC_LINK};
 
 /// Returns an empty document, except where stated.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]

@@ -4,9 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The Inspect kind that returns [`Obstacles`].
-pub const INSPECT_KIND: i8 = 36;
-
 /// A broker answers from memory, so also while it is fenced or its disks hang.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default)]

@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The subject is a share group's id, and the response is a list of [`QueueReport`]. Any broker serves it.
-pub const INSPECT_KIND: i8 = 119;
+pub use crate::compat::KIND_QUEUES as INSPECT_KIND;
 
 /// One partition of a share group. The counts are of offsets, so transaction markers and compaction gaps that the group has not
 /// reached yet count as waiting.

@@ -4,12 +4,11 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// The kind of an Inspect request whose subject is a [`ReplicaRequest`].
-pub const INSPECT_KIND: i8 = 40;
+pub use crate::compat::KIND_REPLICAS as INSPECT_KIND;
 
+/// The subject of `Question::Replicas`. It gains no variants: a new question is a variant of `Question`.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(tag = "request", rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum ReplicaRequest {
     /// Returns a list of [`ReplicaProblem`].
     Problems,

@@ -4,13 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The subject is a topic. Returns a [`PartitionTier`] for each of its tiered partitions that the broker leads.
-pub const KIND_TIERS: i8 = 50;
-/// Returns [`BucketHealth`].
-pub const KIND_BUCKET: i8 = 51;
-/// Returns [`TieredSpace`].
-#[doc(hidden)]
-pub const KIND_SPACE: i8 = 52;
+pub use crate::compat::{KIND_BUCKET, KIND_TIERS};
 
 /// Where the records of one partition lie, as its leader knows.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]

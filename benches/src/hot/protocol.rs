@@ -12,7 +12,7 @@ use thalweg_wire::Message;
 use thalweg_wire::fetch_response::{
     FetchAnswer, FetchAnswerPartition, FetchAnswerTopic, RecordSlice, encode_fetch_response,
 };
-use thalweg_wire::header::{decode_request_header, encode_request, encode_response};
+use thalweg_wire::header::{encode_request, encode_response, read_request_header};
 use thalweg_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use thalweg_wire::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, TopicProduceData, TopicProduceResponse,
@@ -59,7 +59,7 @@ fn decode<R: Message + 'static>(request: &R, version: i16) -> Result<Step> {
     encode_request(&mut frame, version, 1, Some("hot"), request)?;
     let frame = frame.freeze().slice(4..);
     Ok(Box::new(move || {
-        let (_, body) = decode_request_header(black_box(&frame))?;
+        let (_, body) = read_request_header(black_box(&frame))?;
         black_box(R::decode_body(&body, version)?);
         Ok(())
     }))

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::{Bytes, BytesMut};
 use rustls::{ClientConnection, StreamOwned};
-use thalweg_wire::header::{decode_response_header, encode_request};
+use thalweg_wire::header::{encode_request, read_response_header};
 use thalweg_wire::{Message, Request};
 
 use super::input::Input;
@@ -153,7 +153,7 @@ impl Connection {
         if self.input.is_drained() {
             self.send_queued()?;
         }
-        let (answered, body) = decode_response_header(&self.input.frame()?, R::KEY, version)?;
+        let (answered, body) = read_response_header(&self.input.frame()?, R::API, version)?;
         ensure!(answered == correlation_id, "asked {correlation_id}, answered {answered}");
         Ok(body)
     }

@@ -9,6 +9,7 @@ use std::sync::{Arc, Condvar, Mutex};
 
 use thalweg_coordinator::CoordinatorSettings;
 use thalweg_model::{ErrorCode, NodeId, Timestamp};
+use thalweg_wire::Question;
 use thalweg_wire::messages::create_partitions::CreatePartitionsTopic;
 use thalweg_wire::messages::create_topics::CreatableTopic;
 use thalweg_wire::messages::describe_configs::DescribeConfigsResource;
@@ -18,9 +19,9 @@ use thalweg_wire::messages::metadata::MetadataRequestTopic;
 use thalweg_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use thalweg_wire::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest, DescribeTopicPartitionsRequest,
-    IncrementalAlterConfigsRequest, InspectRequest, MetadataRequest, OffsetCommitRequest,
+    IncrementalAlterConfigsRequest, MetadataRequest, OffsetCommitRequest,
 };
-use thalweg_wire::obstacles::{self, Obstacles};
+use thalweg_wire::obstacles::Obstacles;
 use thalweg_world::disk::{DirEntry, Disk, DiskFile, DiskLock, OpenMode, SimDisk};
 
 use crate::replication::Three;
@@ -62,7 +63,7 @@ async fn hands_over_during(operation: &str) {
     assert_eq!(within("the end of the connection", idle.frame()).await, None);
 
     let mut client = Client::connect(broker).await;
-    let response = client.call(0, &InspectRequest { kind: obstacles::INSPECT_KIND, subject: String::new() }).await;
+    let response = client.call(0, &Question::Obstacles.about("")).await;
     let disks = serde_json::from_str::<Obstacles>(&response.document).unwrap().disks;
     assert_eq!((disks[0].operation.as_str(), disks[0].is_stuck), (operation, true));
     client.send(12, &MetadataRequest::default()).await;

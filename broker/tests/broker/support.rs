@@ -137,7 +137,7 @@ impl Client {
     /// The next answer with its correlation id.
     pub async fn receive<R: Message>(&mut self, version: i16) -> (i32, R) {
         let frame = self.frame().await.expect("an answer");
-        let (id, body) = header::decode_response_header(&frame, R::KEY, version).unwrap();
+        let (id, body) = header::read_response_header(&frame, R::API, version).unwrap();
         (id, R::decode_body(&body, version).unwrap())
     }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use thalweg_model::{NodeId, Offset, PartitionIndex, TopicPartition};
-use thalweg_wire::compaction::{CompactionRequest, INSPECT_KIND, KeyDigest, ReplicaCompaction};
-use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::Question;
+use thalweg_wire::compaction::{CompactionRequest, KeyDigest, ReplicaCompaction};
 
 use super::Admin;
 use crate::client::Lane;
@@ -48,7 +48,7 @@ impl Admin {
     }
 
     async fn call_cleaner<T: DeserializeOwned>(&self, node: NodeId, request: &CompactionRequest) -> Result<T> {
-        let request = InspectRequest { kind: INSPECT_KIND, subject: json!(request).to_string() };
+        let request = Question::Compaction.about(json!(request).to_string());
         let response = self.client.call_node(node, Lane::Control, &request, Duration::ZERO).await?;
         ClientError::check(response.error_code, || format!("broker {node}"), response.error_message)?;
         super::inspect::read(node, &response.document)

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_wire::group_rebalance::{GroupPlan, KIND_APPLY, KIND_PLAN};
+use thalweg_wire::Question;
+use thalweg_wire::group_rebalance::GroupPlan;
 use thalweg_wire::messages::consumer_group_describe::Assignment;
-use thalweg_wire::messages::{ConsumerGroupDescribeRequest, InspectRequest, ShareGroupDescribeRequest};
+use thalweg_wire::messages::{ConsumerGroupDescribeRequest, ShareGroupDescribeRequest};
 
 use super::{Admin, GroupDescription, GroupMember, StreamsDetails, missing};
 use crate::consumer::protocol::TopicPartitions;
@@ -86,7 +87,7 @@ impl Admin {
     /// # Errors
     /// The group is not of [`GroupKind::Consumer`], or its assignor allows no moves.
     pub async fn plan_group_rebalance(&self, group_id: &str) -> Result<GroupPlan> {
-        self.inspect_group(KIND_PLAN, group_id).await
+        self.inspect_group(Question::GroupPlan, group_id).await
     }
 
     /// Plans the moves and starts them. The members carry them out with their next heartbeats.
@@ -94,11 +95,11 @@ impl Admin {
     /// # Errors
     /// As [`Admin::plan_group_rebalance`].
     pub async fn rebalance_group(&self, group_id: &str) -> Result<GroupPlan> {
-        self.inspect_group(KIND_APPLY, group_id).await
+        self.inspect_group(Question::GroupRebalance, group_id).await
     }
 
-    pub(super) async fn inspect_group<T: DeserializeOwned>(&self, kind: i8, group_id: &str) -> Result<T> {
-        let request = InspectRequest { kind, subject: group_id.to_owned() };
+    pub(super) async fn inspect_group<T: DeserializeOwned>(&self, question: Question, group_id: &str) -> Result<T> {
+        let request = question.about(group_id);
         let inspect = || async {
             let response = self.client.call_any(&request).await?;
             ClientError::check(response.error_code, || format!("group {group_id}"), response.error_message)?;

@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_wire::clocks::{self, ClockReport};
-use thalweg_wire::exposure::{self, ExposureReport};
-use thalweg_wire::health::{
-    BrokerHealth, KIND_BROKER, KIND_DELETE_STRAY, KIND_DIAGNOSTICS, KIND_METADATA_LAG, KIND_QUORUM, KIND_VOTER_RACKS,
-    MetadataLag, QuorumReport, VoterRack,
-};
+use thalweg_wire::Question;
+use thalweg_wire::clocks::ClockReport;
+use thalweg_wire::exposure::ExposureReport;
+use thalweg_wire::health::{BrokerHealth, MetadataLag, QuorumReport, VoterRack};
 use thalweg_wire::messages::InspectRequest;
-use thalweg_wire::obstacles::{self, Obstacles};
-use thalweg_wire::tiering::{BucketHealth, KIND_BUCKET, KIND_SPACE, KIND_TIERS, PartitionTier, TieredSpace};
+use thalweg_wire::obstacles::Obstacles;
+use thalweg_wire::tiering::{BucketHealth, PartitionTier, TieredSpace};
 
 use super::Admin;
 use super::inspect::read;
@@ -26,7 +24,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond.
     pub async fn quorum_health(&self, node: NodeId) -> Result<Option<QuorumReport>> {
-        self.health_report(node, KIND_QUORUM, SURVEY_TIME_MAX).await
+        self.health_report(node, Question::Quorum, SURVEY_TIME_MAX).await
     }
 
     /// The racks of the voting coordinators, which a broker asks them for.
@@ -35,20 +33,20 @@ impl Admin {
     /// The broker does not respond, or reaches no coordinator.
     #[doc(hidden)]
     pub async fn voter_racks(&self, node: NodeId) -> Result<Option<Vec<VoterRack>>> {
-        self.health_report(node, KIND_VOTER_RACKS, SURVEY_TIME_MAX).await
+        self.health_report(node, Question::VoterRacks, SURVEY_TIME_MAX).await
     }
 
     /// # Errors
     /// The broker does not respond.
     pub async fn broker_health(&self, node: NodeId) -> Result<Option<BrokerHealth>> {
-        self.health_report(node, KIND_BROKER, Duration::ZERO).await
+        self.health_report(node, Question::BrokerHealth, Duration::ZERO).await
     }
 
     /// # Errors
     /// The broker does not respond.
     #[doc(hidden)]
     pub async fn obstacles(&self, node: NodeId) -> Result<Option<Obstacles>> {
-        self.health_report(node, obstacles::INSPECT_KIND, Duration::ZERO).await
+        self.health_report(node, Question::Obstacles, Duration::ZERO).await
     }
 
     /// Asks one of [`Obstacles::fenced_addresses`].
@@ -57,7 +55,7 @@ impl Admin {
     /// No broker responds there, or it has no such report.
     #[doc(hidden)]
     pub async fn obstacles_at(&self, address: &str) -> Result<Obstacles> {
-        let request = InspectRequest { kind: obstacles::INSPECT_KIND, subject: String::new() };
+        let request = Question::Obstacles.about("");
         let connection = Connection::open(address, self.client.connection_config()).await?;
         let response = connection.call(&request, Duration::ZERO).await?;
         ClientError::check(response.error_code, || format!("the broker at {address}"), response.error_message)?;
@@ -69,7 +67,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond.
     pub async fn metadata_lag(&self, node: NodeId) -> Result<Option<MetadataLag>> {
-        self.health_report(node, KIND_METADATA_LAG, Duration::ZERO).await
+        self.health_report(node, Question::MetadataLag, Duration::ZERO).await
     }
 
     /// The configuration, metrics and recent log entries of a broker's node, as JSON for people. Its fields may change.
@@ -77,7 +75,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond, or denies the request.
     pub async fn diagnostics(&self, node: NodeId) -> Result<Option<String>> {
-        self.health_report(node, KIND_DIAGNOSTICS, Duration::ZERO).await
+        self.health_report(node, Question::Diagnostics, Duration::ZERO).await
     }
 
     /// The open ports and the certificates of a broker's node.
@@ -85,7 +83,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond.
     pub async fn exposure(&self, node: NodeId) -> Result<Option<ExposureReport>> {
-        self.health_report(node, exposure::INSPECT_KIND, Duration::ZERO).await
+        self.health_report(node, Question::Exposure, Duration::ZERO).await
     }
 
     /// The nodes that do not trust their wall clocks, as far as a broker knows.
@@ -93,7 +91,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond.
     pub async fn clocks(&self, node: NodeId) -> Result<Option<ClockReport>> {
-        self.health_report(node, clocks::INSPECT_KIND, Duration::ZERO).await
+        self.health_report(node, Question::Clocks, Duration::ZERO).await
     }
 
     /// A broker's uploads, and its problems with the cluster's bucket.
@@ -101,7 +99,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond.
     pub async fn bucket_health(&self, node: NodeId) -> Result<Option<BucketHealth>> {
-        self.health_report(node, KIND_BUCKET, Duration::ZERO).await
+        self.health_report(node, Question::BucketHealth, Duration::ZERO).await
     }
 
     /// What the bucket saves on the broker's disks. Empty for a broker of an earlier version.
@@ -110,7 +108,7 @@ impl Admin {
     /// The broker does not respond.
     #[doc(hidden)]
     pub async fn tiered_space(&self, node: NodeId) -> Result<TieredSpace> {
-        Ok(self.health_report(node, KIND_SPACE, Duration::ZERO).await?.unwrap_or_default())
+        Ok(self.health_report(node, Question::TieredSpace, Duration::ZERO).await?.unwrap_or_default())
     }
 
     /// Where the records of `topic` lie, for each partition that the broker leads. Empty if the topic is not tiered.
@@ -118,7 +116,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond, or denies the request.
     pub async fn partition_tiers(&self, node: NodeId, topic: &str) -> Result<Vec<PartitionTier>> {
-        let request = InspectRequest { kind: KIND_TIERS, subject: topic.to_owned() };
+        let request = Question::Tiers.about(topic);
         Ok(self.optional_report(node, &request, Duration::ZERO).await?.unwrap_or_default())
     }
 
@@ -127,13 +125,18 @@ impl Admin {
     /// # Errors
     /// The broker has no such directory, or its partition has no leader.
     pub async fn delete_stray(&self, node: NodeId, name: &str) -> Result<()> {
-        let request = InspectRequest { kind: KIND_DELETE_STRAY, subject: name.to_owned() };
+        let request = Question::DeleteStray.about(name);
         let response = self.client.call_node(node, Lane::Control, &request, Duration::ZERO).await?;
         ClientError::check(response.error_code, || format!("broker {node}"), response.error_message)
     }
 
-    async fn health_report<T: DeserializeOwned>(&self, node: NodeId, kind: i8, extra: Duration) -> Result<Option<T>> {
-        self.optional_report(node, &InspectRequest { kind, subject: String::new() }, extra).await
+    async fn health_report<T: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        question: Question,
+        extra: Duration,
+    ) -> Result<Option<T>> {
+        self.optional_report(node, &question.about(""), extra).await
     }
 
     pub(super) async fn optional_report<T: DeserializeOwned>(

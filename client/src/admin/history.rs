@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use thalweg_model::NodeId;
-use thalweg_wire::history::{GroupLag, KIND_LAG_HISTORY, KIND_LAGS, KIND_THROUGHPUT, ThroughputSample};
-use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::Question;
+use thalweg_wire::history::{GroupLag, ThroughputSample};
 
 use super::Admin;
 use super::inspect::read;
@@ -19,7 +19,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond, denies the request, or keeps no history.
     pub async fn throughput_history(&self, node: NodeId) -> Result<Vec<ThroughputSample>> {
-        self.history(node, KIND_THROUGHPUT, "").await
+        self.history(node, Question::Throughput, "").await
     }
 
     /// By Unix time in milliseconds. A broker starts to sample lag at the first request for it.
@@ -27,7 +27,7 @@ impl Admin {
     /// # Errors
     /// As [`Admin::throughput_history`].
     pub async fn lag_history(&self, node: NodeId, group_id: &str) -> Result<BTreeMap<i64, GroupLag>> {
-        self.history(node, KIND_LAG_HISTORY, group_id).await
+        self.history(node, Question::LagHistory, group_id).await
     }
 
     /// By group; at most a few seconds old.
@@ -35,11 +35,11 @@ impl Admin {
     /// # Errors
     /// As [`Admin::throughput_history`].
     pub async fn group_lags(&self, node: NodeId) -> Result<BTreeMap<String, GroupLag>> {
-        self.history(node, KIND_LAGS, "").await
+        self.history(node, Question::Lags, "").await
     }
 
-    async fn history<T: DeserializeOwned>(&self, node: NodeId, kind: i8, subject: &str) -> Result<T> {
-        let request = InspectRequest { kind, subject: subject.to_owned() };
+    async fn history<T: DeserializeOwned>(&self, node: NodeId, question: Question, subject: &str) -> Result<T> {
+        let request = question.about(subject);
         let response = self.client.call_node(node, Lane::Control, &request, Duration::ZERO).await?;
         ClientError::check(response.error_code, || format!("broker {node}"), response.error_message)?;
         read(node, &response.document)

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use thalweg_model::NodeId;
-use thalweg_wire::inspect::{GroupReport, InspectKind, NodeReport, TopicReport, TrafficReport};
-use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::Question;
+use thalweg_wire::inspect::{GroupReport, NodeReport, TopicReport, TrafficReport};
 use thalweg_wire::placement::{Order, PlacementReport};
 
 use super::Admin;
@@ -21,7 +21,7 @@ impl Admin {
             .client
             .retrying(|| async {
                 let node = self.client.find_group_coordinator(group_id).await?;
-                Ok((node, self.inspect(node, InspectKind::Group, group_id).await?))
+                Ok((node, self.inspect(node, Question::Group, group_id, format!("group {group_id}")).await?))
             })
             .await?;
         read(node, &document)
@@ -36,7 +36,7 @@ impl Admin {
         let leaders: std::collections::BTreeSet<NodeId> = info.partitions.iter().filter_map(|p| p.leader).collect();
         let mut sum = TopicReport::default();
         for node in leaders {
-            let document = self.inspect(node, InspectKind::Topic, topic).await?;
+            let document = self.inspect(node, Question::Topic, topic, format!("topic {topic}")).await?;
             let part: TopicReport = read(node, &document)?;
             sum.partitions.extend(part.partitions);
             sum.left_out_count += part.left_out_count;
@@ -50,7 +50,7 @@ impl Admin {
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; the broker does not answer.
     pub async fn explain_broker(&self, node: NodeId) -> Result<NodeReport> {
-        let document = self.inspect(node, InspectKind::Node, "").await?;
+        let document = self.inspect(node, Question::Node, "", format!("broker {node}")).await?;
         read(node, &document)
     }
 
@@ -59,7 +59,7 @@ impl Admin {
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; the broker does not answer, or is too old to measure it.
     pub async fn traffic(&self, node: NodeId) -> Result<TrafficReport> {
-        let document = self.inspect(node, InspectKind::Traffic, "").await?;
+        let document = self.inspect(node, Question::Traffic, "", format!("broker {node}")).await?;
         read(node, &document)
     }
 
@@ -68,7 +68,7 @@ impl Admin {
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; no broker answers.
     pub async fn explain_any_broker(&self) -> Result<NodeReport> {
-        let request = InspectRequest { kind: InspectKind::Node.code(), subject: String::new() };
+        let request = Question::Node.about("");
         let answer = self.client.call_any(&request).await?;
         ClientError::check(answer.error_code, || "a broker".to_owned(), answer.error_message)?;
         read(NodeId::NONE, &answer.document)
@@ -79,7 +79,7 @@ impl Admin {
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; no broker answers.
     pub async fn placement(&self) -> Result<PlacementReport> {
-        let request = InspectRequest { kind: InspectKind::Placement.code(), subject: String::new() };
+        let request = Question::Placement.about("");
         let answer = self.client.call_any(&request).await?;
         ClientError::check(answer.error_code, || "a broker".to_owned(), answer.error_message)?;
         read(NodeId::NONE, &answer.document)
@@ -92,22 +92,16 @@ impl Admin {
     pub async fn order(&self, order: &Order) -> Result<()> {
         let subject = serde_json::to_string(order)
             .map_err(|error| ClientError::InvalidUse { what: error.to_string(), remedy: "report it".to_owned() })?;
-        let request = InspectRequest { kind: InspectKind::Order.code(), subject };
+        let request = Question::Order.about(subject);
         let answer = self.client.call_controller(&request, self.timeout()).await?;
         ClientError::check(answer.error_code, || "refused".to_owned(), answer.error_message)
     }
 
-    async fn inspect(&self, node: NodeId, kind: InspectKind, subject: &str) -> Result<String> {
-        let request = InspectRequest { kind: kind.code(), subject: subject.to_owned() };
+    /// `what` names the subject in an error.
+    async fn inspect(&self, node: NodeId, question: Question, subject: &str, what: String) -> Result<String> {
+        let request = question.about(subject);
         let answer = self.client.call_node(node, Lane::Control, &request, Duration::ZERO).await?;
-        let what = || match kind {
-            InspectKind::Group => format!("group {subject}"),
-            InspectKind::Topic => format!("topic {subject}"),
-            InspectKind::Node | InspectKind::Placement | InspectKind::Order | InspectKind::Traffic => {
-                format!("broker {node}")
-            }
-        };
-        ClientError::check(answer.error_code, what, answer.error_message)?;
+        ClientError::check(answer.error_code, || what, answer.error_message)?;
         Ok(answer.document)
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use thalweg_model::NodeId;
-use thalweg_wire::link::{KIND_LINK_ORDER, KIND_LINKS, KIND_TOPIC_LINK, LinkOrder, LinkReport, TopicLink};
-use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::Question;
+use thalweg_wire::link::{LinkOrder, LinkReport, TopicLink};
 
 use super::Admin;
 use super::inspect::read;
@@ -20,14 +20,14 @@ impl Admin {
     /// # Errors
     /// The broker does not respond, or denies the request.
     pub async fn link_reports(&self, node: NodeId, name: &str) -> Result<Vec<LinkReport>> {
-        let request = InspectRequest { kind: KIND_LINKS, subject: name.to_owned() };
+        let request = Question::Links.about(name);
         Ok(self.optional_report(node, &request, Duration::ZERO).await?.unwrap_or_default())
     }
 
     /// # Errors
     /// As [`Admin::link_reports`].
     pub async fn topic_link(&self, node: NodeId, topic: &str) -> Result<Option<TopicLink>> {
-        let request = InspectRequest { kind: KIND_TOPIC_LINK, subject: topic.to_owned() };
+        let request = Question::TopicLink.about(topic);
         Ok(self.optional_report(node, &request, Duration::ZERO).await?.flatten())
     }
 
@@ -36,7 +36,7 @@ impl Admin {
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; the order is refused.
     pub async fn order_link<T: DeserializeOwned>(&self, node: Option<NodeId>, order: &LinkOrder) -> Result<T> {
-        let request = InspectRequest { kind: KIND_LINK_ORDER, subject: json!(order).to_string() };
+        let request = Question::LinkOrder.about(json!(order).to_string());
         let reads_source = matches!(order, LinkOrder::Create { .. } | LinkOrder::Update { login: Some(_), .. });
         let extra = if reads_source { SOURCE_TIME_MAX } else { self.timeout() };
         let response = match node {

@@ -5,9 +5,9 @@ use std::ops::Range;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use thalweg_model::{NodeId, Offset, TopicPartition};
-use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::Question;
 use thalweg_wire::replicas::{
-    AutomaticPlan, INSPECT_KIND, ReplicaChecksum, ReplicaExtent, ReplicaProblem, ReplicaProducers, ReplicaRequest,
+    AutomaticPlan, ReplicaChecksum, ReplicaExtent, ReplicaProblem, ReplicaProducers, ReplicaRequest,
 };
 
 use super::Admin;
@@ -93,7 +93,7 @@ impl Admin {
     }
 
     async fn call_replica<T: DeserializeOwned>(&self, node: NodeId, request: ReplicaRequest) -> Result<T> {
-        let request = InspectRequest { kind: INSPECT_KIND, subject: json!(request).to_string() };
+        let request = Question::Replicas.about(json!(request).to_string());
         let response = self.client.call_node(node, Lane::Control, &request, std::time::Duration::ZERO).await?;
         ClientError::check(response.error_code, || format!("broker {node}"), response.error_message)?;
         super::inspect::read(node, &response.document)

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_model::ErrorCode;
-use thalweg_wire::api::ApiKey;
+use thalweg_wire::api::Api;
 use thalweg_wire::codec::{Message, Reader, Request, Structure};
 use thalweg_wire::frame::FrameDecoder;
-use thalweg_wire::header::{decode_response_header, encode_request};
+use thalweg_wire::header::{encode_request, read_response_header};
 use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -80,7 +80,7 @@ struct Pending {
 #[derive(Debug)]
 struct Waiting {
     correlation_id: i32,
-    key: ApiKey,
+    key: Api,
     version: i16,
     reply: oneshot::Sender<Result<Bytes>>,
     /// `None` for the requests of a login.
@@ -248,7 +248,7 @@ impl Shared {
         };
         let (frame, correlation_id) = self.frame(request, version)?;
         let (reply, receiver) = oneshot::channel();
-        let waiting = Waiting { correlation_id, key: R::KEY, version, reply, _permit: Some(permit) };
+        let waiting = Waiting { correlation_id, key: R::API, version, reply, _permit: Some(permit) };
         let sent = self.outgoing.send(Outgoing { frame, waiting: Some(waiting) }).await;
         sent.map_err(|_| self.closed_error())?;
         Ok(receiver)
@@ -314,7 +314,7 @@ async fn negotiate(shared: &Shared) -> Result<OfferedVersions> {
             return Ok(OfferedVersions::from_answer(&answer));
         }
         let offered = OfferedVersions::from_answer(&answer);
-        version = offered.highest_common(ApiKey::ApiVersions.code(), &(0..=API_VERSIONS_FIRST)).unwrap_or(0);
+        version = offered.highest_common(Api::ApiVersions.code(), &(0..=API_VERSIONS_FIRST)).unwrap_or(0);
     }
     let offered = OfferedVersions::default();
     let ours = ApiVersionsRequest::VERSIONS;
@@ -322,7 +322,7 @@ async fn negotiate(shared: &Shared) -> Result<OfferedVersions> {
         api: name,
         ours_min: *ours.start(),
         ours_max: *ours.end(),
-        theirs: offered.describe(ApiKey::ApiVersions.code()),
+        theirs: offered.describe(Api::ApiVersions.code()),
         address: shared.address.clone(),
     })
 }
@@ -372,7 +372,7 @@ async fn read_frame(read: &mut ReadHalf, address: &str, bytes_max: usize) -> Res
 /// Checks the header and strips it.
 fn body_of(frame: &Bytes, waiting: &Waiting, address: &str) -> Result<Bytes> {
     let what = waiting.key.name();
-    let (correlation_id, body) = decode_response_header(frame, waiting.key, waiting.version)
+    let (correlation_id, body) = read_response_header(frame, waiting.key, waiting.version)
         .map_err(|error| malformed(what, address, error.to_string()))?;
     if correlation_id != waiting.correlation_id {
         let detail = format!("it answers request {correlation_id}, due is {}", waiting.correlation_id);

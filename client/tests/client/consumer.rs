@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 
 use super::*;
 
-fn fetched(header: &RequestHeader, body: &Bytes, answer: impl Fn(i64) -> PartitionData) -> Reply {
+fn fetched(header: &Header, body: &Bytes, answer: impl Fn(i64) -> PartitionData) -> Reply {
     let asked = FetchRequest::decode_body(body, header.api_version).unwrap();
     let topic = &asked.topics[0];
     reply(
@@ -42,8 +42,8 @@ async fn a_consumer_rides_over_leader_changes() {
         ErrorCode::NotLeaderOrFollower,
         ErrorCode::OffsetNotAvailable,
     ]);
-    let fake = Fake::start(move |fake, header, body| match header.api_key {
-        ApiKey::Fetch => {
+    let fake = Fake::start(move |fake, header, body| match header.api {
+        Api::Fetch => {
             let code = errors.lock().unwrap().pop().unwrap_or(ErrorCode::None);
             fetched(header, body, |offset| PartitionData {
                 error_code: code as i16,
@@ -65,8 +65,8 @@ async fn a_consumer_rides_over_leader_changes() {
 
 #[tokio::test]
 async fn an_offset_outside_the_log_is_an_error_if_the_policy_is_none() {
-    let fake = Fake::start(|fake, header, body| match header.api_key {
-        ApiKey::Fetch => fetched(header, body, |_| PartitionData {
+    let fake = Fake::start(|fake, header, body| match header.api {
+        Api::Fetch => fetched(header, body, |_| PartitionData {
             error_code: ErrorCode::OffsetOutOfRange as i16,
             ..PartitionData::default()
         }),
@@ -86,8 +86,8 @@ async fn an_offset_outside_the_log_is_an_error_if_the_policy_is_none() {
 /// Goal: bits that flipped on the way are not handed to the application as records.
 #[tokio::test]
 async fn a_batch_with_a_wrong_checksum_is_an_error_that_names_its_offset() {
-    let fake = Fake::start(|fake, header, body| match header.api_key {
-        ApiKey::Fetch => fetched(header, body, |offset| {
+    let fake = Fake::start(|fake, header, body| match header.api {
+        Api::Fetch => fetched(header, body, |offset| {
             let mut batch = batch_at(offset).to_vec();
             *batch.last_mut().unwrap() ^= 1;
             PartitionData { high_watermark: 100, records: Some(batch.into()), ..PartitionData::default() }
@@ -110,8 +110,8 @@ async fn a_batch_with_a_wrong_checksum_is_an_error_that_names_its_offset() {
 #[tokio::test]
 async fn the_poll_that_discards_a_response_from_before_a_seek_starts_the_next_fetch() {
     let (sender, mut offsets) = tokio::sync::mpsc::unbounded_channel();
-    let fake = Fake::start(move |fake, header, body| match header.api_key {
-        ApiKey::Fetch => fetched(header, body, |offset| {
+    let fake = Fake::start(move |fake, header, body| match header.api {
+        Api::Fetch => fetched(header, body, |offset| {
             sender.send(offset).unwrap();
             PartitionData { high_watermark: 100, records: Some(batch_at(offset)), ..PartitionData::default() }
         }),

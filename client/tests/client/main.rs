@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use thalweg_client::{Acks, Client, ClientConfig, ClientError, Producer, ProducerConfig, ProducerRecord};
 use thalweg_model::{ErrorCode, Offset, TopicId};
-use thalweg_wire::api::ApiKey;
+use thalweg_wire::api::Api;
 use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::codec::Message;
-use thalweg_wire::header::{RequestHeader, decode_request_header, encode_response};
+use thalweg_wire::header::{Header, encode_response, read_request_header};
 use thalweg_wire::messages::api_versions::ApiVersion;
 use thalweg_wire::messages::metadata::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
 use thalweg_wire::messages::produce::{PartitionProduceResponse, TopicProduceResponse};
@@ -30,18 +30,18 @@ enum Reply {
     Close,
 }
 
-type Handler = dyn Fn(&Fake, &RequestHeader, &Bytes) -> Reply + Send + Sync;
+type Handler = dyn Fn(&Fake, &Header, &Bytes) -> Reply + Send + Sync;
 
 /// A listener that answers ApiVersions, Metadata and InitProducerId by itself and leaves the rest to a handler.
 struct Fake {
     address: String,
     port: i32,
-    requests: Mutex<Vec<(ApiKey, i16)>>,
+    requests: Mutex<Vec<(Api, i16)>>,
     handler: Box<Handler>,
 }
 
 impl Fake {
-    async fn start(handler: impl Fn(&Fake, &RequestHeader, &Bytes) -> Reply + Send + Sync + 'static) -> Arc<Fake> {
+    async fn start(handler: impl Fn(&Fake, &Header, &Bytes) -> Reply + Send + Sync + 'static) -> Arc<Fake> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let fake = Arc::new(Fake {
@@ -65,15 +65,15 @@ impl Fake {
         config
     }
 
-    fn count(&self, key: ApiKey) -> usize {
+    fn count(&self, key: Api) -> usize {
         self.requests.lock().unwrap().iter().filter(|(found, _)| *found == key).count()
     }
 
-    fn default_reply(&self, header: &RequestHeader, body: &Bytes) -> Reply {
-        match header.api_key {
-            ApiKey::ApiVersions => reply(header, &versions()),
-            ApiKey::Metadata => reply(header, &self.metadata(header, body)),
-            ApiKey::InitProducerId => {
+    fn default_reply(&self, header: &Header, body: &Bytes) -> Reply {
+        match header.api {
+            Api::ApiVersions => reply(header, &versions()),
+            Api::Metadata => reply(header, &self.metadata(header, body)),
+            Api::InitProducerId => {
                 reply(header, &InitProducerIdResponse { producer_id: 9, ..InitProducerIdResponse::default() })
             }
             _ => Reply::Close,
@@ -81,7 +81,7 @@ impl Fake {
     }
 
     /// Every topic exists, with one partition, which we lead.
-    fn metadata(&self, header: &RequestHeader, body: &Bytes) -> MetadataResponse {
+    fn metadata(&self, header: &Header, body: &Bytes) -> MetadataResponse {
         let asked = MetadataRequest::decode_body(body, header.api_version).unwrap();
         let topic = |name: String| MetadataResponseTopic {
             name: Some(name),
@@ -110,8 +110,8 @@ async fn serve(fake: Arc<Fake>, mut stream: TcpStream) {
         if stream.read_exact(&mut frame).await.is_err() {
             return;
         }
-        let Ok((header, body)) = decode_request_header(&frame.into()) else { return };
-        fake.requests.lock().unwrap().push((header.api_key, header.api_version));
+        let Ok((header, body)) = read_request_header(&frame.into()) else { return };
+        fake.requests.lock().unwrap().push((header.api, header.api_version));
         match (fake.handler)(&fake, &header, &body) {
             Reply::Frame(answer) => stream.write_all(&answer).await.unwrap_or(()),
             Reply::Nothing => {}
@@ -121,25 +121,25 @@ async fn serve(fake: Arc<Fake>, mut stream: TcpStream) {
 }
 
 fn versions() -> ApiVersionsResponse {
-    let served = ApiKey::ALL.iter().filter_map(|key| Some((*key, key.advertised_versions()?)));
+    let served = Api::ALL.iter().map(|key| (*key, key.advertised_versions()));
     let api_keys = served
         .map(|(key, range)| ApiVersion { api_key: key.code(), min_version: *range.start(), max_version: *range.end() })
         .collect();
     ApiVersionsResponse { api_keys, ..ApiVersionsResponse::default() }
 }
 
-fn reply(header: &RequestHeader, response: &impl Message) -> Reply {
+fn reply(header: &Header, response: &impl Message) -> Reply {
     reply_in(header, header.api_version, response)
 }
 
-fn reply_in(header: &RequestHeader, version: i16, response: &impl Message) -> Reply {
+fn reply_in(header: &Header, version: i16, response: &impl Message) -> Reply {
     let mut out = BytesMut::new();
     encode_response(&mut out, version, header.correlation_id, response).unwrap();
     Reply::Frame(out)
 }
 
 /// The answer to a produce of one partition, whose first record got `base_offset`.
-fn produced(header: &RequestHeader, body: &Bytes, code: ErrorCode, base_offset: i64) -> Reply {
+fn produced(header: &Header, body: &Bytes, code: ErrorCode, base_offset: i64) -> Reply {
     let asked = ProduceRequest::decode_body(body, header.api_version).unwrap();
     let topic = &asked.topic_data[0];
     let partition = PartitionProduceResponse {
@@ -161,7 +161,7 @@ fn produced(header: &RequestHeader, body: &Bytes, code: ErrorCode, base_offset: 
     )
 }
 
-fn batch_of(header: &RequestHeader, body: &Bytes) -> BatchHeader {
+fn batch_of(header: &Header, body: &Bytes) -> BatchHeader {
     let asked = ProduceRequest::decode_body(body, header.api_version).unwrap();
     BatchHeader::read(asked.topic_data[0].partition_data[0].records.as_ref().unwrap()).unwrap()
 }
@@ -170,8 +170,8 @@ fn batch_of(header: &RequestHeader, body: &Bytes) -> BatchHeader {
 #[tokio::test]
 async fn a_broker_that_does_not_know_our_api_versions_is_asked_again_in_its_own() {
     let fake = Fake::start(|fake, header, body| {
-        if header.api_key == ApiKey::ApiVersions && header.api_version > 2 {
-            let offered = ApiVersion { api_key: ApiKey::ApiVersions.code(), min_version: 0, max_version: 2 };
+        if header.api == Api::ApiVersions && header.api_version > 2 {
+            let offered = ApiVersion { api_key: Api::ApiVersions.code(), min_version: 0, max_version: 2 };
             return reply_in(
                 header,
                 0,
@@ -187,16 +187,16 @@ async fn a_broker_that_does_not_know_our_api_versions_is_asked_again_in_its_own(
     .await;
     Client::connect(fake.config()).await.unwrap();
     let asked: Vec<i16> =
-        fake.requests.lock().unwrap().iter().filter(|r| r.0 == ApiKey::ApiVersions).map(|r| r.1).collect();
+        fake.requests.lock().unwrap().iter().filter(|r| r.0 == Api::ApiVersions).map(|r| r.1).collect();
     assert_eq!(asked, [4, 2]);
 }
 
 #[tokio::test]
 async fn an_api_that_the_broker_lacks_is_named_with_both_ranges() {
-    let fake = Fake::start(|fake, header, body| match header.api_key {
-        ApiKey::ApiVersions => {
+    let fake = Fake::start(|fake, header, body| match header.api {
+        Api::ApiVersions => {
             let mut offered = versions();
-            offered.api_keys.retain(|api| api.api_key != ApiKey::ListGroups.code());
+            offered.api_keys.retain(|api| api.api_key != Api::ListGroups.code());
             reply(header, &offered)
         }
         _ => fake.default_reply(header, body),
@@ -257,8 +257,8 @@ async fn the_second_bootstrap_address_is_tried_when_the_first_is_dead() {
 
 #[tokio::test]
 async fn a_broker_that_never_answers_is_given_up_after_the_request_timeout() {
-    let fake = Fake::start(|fake, header, body| match header.api_key {
-        ApiKey::ListGroups => Reply::Nothing,
+    let fake = Fake::start(|fake, header, body| match header.api {
+        Api::ListGroups => Reply::Nothing,
         _ => fake.default_reply(header, body),
     })
     .await;
@@ -284,7 +284,7 @@ async fn answers_that_are_lost_do_not_double_or_swap_records() {
     let log = Arc::new(Mutex::new(Log::default()));
     let broker_log = Arc::clone(&log);
     let fake = Fake::start(move |fake, header, body| {
-        if header.api_key != ApiKey::Produce {
+        if header.api != Api::Produce {
             return fake.default_reply(header, body);
         }
         let batch = batch_of(header, body);
@@ -324,18 +324,18 @@ async fn answers_that_are_lost_do_not_double_or_swap_records() {
 #[tokio::test]
 async fn a_moved_leader_is_looked_for_and_the_record_sent_again() {
     let refused = Mutex::new(false);
-    let fake = Fake::start(move |fake, header, body| match header.api_key {
-        ApiKey::Produce if !std::mem::replace(&mut *refused.lock().unwrap(), true) => {
+    let fake = Fake::start(move |fake, header, body| match header.api {
+        Api::Produce if !std::mem::replace(&mut *refused.lock().unwrap(), true) => {
             produced(header, body, ErrorCode::NotLeaderOrFollower, -1)
         }
-        ApiKey::Produce => produced(header, body, ErrorCode::None, 5),
+        Api::Produce => produced(header, body, ErrorCode::None, 5),
         _ => fake.default_reply(header, body),
     })
     .await;
     let client = Client::connect(fake.config()).await.unwrap();
     let producer = Producer::new(&client, ProducerConfig::default()).unwrap();
     producer.send(ProducerRecord::new("t").value("v")).await.unwrap().wait().await.unwrap();
-    let before = fake.count(ApiKey::Metadata);
+    let before = fake.count(Api::Metadata);
     assert!(before >= 3, "connect, topic, and again after the error; {before}");
 }
 
@@ -343,9 +343,9 @@ async fn a_moved_leader_is_looked_for_and_the_record_sent_again() {
 /// only the second knows who leads; the client's first address is the other's.
 #[tokio::test]
 async fn who_does_not_know_the_leader_is_not_asked_again_while_another_does() {
-    let knows = Fake::start(|fake, header, body| match header.api_key {
-        ApiKey::Produce => produced(header, body, ErrorCode::None, 5),
-        ApiKey::Metadata => {
+    let knows = Fake::start(|fake, header, body| match header.api {
+        Api::Produce => produced(header, body, ErrorCode::None, 5),
+        Api::Metadata => {
             let mut metadata = fake.metadata(header, body);
             metadata.brokers[0].node_id = 2;
             for partition in metadata.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
@@ -358,7 +358,7 @@ async fn who_does_not_know_the_leader_is_not_asked_again_while_another_does() {
     .await;
     let port = knows.port;
     let cut_off = Fake::start(move |fake, header, body| {
-        if header.api_key != ApiKey::Metadata {
+        if header.api != Api::Metadata {
             return fake.default_reply(header, body);
         }
         let mut metadata = fake.metadata(header, body);
@@ -378,15 +378,15 @@ async fn who_does_not_know_the_leader_is_not_asked_again_while_another_does() {
 /// Goal: a client's view of the cluster does not go back in time. Method: listing groups connects it to both brokers.
 #[tokio::test]
 async fn metadata_comes_from_one_broker_although_others_are_connected() {
-    let second = Fake::start(|fake, header, body| match header.api_key {
-        ApiKey::ListGroups => reply(header, &ListGroupsResponse::default()),
+    let second = Fake::start(|fake, header, body| match header.api {
+        Api::ListGroups => reply(header, &ListGroupsResponse::default()),
         _ => fake.default_reply(header, body),
     })
     .await;
     let port = second.port;
-    let first = Fake::start(move |fake, header, body| match header.api_key {
-        ApiKey::ListGroups => reply(header, &ListGroupsResponse::default()),
-        ApiKey::Metadata => {
+    let first = Fake::start(move |fake, header, body| match header.api {
+        Api::ListGroups => reply(header, &ListGroupsResponse::default()),
+        Api::Metadata => {
             let mut metadata = fake.metadata(header, body);
             metadata.brokers.push(MetadataResponseBroker { node_id: 2, port, ..metadata.brokers[0].clone() });
             reply(header, &metadata)
@@ -399,13 +399,13 @@ async fn metadata_comes_from_one_broker_although_others_are_connected() {
     for _ in 0..30 {
         client.fetch_brokers().await.unwrap();
     }
-    assert_eq!((second.count(ApiKey::ListGroups), second.count(ApiKey::Metadata)), (1, 0));
+    assert_eq!((second.count(Api::ListGroups), second.count(Api::Metadata)), (1, 0));
 }
 
 #[tokio::test]
 async fn without_acks_nothing_is_waited_for() {
-    let fake = Fake::start(|fake, header, body| match header.api_key {
-        ApiKey::Produce => Reply::Nothing,
+    let fake = Fake::start(|fake, header, body| match header.api {
+        Api::Produce => Reply::Nothing,
         _ => fake.default_reply(header, body),
     })
     .await;
@@ -419,8 +419,8 @@ async fn without_acks_nothing_is_waited_for() {
 /// Goal: a full buffer holds the sender back and then says why. Method: the broker never answers a produce.
 #[tokio::test]
 async fn a_full_buffer_is_an_error_that_names_the_limit() {
-    let fake = Fake::start(|fake, header, body| match header.api_key {
-        ApiKey::Produce => Reply::Nothing,
+    let fake = Fake::start(|fake, header, body| match header.api {
+        Api::Produce => Reply::Nothing,
         _ => fake.default_reply(header, body),
     })
     .await;

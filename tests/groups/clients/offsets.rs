@@ -66,6 +66,6 @@ async fn a_client_that_expects_another_node_must_bootstrap_again() {
 fn call<R: Request>(fixture: &Fixture, version: i16, request: &R) -> R::Response {
     let (mut conn, mut body) = (fixture.node.conn(), bytes::BytesMut::new());
     request.encode(&mut body, version).unwrap();
-    let id = conn.send_parts(R::KEY.code(), version, R::KEY.request_header_version(version), &body);
-    R::Response::decode_body(&conn.receive_body(R::KEY.response_header_version(version), id), version).unwrap()
+    let id = conn.send_parts(R::API.code(), version, R::API.request_header_version(version), &body);
+    R::Response::decode_body(&conn.receive_body(R::API.response_header_version(version), id), version).unwrap()
 }

@@ -4,8 +4,7 @@ use bytes::{Buf, BufMut};
 use serde_json::{Map, Value, json};
 use thalweg_model::limits::STRING_BYTES_MAX;
 use thalweg_wire::codec::{FieldSpec, Kind};
-
-use crate::large_requests::api::Api;
+use thalweg_wire::{Api, messages};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Inflation {
@@ -38,16 +37,10 @@ pub struct Encoder<'a> {
 
 impl<'a> Encoder<'a> {
     /// A field that `request` lacks is 0, empty or null, and an array that it lacks has one such element if it is inflated.
-    pub fn request(
-        key: impl Into<Api>,
-        version: i16,
-        request: &Value,
-        target: Option<(&'a str, Inflation)>,
-    ) -> Encoder<'a> {
-        let key: Api = key.into();
+    pub fn request(key: Api, version: i16, request: &Value, target: Option<(&'a str, Inflation)>) -> Encoder<'a> {
         let is_flexible = key.is_flexible(version);
         let mut encoder = Encoder { out: Vec::new(), places: Vec::new(), version, is_flexible, target, variable: None };
-        encoder.structure("", &key.fields(true), request);
+        encoder.structure("", &message_fields(key, true), request);
         encoder
     }
 
@@ -224,11 +217,10 @@ pub struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    pub fn response(key: impl Into<Api>, version: i16, body: &'a [u8]) -> (Value, Decoder<'a>) {
-        let key: Api = key.into();
+    pub fn response(key: Api, version: i16, body: &'a [u8]) -> (Value, Decoder<'a>) {
         let is_flexible = key.is_flexible(version);
         let mut decoder = Decoder { rest: body, version, is_flexible, error_codes: Vec::new(), overlong: Vec::new() };
-        let value = decoder.structure(&key.fields(false));
+        let value = decoder.structure(&message_fields(key, false));
         assert!(decoder.rest.is_empty(), "the response to {key} has bytes after its last field");
         (value, decoder)
     }
@@ -292,6 +284,11 @@ impl<'a> Decoder<'a> {
         self.rest = rest;
         taken
     }
+}
+
+fn message_fields(api: Api, is_request: bool) -> Vec<FieldSpec> {
+    let spec = messages::specs().into_iter().find(|spec| spec.api == api && spec.is_request == is_request);
+    (spec.unwrap().fields)()
 }
 
 /// Room for an element's number at the end of its name.

@@ -2,7 +2,6 @@
 //!
 //! The tests walk the API table and inflate each field of each request in turn. docs/TESTING.md has the rules.
 
-mod api;
 mod codec;
 mod samples;
 mod server;
@@ -13,9 +12,8 @@ use std::time::Duration;
 
 use serde_json::json;
 use thalweg_model::limits::STRING_BYTES_MAX;
-use thalweg_wire::ApiKey;
+use thalweg_wire::Api;
 
-use crate::large_requests::api::Api;
 use crate::large_requests::codec::{Decoder, Encoder, Inflation};
 use crate::large_requests::samples::samples;
 use crate::large_requests::server::{Fault, Reply, Server};
@@ -25,7 +23,7 @@ fn every_string_is_served_or_refused_and_whatever_is_stored_can_be_listed() {
     let mut servers = [Server::start(10)];
     let (unit, mut findings) = (cost_unit(&mut servers[0]), Vec::new());
     for key in apis() {
-        let (oldest, newest) = key.versions().into_inner();
+        let (oldest, newest) = key.accepted_versions().into_inner();
         let mut lengths = vec![(oldest, STRING_BYTES_MAX), (newest, STRING_BYTES_MAX)];
         lengths.extend(key.is_flexible(newest).then_some((newest, scale() << 20)));
         lengths.dedup();
@@ -56,7 +54,7 @@ fn the_cost_of_every_array_is_linear() {
     let mut servers = [Server::start(10), Server::start(20_000)];
     let (unit, mut findings) = (cost_unit(&mut servers[0]), Vec::new());
     for key in apis() {
-        for case in cases(key, *key.versions().end(), true, &mut servers[0]) {
+        for case in cases(key, *key.accepted_versions().end(), true, &mut servers[0]) {
             let count = case.element_count * scale();
             // A listing costs more in a large cluster, whatever the request has. This comes first, because the work for an
             // inflated request can go on after its response.
@@ -137,7 +135,7 @@ fn cases(key: Api, version: i16, of_arrays: bool, server: &mut Server) -> Vec<Ca
 
 /// A sample that is refused early for another reason would test nothing.
 fn invalid_samples(key: Api, server: &mut Server) -> Vec<String> {
-    let version = *key.versions().end();
+    let version = *key.accepted_versions().end();
     let invalid = samples(key, server).into_iter().filter_map(|sample| {
         let body = Encoder::request(key, version, &sample.request, None).out;
         let Ok((Reply::Body(body), _)) = server.measure(key, version, &body, Duration::MAX) else {
@@ -153,8 +151,8 @@ fn invalid_samples(key: Api, server: &mut Server) -> Vec<String> {
 /// The CPU time of a long request that is known to be linear. It stands for the speed of the machine and of the build.
 fn cost_unit(server: &mut Server) -> Duration {
     let target = Some(("/topics", Inflation::Distinct(100_000)));
-    let body = Encoder::request(ApiKey::Metadata, 4, &json!({"topics": [{"name": "unknown"}]}), target).out;
-    let Ok((Reply::Body(_), cost)) = server.measure(ApiKey::Metadata, 4, &body, Duration::MAX) else {
+    let body = Encoder::request(Api::Metadata, 4, &json!({"topics": [{"name": "unknown"}]}), target).out;
+    let Ok((Reply::Body(_), cost)) = server.measure(Api::Metadata, 4, &body, Duration::MAX) else {
         panic!("Metadata of 100,000 topics is refused");
     };
     assert!(cost > Duration::ZERO, "the kernel does not report CPU time in /proc/PID/task/TID/schedstat");
@@ -172,8 +170,8 @@ fn finish(servers: impl IntoIterator<Item = Server>, mut findings: Vec<String>) 
 
 fn apis() -> impl Iterator<Item = Api> {
     let only = env::var("WALK_API").ok();
-    assert!(only.as_ref().is_none_or(|name| Api::served().any(|key| key.to_string() == *name)), "no such API");
-    Api::served().filter(move |key| only.as_ref().is_none_or(|name| key.to_string() == *name))
+    assert!(only.as_ref().is_none_or(|name| Api::ALL.iter().any(|key| key.to_string() == *name)), "no such API");
+    Api::ALL.iter().copied().filter(move |key| only.as_ref().is_none_or(|name| key.to_string() == *name))
 }
 
 fn scale() -> usize {

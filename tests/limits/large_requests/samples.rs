@@ -3,10 +3,8 @@
 use serde_json::{Value, json};
 use thalweg_model::TopicId;
 use thalweg_tests::Batch;
-use thalweg_wire::ApiKey::{self, *};
-use thalweg_wire::ExtendedApiKey::{self, StreamsGroupDescribe, StreamsGroupHeartbeat};
+use thalweg_wire::Api::{self, *};
 
-use crate::large_requests::api::Api;
 use crate::large_requests::server::Server;
 
 pub struct Sample {
@@ -33,32 +31,7 @@ impl Sample {
     }
 }
 
-pub fn samples(api: Api, server: &mut Server) -> Vec<Sample> {
-    match api.extended {
-        Some(key) => vec![extended_sample(key, server)],
-        None => released_samples(api.key, server),
-    }
-}
-
-fn extended_sample(key: ExtendedApiKey, server: &mut Server) -> Sample {
-    let name = server.new_name();
-    // One source topic is missing, so that no internal topic is created.
-    let subtopology = json!({"source_topics": ["missing"], "state_changelog_topics": [{"name": "log"}]});
-    let joining = json!({
-        "group_id": name, "member_id": "m", "rebalance_timeout_ms": 900_000, "topology": {"subtopologies": [subtopology]},
-        "active_tasks": [], "standby_tasks": [], "warmup_tasks": [],
-    });
-    Sample::new(match key {
-        StreamsGroupHeartbeat => joining,
-        StreamsGroupDescribe => {
-            server.ok(StreamsGroupHeartbeat, joining);
-            json!({"group_ids": [name]})
-        }
-        _ => panic!("{key} has no sample"),
-    })
-}
-
-fn released_samples(key: ApiKey, server: &mut Server) -> Vec<Sample> {
+pub fn samples(key: Api, server: &mut Server) -> Vec<Sample> {
     let (name, id) = (server.new_name(), server.topic_id.clone());
     let offsets = json!([{"name": "t", "topic_id": id, "partitions": [{"committed_metadata": "m"}]}]);
     let new = Sample::new;
@@ -234,6 +207,11 @@ fn released_samples(key: ApiKey, server: &mut Server) -> Vec<Sample> {
             server.ok(AlterShareGroupOffsets, share_offsets(&name));
             new(json!({"group_id": name, "topics": [{"topic_name": "t"}]}))
         }
+        StreamsGroupHeartbeat => new(streams_join(&name)),
+        StreamsGroupDescribe => {
+            server.ok(StreamsGroupHeartbeat, streams_join(&name));
+            new(json!({"group_ids": [name]}))
+        }
         Inspect => return questions(&id),
     };
     vec![sample]
@@ -283,7 +261,7 @@ fn questions(topic_id: &Value) -> Vec<Sample> {
 }
 
 /// In the oldest versions that list everything.
-pub fn listings() -> [(ApiKey, i16, Value); 9] {
+pub fn listings() -> [(Api, i16, Value); 9] {
     let resources =
         [(2, "t"), (4, ""), (32, GROUP)].map(|(kind, name)| json!({"resource_type": kind, "resource_name": name}));
     [
@@ -297,6 +275,15 @@ pub fn listings() -> [(ApiKey, i16, Value); 9] {
         (ListConfigResources, 1, json!({})),
         (ListTransactions, 0, json!({})),
     ]
+}
+
+/// One source topic is missing, so that no internal topic is created.
+fn streams_join(group_id: &str) -> Value {
+    let subtopology = json!({"source_topics": ["missing"], "state_changelog_topics": [{"name": "log"}]});
+    json!({
+        "group_id": group_id, "member_id": "m", "rebalance_timeout_ms": 900_000, "topology": {"subtopologies": [subtopology]},
+        "active_tasks": [], "standby_tasks": [], "warmup_tasks": [],
+    })
 }
 
 pub fn acl(name: &str) -> Value {

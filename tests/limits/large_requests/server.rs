@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use thalweg_tests::Node;
-use thalweg_wire::ApiKey::*;
+use thalweg_wire::Api::{self, *};
 
-use crate::large_requests::api::Api;
 use crate::large_requests::codec::{Decoder, Encoder};
 use crate::large_requests::samples;
 
@@ -92,9 +91,8 @@ impl Server {
     }
 
     /// Sends a request in its newest version, and requires that it succeeds.
-    pub fn ok(&mut self, key: impl Into<Api>, request: Value) -> Value {
-        let key: Api = key.into();
-        let version = *key.versions().end();
+    pub fn ok(&mut self, key: Api, request: Value) -> Value {
+        let version = *key.accepted_versions().end();
         let body = Encoder::request(key, version, &request, None).out;
         let Ok(Reply::Body(body)) = self.exchange(key, version, &body, |_| false) else { panic!("{key}: no response") };
         let (response, decoder) = Decoder::response(key, version, &body);
@@ -105,7 +103,7 @@ impl Server {
     /// Returns the CPU time that the node used too. Gives up once that exceeds `cpu_max`.
     pub fn measure(
         &mut self,
-        key: impl Into<Api>,
+        key: Api,
         version: i16,
         body: &[u8],
         cpu_max: Duration,
@@ -131,15 +129,14 @@ impl Server {
 
     fn exchange(
         &mut self,
-        key: impl Into<Api>,
+        key: Api,
         version: i16,
         body: &[u8],
         gives_up: impl Fn(&Server) -> bool,
     ) -> Result<Reply, Fault> {
-        let key: Api = key.into();
         self.stream.write_all(&frame(key, version, body)).unwrap();
         if let Some(mut frame) = self.receive(gives_up)? {
-            return Ok(Reply::Body(frame.split_off(4 + key.key.response_header_version(version) as usize)));
+            return Ok(Reply::Body(frame.split_off(4 + key.response_header_version(version) as usize)));
         }
         assert!(self.node.is_alive(), "{key} has ended the node");
         self.reconnect();
@@ -225,8 +222,7 @@ fn connect(node: &Node) -> TcpStream {
 }
 
 /// Without a client id.
-fn frame(key: impl Into<Api>, version: i16, body: &[u8]) -> Vec<u8> {
-    let key: Api = key.into();
+fn frame(key: Api, version: i16, body: &[u8]) -> Vec<u8> {
     let tags: &[u8] = if key.is_flexible(version) { &[0] } else { &[] };
     let length = (10 + tags.len() + body.len()) as u32;
     [

@@ -7,8 +7,7 @@
 //!         [versions, null versions, tag number] field: Type = default;
 //!     }
 //! }
-//! message! { Name: ApiKey, versions, flexible first; { fields } }
-//! message! { Name: extended ExtendedApiKey, flexible first; { fields } }
+//! message! { Name: Api, versions, flexible first; { fields } }
 //! ```
 //! `null` and `tag` are optional; so is the default, for which `Type::default()` stands. A type with null versions
 //! is an `Option`. A tagged field is tagged in all its versions.
@@ -179,25 +178,14 @@ macro_rules! structure {
 macro_rules! message {
     (
         $(#[$meta:meta])*
-        $name:ident: extended $key:ident, flexible $flexible:expr; { $($fields:tt)* }
-    ) => {
-        structure! { $(#[$meta])* $name { $($fields)* } }
-
-        impl $crate::codec::Message for $name {
-            const KEY: $crate::api::ApiKey = $crate::ExtendedApiKey::$key.carrier();
-            const EXTENDED_KEY: Option<$crate::ExtendedApiKey> = Some($crate::ExtendedApiKey::$key);
-            const VERSIONS: std::ops::RangeInclusive<i16> = $crate::ExtendedApiKey::$key.versions();
-            const FLEXIBLE_FROM: i16 = $flexible;
-        }
-    };
-    (
-        $(#[$meta:meta])*
         $name:ident: $key:ident, $versions:expr, flexible $flexible:expr; { $($fields:tt)* }
     ) => {
         structure! { $(#[$meta])* $name { $($fields)* } }
 
         impl $crate::codec::Message for $name {
-            const KEY: $crate::api::ApiKey = $crate::api::ApiKey::$key;
+            const API: $crate::Api = $crate::Api::$key;
+            const KEY: $crate::ApiKey = $crate::Api::$key.released_key();
+            const EXTENDED_KEY: Option<$crate::ExtendedApiKey> = $crate::Api::$key.extended_key();
             const VERSIONS: std::ops::RangeInclusive<i16> = $versions;
             const FLEXIBLE_FROM: i16 = $flexible;
         }

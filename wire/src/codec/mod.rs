@@ -29,11 +29,13 @@ use std::ops::RangeInclusive;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::api::ApiKey;
-use crate::extended_api::ExtendedApiKey;
+use crate::{Api, ApiKey, ExtendedApiKey};
 
 /// A request or response body: what follows the header in a frame.
 pub trait Message: Structure {
+    /// The message's API. The default serves implementations outside this crate.
+    #[doc(hidden)]
+    const API: Api = Api::of_released(Self::KEY, Self::EXTENDED_KEY);
     /// For a message with an [`Message::EXTENDED_KEY`], that key's carrier.
     const KEY: ApiKey;
     /// The message's own key, if [`ApiKey`] does not have it.
@@ -76,12 +78,12 @@ pub trait Message: Structure {
 
     /// The API's number on the wire.
     fn api_code() -> i16 {
-        Self::EXTENDED_KEY.map_or(Self::KEY.code(), ExtendedApiKey::code)
+        Self::API.code()
     }
 
     /// Kafka's name of the API.
     fn api_name() -> &'static str {
-        Self::EXTENDED_KEY.map_or(Self::KEY.name(), ExtendedApiKey::name)
+        Self::API.name()
     }
 
     fn is_flexible(version: i16) -> bool {

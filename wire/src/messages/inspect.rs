@@ -1,6 +1,6 @@
 //! Inspect (key 1000): Thalweg's own, for its command line. Kafka has no such API, and no Kafka client is told of it.
 //!
-//! `document` is JSON; `crate::inspect` has its shapes, by `kind`.
+//! `kind` is the code of a `crate::Question`, which says what `subject` and `document` hold.
 
 message! {
     InspectRequest: Inspect, 0..=0, flexible 0; {

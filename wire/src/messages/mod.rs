@@ -70,14 +70,15 @@ pub mod write_txn_markers;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::api::ApiKey;
+use crate::api::Api;
 use crate::codec::{DecodeError, EncodeError, FieldSpec, Message, Request, Structure};
-use crate::extended_api::ExtendedApiKey;
+pub use crate::compat::{MessageInfo, all, extended};
 
 /// One message as data: for tests, fuzzers and dumps that go over all of them.
+#[doc(hidden)]
 #[derive(Clone, Copy)]
-pub struct MessageInfo {
-    pub key: ApiKey,
+pub struct MessageSpec {
+    pub api: Api,
     pub name: &'static str,
     pub is_request: bool,
     pub version_min: i16,
@@ -92,7 +93,7 @@ pub struct MessageInfo {
     pub describe: fn(&Bytes, i16) -> Result<String, DecodeError>,
 }
 
-/// Why [`MessageInfo::transcode`] failed.
+/// Why a body cannot be read and written again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TranscodeError {
     #[error(transparent)]
@@ -101,9 +102,9 @@ pub enum TranscodeError {
     Encode(#[from] EncodeError),
 }
 
-fn info<M: Message + std::fmt::Debug>(name: &'static str, is_request: bool) -> MessageInfo {
-    MessageInfo {
-        key: M::KEY,
+fn info<M: Message + std::fmt::Debug>(name: &'static str, is_request: bool) -> MessageSpec {
+    MessageSpec {
+        api: M::API,
         name,
         is_request,
         version_min: *M::VERSIONS.start(),
@@ -130,8 +131,9 @@ macro_rules! apis {
             }
         )+
 
-        /// Every message of an [`ApiKey`], by key, request before response.
-        pub fn all() -> Vec<MessageInfo> {
+        /// Every message, by key, request before response.
+        #[doc(hidden)]
+        pub fn specs() -> Vec<MessageSpec> {
             vec![$(
                 info::<$request>(stringify!($request), true),
                 info::<$response>(stringify!($response), false),
@@ -200,33 +202,10 @@ apis! {
     share_group_describe: ShareGroupDescribeRequest => ShareGroupDescribeResponse;
     share_fetch: ShareFetchRequest => ShareFetchResponse;
     share_acknowledge: ShareAcknowledgeRequest => ShareAcknowledgeResponse;
+    streams_group_heartbeat: StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse;
+    streams_group_describe: StreamsGroupDescribeRequest => StreamsGroupDescribeResponse;
     describe_share_group_offsets: DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
     alter_share_group_offsets: AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
     delete_share_group_offsets: DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
     inspect: InspectRequest => InspectResponse;
-}
-
-macro_rules! extended_apis {
-    ($($key:ident $module:ident: $request:ident => $response:ident;)+) => {
-        $(
-            pub use $module::{$request, $response};
-
-            impl Request for $request {
-                type Response = $response;
-            }
-        )+
-
-        /// As [`all`], for the extended keys. [`MessageInfo::key`] is the carrier.
-        pub fn extended() -> Vec<(ExtendedApiKey, MessageInfo)> {
-            vec![$(
-                (ExtendedApiKey::$key, info::<$request>(stringify!($request), true)),
-                (ExtendedApiKey::$key, info::<$response>(stringify!($response), false)),
-            )+]
-        }
-    };
-}
-
-extended_apis! {
-    StreamsGroupHeartbeat streams_group_heartbeat: StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse;
-    StreamsGroupDescribe streams_group_describe: StreamsGroupDescribeRequest => StreamsGroupDescribeResponse;
 }

@@ -3,7 +3,7 @@
 use super::streams_group_heartbeat::{Endpoint, KeyValue, TaskIds, TaskOffset, TopicInfo};
 
 message! {
-    StreamsGroupDescribeRequest: extended StreamsGroupDescribe, flexible 0; {
+    StreamsGroupDescribeRequest: StreamsGroupDescribe, 0..=1, flexible 0; {
         [0..] group_ids: Vec<String>;
         [0..] include_authorized_operations: bool;
         [1..] include_topology_description: bool;
@@ -11,7 +11,7 @@ message! {
 }
 
 message! {
-    StreamsGroupDescribeResponse: extended StreamsGroupDescribe, flexible 0; {
+    StreamsGroupDescribeResponse: StreamsGroupDescribe, 0..=1, flexible 0; {
         [0..] throttle_time_ms: i32;
         [0..] groups: Vec<DescribedGroup>;
     }

@@ -1,7 +1,7 @@
 //! StreamsGroupHeartbeat (key 88): the one call of a Kafka Streams thread to its group (KIP-1071).
 
 message! {
-    StreamsGroupHeartbeatRequest: extended StreamsGroupHeartbeat, flexible 0; {
+    StreamsGroupHeartbeatRequest: StreamsGroupHeartbeat, 0..=1, flexible 0; {
         [0..] group_id: String;
         [0..] member_id: String;
         [0..] member_epoch: i32;
@@ -75,7 +75,7 @@ structure! {
 }
 
 message! {
-    StreamsGroupHeartbeatResponse: extended StreamsGroupHeartbeat, flexible 0; {
+    StreamsGroupHeartbeatResponse: StreamsGroupHeartbeat, 0..=1, flexible 0; {
         [0..] throttle_time_ms: i32;
         [0..] error_code: i16;
         [0.., null 0..] error_message: Option<String> = None;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use thalweg_wire::DecodeErrorKind;
-use thalweg_wire::messages::MessageInfo;
+use thalweg_wire::messages::{MessageSpec, specs};
 
 use crate::counting_allocator::peak_bytes;
 use crate::support::{Form, Random, every_version, sample};
@@ -12,7 +12,7 @@ fn bound(length: usize) -> usize {
 }
 
 /// Decodes and checks the bound; says whether decoding was stopped by it.
-fn decode(info: &MessageInfo, version: i16, body: Vec<u8>) -> bool {
+fn decode(info: &MessageSpec, version: i16, body: Vec<u8>) -> bool {
     let body = Bytes::from(body);
     let (result, peak) = peak_bytes(|| (info.decode)(&body, version));
     // Sharing the frame between slices takes a small header of its own.
@@ -35,7 +35,7 @@ fn counting_sees_what_is_held_and_what_is_given_back() {
 fn many_small_elements_stay_within_the_bound() {
     let count: u32 = 10_000;
     let mut stopped = 0;
-    for (info, version) in every_version(crate::every_message()) {
+    for (info, version) in every_version(specs()) {
         let sample = sample(&info, version, 1);
         for number in sample.numbers {
             let encoded = match number.form {
@@ -57,7 +57,7 @@ fn many_small_elements_stay_within_the_bound() {
 #[test]
 fn random_bodies_stay_within_the_bound() {
     let mut random = Random(7);
-    for (info, version) in every_version(crate::every_message()) {
+    for (info, version) in every_version(specs()) {
         for length in [10, 1000, 20_000] {
             // Small values make plausible counts and lengths.
             let limit = [256, 16, 4][random.below(3) as usize];

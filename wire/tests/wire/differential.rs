@@ -2,7 +2,8 @@
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Decodable, Encodable, Message};
-use thalweg_wire::messages::all;
+use thalweg_wire::Api;
+use thalweg_wire::messages::{MessageSpec, specs};
 
 use crate::support::sample;
 
@@ -108,11 +109,16 @@ fn oracles() -> Vec<Oracle> {
     }
 }
 
+/// The messages that have an oracle.
+fn comparable() -> Vec<MessageSpec> {
+    let has_none = |api| matches!(api, Api::Inspect | Api::StreamsGroupHeartbeat | Api::StreamsGroupDescribe);
+    specs().into_iter().filter(|info| !has_none(info.api)).collect()
+}
+
 /// Goal: both codecs agree on every byte. Method: what the declaration writes, both read and write back unchanged.
 #[test]
 fn the_oracle_and_we_agree_on_every_message_and_version() {
-    // Ours alone: nobody else can read it.
-    let ours: Vec<_> = all().into_iter().filter(|info| !info.key.is_private()).collect();
+    let ours = comparable();
     let oracles = oracles();
     assert_eq!(ours.len(), oracles.len());
     let mut versions = 0;
@@ -136,7 +142,7 @@ fn the_oracle_and_we_agree_on_every_message_and_version() {
 #[test]
 fn the_oracle_and_we_agree_on_what_each_number_means() {
     let mut compared = 0;
-    for (info, oracle) in all().iter().zip(&oracles()) {
+    for (info, oracle) in comparable().iter().zip(&oracles()) {
         for version in info.version_min.max(oracle.min)..=info.version_max.min(oracle.max) {
             let bytes = Bytes::from(sample(info, version, 3).bytes);
             let ours = named_numbers(&(info.describe)(&bytes, version).unwrap());

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use thalweg_wire::DecodeErrorKind;
 use thalweg_wire::codec::{Message, Structure};
 use thalweg_wire::messages::describe_configs::{DescribeConfigsResourceResult, DescribeConfigsResult};
-use thalweg_wire::messages::{DescribeConfigsResponse, InspectResponse, TranscodeError, all};
+use thalweg_wire::messages::{DescribeConfigsResponse, InspectResponse, TranscodeError, specs};
 
 use crate::support::{Form, Number, Sample, every_version, sample};
 
@@ -14,7 +14,7 @@ const SEEDS: u64 = 40;
 #[test]
 fn every_message_reads_and_writes_back_in_every_version() {
     let mut checked = 0;
-    for (info, version) in every_version(crate::every_message()) {
+    for (info, version) in every_version(specs()) {
         for seed in 0..SEEDS {
             let bytes = Bytes::from(sample(&info, version, seed).bytes);
             let again = (info.transcode)(&bytes, version)
@@ -29,7 +29,7 @@ fn every_message_reads_and_writes_back_in_every_version() {
 /// Kafka ignores what follows the last field of a request.
 #[test]
 fn bytes_after_the_last_field_are_ignored() {
-    for (info, version) in every_version(crate::every_message()) {
+    for (info, version) in every_version(specs()) {
         let clean = sample(&info, version, 1).bytes;
         let longer = Bytes::from([&clean[..], &[0xff; 9]].concat());
         assert_eq!((info.transcode)(&longer, version).unwrap(), clean, "{} v{version}", info.name);
@@ -38,7 +38,7 @@ fn bytes_after_the_last_field_are_ignored() {
 
 #[test]
 fn a_body_cut_anywhere_is_an_error() {
-    for (info, version) in every_version(crate::every_message()) {
+    for (info, version) in every_version(specs()) {
         let bytes = Bytes::from(sample(&info, version, 2).bytes);
         for length in 0..bytes.len() {
             let result = (info.transcode)(&bytes.slice(..length), version);
@@ -51,7 +51,7 @@ fn a_body_cut_anywhere_is_an_error() {
 /// still decodes must also encode.
 #[test]
 fn a_hostile_number_anywhere_is_survived() {
-    for (info, version) in every_version(crate::every_message()) {
+    for (info, version) in every_version(specs()) {
         for seed in 0..2 {
             let Sample { bytes, numbers } = sample(&info, version, seed);
             for number in numbers {
@@ -69,7 +69,7 @@ fn a_hostile_number_anywhere_is_survived() {
 
 #[test]
 fn a_version_outside_the_range_is_an_error_not_a_guess() {
-    for info in all() {
+    for info in specs() {
         for version in [info.version_min - 1, info.version_max + 1, i16::MAX, i16::MIN] {
             let error = (info.transcode)(&Bytes::from_static(&[0; 64]), version).unwrap_err();
             let TranscodeError::Decode(error) = error else { panic!("{error}") };

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, BytesMut};
 use thalweg_wire::codec::{FieldSpec, Kind};
-use thalweg_wire::messages::MessageInfo;
+use thalweg_wire::messages::MessageSpec;
 
 /// A body and where its numbers lie.
 pub struct Sample {
@@ -29,7 +29,7 @@ pub enum Form {
 /// A body of `info` in `version`; the same seed gives the same body.
 ///
 /// Tagged fields are present and not at their default, so that the body is the one canonical form of its value.
-pub fn sample(info: &MessageInfo, version: i16, seed: u64) -> Sample {
+pub fn sample(info: &MessageSpec, version: i16, seed: u64) -> Sample {
     let mut writer = Writer {
         out: BytesMut::new(),
         numbers: Vec::new(),
@@ -43,7 +43,7 @@ pub fn sample(info: &MessageInfo, version: i16, seed: u64) -> Sample {
 }
 
 /// Every message in every version that it knows.
-pub fn every_version(all: Vec<MessageInfo>) -> impl Iterator<Item = (MessageInfo, i16)> {
+pub fn every_version(all: Vec<MessageSpec>) -> impl Iterator<Item = (MessageSpec, i16)> {
     all.into_iter().flat_map(|info| (info.version_min..=info.version_max).map(move |version| (info, version)))
 }
 

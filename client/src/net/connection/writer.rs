@@ -100,10 +100,10 @@ impl Writer {
         let (version, correlation_id) = (SASL_VERSION, i32::MAX);
         let frame = encode(request, version, correlation_id, &self.client_id)?;
         let (reply, response) = oneshot::channel();
-        let waiting = Waiting { correlation_id, key: R::KEY, version, reply, _permit: None };
+        let waiting = Waiting { correlation_id, key: R::API, version, reply, _permit: None };
         self.write(Outgoing { frame, waiting: Some(waiting) }).await?;
         let body = response.await.map_err(|_| disconnected(&self.address, "closed here"))??;
-        decode(&body, version, R::KEY.name(), &self.address)
+        decode(&body, version, R::API.name(), &self.address)
     }
 
     async fn write(&mut self, Outgoing { frame, waiting }: Outgoing) -> Result<()> {
