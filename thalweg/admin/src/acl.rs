@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_common::format;
 use thalweg_common::text::shell_word;
@@ -154,16 +154,29 @@ pub fn check_operation(resource_type: ResourceType, operation: Operation) -> Res
     }
 }
 
-/// The fields of an ACL as text, in the order of [`KEYS`].
-pub fn fields(acl: &Acl) -> [String; 7] {
-    let fields: [&dyn ToString; 7] =
-        [&acl.principal, &acl.permission, &acl.operation, &acl.resource_type, &acl.name, &acl.pattern, &acl.host];
-    fields.map(ToString::to_string)
+#[derive(Serialize)]
+pub struct AclView {
+    pub principal: String,
+    pub permission: String,
+    pub operation: String,
+    pub resource_type: String,
+    pub name: String,
+    pub pattern: String,
+    pub host: String,
 }
 
-pub fn to_json(acl: &Acl) -> Value {
-    KEYS.into_iter().zip(fields(acl)).collect()
+impl AclView {
+    pub fn of(acl: &Acl) -> AclView {
+        AclView {
+            principal: acl.principal.clone(),
+            permission: acl.permission.to_string(),
+            operation: acl.operation.to_string(),
+            resource_type: acl.resource_type.to_string(),
+            name: acl.name.clone(),
+            pattern: acl.pattern.to_string(),
+            host: acl.host.clone(),
+        }
+    }
 }
 
 pub const NO_RESOURCE: &str = "name one resource with --topic, --group, --transactional-id or --cluster";
-const KEYS: [&str; 7] = ["principal", "permission", "operation", "resource_type", "name", "pattern", "host"];

@@ -1,6 +1,6 @@
 //! Settings of topics, groups and brokers.
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigResource};
 use thalweg_common::text::without_secret;
 use thalweg_common::values;
@@ -17,13 +17,23 @@ pub fn setting(text: &str) -> Result<(String, String), String> {
     Ok((key.to_owned(), converted))
 }
 
-pub fn config_value(entry: &ConfigEntry) -> Value {
-    json!({
-        "name": entry.name,
-        "value": entry.value,
-        "source": entry.source.name(),
-        "read_only": entry.is_read_only,
-    })
+#[derive(Serialize)]
+pub struct ConfigView<'a> {
+    pub name: &'a str,
+    pub value: Option<&'a str>,
+    pub source: &'static str,
+    pub read_only: bool,
+}
+
+impl ConfigView<'_> {
+    pub fn of(entry: &ConfigEntry) -> ConfigView<'_> {
+        ConfigView {
+            name: &entry.name,
+            value: entry.value.as_deref(),
+            source: entry.source.name(),
+            read_only: entry.is_read_only,
+        }
+    }
 }
 
 /// A warning if the cluster accepts this value without effect.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::Serialize;
-use serde_json::{Value, json};
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::PlacedBroker;
 use thalweg_client::{BrokerInfo, Metadata, Result};
@@ -13,12 +12,12 @@ use thalweg_model::NodeId;
 use thalweg_wire::history::{GroupLag, ThroughputSample};
 
 use crate::Notes;
-use crate::broker::describe::log_dir_value;
+use crate::broker::describe::LogDirView;
 use crate::broker::state::state;
 use crate::failure::{Failure, is_denial};
 
 /// The brokers of the cluster, including those that are down.
-pub async fn brokers(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Result<Value> {
+pub async fn brokers(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Result<ClusterView> {
     let placement = admin.placement().await?;
     let dirs = from_each(cluster, notes, |node| admin.log_dirs(node)).await?;
     let partitions = || placement.topics.iter().flat_map(|topic| &topic.partitions);
@@ -33,34 +32,53 @@ pub async fn brokers(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Re
     }
     let broker = |broker: &PlacedBroker| {
         let (id, node) = (broker.id, NodeId(broker.id));
-        let count = counts.get(&id).copied().unwrap_or_default();
-        json!({
-            "broker": id,
-            "address": cluster.brokers.get(&node).map(BrokerInfo::address),
-            "rack": broker.rack,
-            "up": !broker.is_fenced && dirs.contains_key(&node),
-            "cordoned": broker.is_cordoned,
-            "draining": broker.is_draining,
-            "state": state(&placement, broker),
-            "leaders": count.leaders,
-            "replicas": count.replicas,
-            "out_of_sync": count.out_of_sync,
-            "log_dirs": dirs.get(&node).into_iter().flatten().map(log_dir_value).collect::<Value>(),
-        })
+        PlacedBrokerView {
+            broker: id,
+            address: cluster.brokers.get(&node).map(BrokerInfo::address),
+            rack: broker.rack.clone(),
+            up: !broker.is_fenced && dirs.contains_key(&node),
+            cordoned: broker.is_cordoned,
+            draining: broker.is_draining,
+            state: state(&placement, broker),
+            counts: counts.get(&id).copied().unwrap_or_default(),
+            log_dirs: dirs.get(&node).into_iter().flatten().map(LogDirView::of).collect(),
+        }
     };
-    Ok(json!({
-        "cluster_id": placement.cluster_id,
-        "topics": placement.topics.len(),
-        "partitions": partitions().count(),
-        "brokers": placement.brokers.iter().map(broker).collect::<Value>(),
-    }))
+    Ok(ClusterView {
+        cluster_id: placement.cluster_id.clone(),
+        topics: placement.topics.len(),
+        partitions: partitions().count(),
+        brokers: placement.brokers.iter().map(broker).collect(),
+    })
 }
 
-#[derive(Clone, Copy, Default)]
-struct ReplicaCounts {
-    leaders: usize,
-    replicas: usize,
-    out_of_sync: usize,
+#[derive(Serialize)]
+pub struct ClusterView {
+    pub cluster_id: String,
+    pub topics: usize,
+    pub partitions: usize,
+    pub brokers: Vec<PlacedBrokerView>,
+}
+
+#[derive(Serialize)]
+pub struct PlacedBrokerView {
+    pub broker: i32,
+    pub address: Option<String>,
+    pub rack: Option<String>,
+    pub up: bool,
+    pub cordoned: bool,
+    pub draining: bool,
+    pub state: &'static str,
+    #[serde(flatten)]
+    pub counts: ReplicaCounts,
+    pub log_dirs: Vec<LogDirView>,
+}
+
+#[derive(Clone, Copy, Default, Serialize)]
+pub struct ReplicaCounts {
+    pub leaders: usize,
+    pub replicas: usize,
+    pub out_of_sync: usize,
 }
 
 /// The bytes and records per second of the whole cluster, oldest first.

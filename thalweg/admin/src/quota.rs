@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::quota::{EntityName, QuotaEntity, QuotaKey};
 
@@ -17,12 +17,27 @@ pub async fn list(admin: &Admin) -> Result<Vec<(QuotaEntity, Limits)>, Failure> 
     Ok(admin.quotas().await?.into_iter().rev().collect())
 }
 
-pub fn to_json((entity, limits): &(QuotaEntity, Limits)) -> Value {
-    let limits = limits.iter().map(|(key, value)| match key {
-        QuotaKey::RequestPercentage => (key.name(), json!(value)),
-        QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate => (key.name(), json!(*value as u64)),
-    });
-    limits.chain([("entity", entity.parts().collect::<Value>())]).collect()
+#[derive(Serialize)]
+pub struct QuotaView<'a> {
+    /// The name for each entity type; `None` stands for the default.
+    pub entity: BTreeMap<&'static str, Option<&'a str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub producer_byte_rate: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumer_byte_rate: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub request_percentage: Option<f64>,
+}
+
+impl QuotaView<'_> {
+    pub fn of((entity, limits): &(QuotaEntity, Limits)) -> QuotaView<'_> {
+        QuotaView {
+            entity: entity.parts().collect(),
+            producer_byte_rate: limits.get(&QuotaKey::ProducerByteRate).map(|rate| *rate as u64),
+            consumer_byte_rate: limits.get(&QuotaKey::ConsumerByteRate).map(|rate| *rate as u64),
+            request_percentage: limits.get(&QuotaKey::RequestPercentage).copied(),
+        }
+    }
 }
 
 /// One part of an entity, from its two flags.

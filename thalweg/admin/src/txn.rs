@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::{Admin, OpenTransaction, TransactionDescription, TransactionListing};
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{ClientError, Metadata};
@@ -34,21 +34,45 @@ impl TransactionDetails {
         Ok(TransactionDetails { transaction, first_offsets })
     }
 
-    pub fn to_json(&self) -> Value {
+    pub fn view(&self) -> TransactionView<'_> {
         let transaction = &self.transaction;
-        let partition = |tp: &TopicPartition| json!({ "topic": tp.topic.as_str(), "partition": tp.partition.0, "first_offset": self.first_offsets.get(tp) });
-        json!({
-            "transactional_id": transaction.transactional_id,
-            "state": transaction.state,
-            "producer_id": transaction.producer_id.0,
-            "producer_epoch": transaction.producer_epoch.0,
-            "coordinator": transaction.coordinator.0,
-            "timeout_ms": timeout_ms(transaction),
-            "start_time_ms": transaction.start_time.map(|start| start.0),
-            "open_ms": open_ms(transaction, time::now()),
-            "partitions": transaction.partitions.iter().map(partition).collect::<Value>(),
-        })
+        let partitions = transaction.partitions.iter().map(|tp| PartitionView {
+            topic: tp.topic.as_str(),
+            partition: tp.partition.0,
+            first_offset: self.first_offsets.get(tp).copied(),
+        });
+        TransactionView {
+            transactional_id: &transaction.transactional_id,
+            state: &transaction.state,
+            producer_id: transaction.producer_id.0,
+            producer_epoch: transaction.producer_epoch.0,
+            coordinator: transaction.coordinator.0,
+            timeout_ms: timeout_ms(transaction),
+            start_time_ms: transaction.start_time.map(|start| start.0),
+            open_ms: open_ms(transaction, time::now()),
+            partitions: partitions.collect(),
+        }
     }
+}
+
+#[derive(Serialize)]
+pub struct TransactionView<'a> {
+    pub transactional_id: &'a str,
+    pub state: &'a str,
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub coordinator: i32,
+    pub timeout_ms: i64,
+    pub start_time_ms: Option<i64>,
+    pub open_ms: Option<i64>,
+    pub partitions: Vec<PartitionView<'a>>,
+}
+
+#[derive(Serialize)]
+pub struct PartitionView<'a> {
+    pub topic: &'a str,
+    pub partition: i32,
+    pub first_offset: Option<i64>,
 }
 
 pub async fn find(admin: &Admin, id: &str, commands: &Commands) -> Result<TransactionDescription, Failure> {
@@ -111,6 +135,19 @@ pub fn abort_command(id: &str, commands: &Commands) -> String {
     commands.line(&format!("txn abort {}", last_argument(id)))
 }
 
-pub fn listing_json(listing: &TransactionListing) -> Value {
-    json!({ "transactional_id": listing.transactional_id, "state": listing.state, "producer_id": listing.producer_id.0 })
+#[derive(Serialize)]
+pub struct ListingView<'a> {
+    pub transactional_id: &'a str,
+    pub state: &'a str,
+    pub producer_id: i64,
+}
+
+impl ListingView<'_> {
+    pub fn of(listing: &TransactionListing) -> ListingView<'_> {
+        ListingView {
+            transactional_id: &listing.transactional_id,
+            state: &listing.state,
+            producer_id: listing.producer_id.0,
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! Users that log in with a password.
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::{Admin, User};
 use thalweg_common::text::{last_argument, shell_word};
 
@@ -72,10 +72,24 @@ fn not_found(name: &str, commands: &Commands) -> Failure {
     Failure::not_found(format!("user {} does not exist; see {}", shell_word(name), commands.line("user list")))
 }
 
-pub fn to_json(user: &User) -> Value {
-    let credentials = user.credentials.iter();
-    let credentials = credentials.map(|(kind, count)| json!({ "mechanism": kind.name(), "iterations": count }));
-    json!({ "name": user.name, "credentials": credentials.collect::<Vec<_>>() })
+#[derive(Serialize)]
+pub struct UserView<'a> {
+    pub name: &'a str,
+    pub credentials: Vec<CredentialView>,
+}
+
+impl UserView<'_> {
+    pub fn of(user: &User) -> UserView<'_> {
+        let credentials =
+            user.credentials.iter().map(|(kind, count)| CredentialView { mechanism: kind.name(), iterations: *count });
+        UserView { name: &user.name, credentials: credentials.collect() }
+    }
+}
+
+#[derive(Serialize)]
+pub struct CredentialView {
+    pub mechanism: &'static str,
+    pub iterations: i32,
 }
 
 pub const PASSWORD_BYTES_MAX: usize = 1_024;

@@ -2,7 +2,8 @@
 
 use std::fmt::Display;
 
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::{Value, json};
 use thalweg_admin::Notes;
 use thalweg_admin::commands::Commands;
 use thalweg_common::text::shell_word;
@@ -67,6 +68,10 @@ impl CommandLine {
 
     pub fn reply(&self, data: Value, notes: Notes) -> Reply {
         Reply { data, command: Some(self.text()), notes }
+    }
+
+    pub fn reply_list(&self, reports: impl Iterator<Item = impl Serialize>, notes: Notes) -> Reply {
+        self.reply(reports.map(|report| json!(report)).collect(), notes)
     }
 
     /// The reply to a dry run that only checks the parameters.

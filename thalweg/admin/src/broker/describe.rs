@@ -1,6 +1,6 @@
 //! A broker's replicas and log directories.
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::{Admin, LogDir};
 use thalweg_client::{BrokerInfo, Metadata, PartitionInfo};
 
@@ -31,28 +31,53 @@ impl BrokerDetails {
         })
     }
 
-    pub fn to_json(&self) -> Value {
-        json!({
-            "broker": self.broker.node.0,
-            "host": self.broker.host,
-            "port": self.broker.port,
-            "rack": self.broker.rack,
-            "controller": self.is_controller,
-            "leaders": self.leader_count,
-            "replicas": self.replica_count,
-            "out_of_sync": self.out_of_sync_count,
-            "log_dirs": self.dirs.iter().map(log_dir_value).collect::<Vec<_>>(),
-        })
+    pub fn view(&self) -> BrokerView<'_> {
+        BrokerView {
+            broker: self.broker.node.0,
+            host: &self.broker.host,
+            port: self.broker.port,
+            rack: self.broker.rack.as_deref(),
+            controller: self.is_controller,
+            leaders: self.leader_count,
+            replicas: self.replica_count,
+            out_of_sync: self.out_of_sync_count,
+            log_dirs: self.dirs.iter().map(LogDirView::of).collect(),
+        }
     }
 }
 
-pub fn log_dir_value(dir: &LogDir) -> Value {
-    json!({
-        "path": dir.path,
-        "error": dir.error.as_ref().map(ToString::to_string),
-        "partitions": dir.partitions.len(),
-        "size_bytes": dir.size_bytes(),
-        "usable_bytes": dir.usable_bytes,
-        "total_bytes": dir.total_bytes,
-    })
+#[derive(Serialize)]
+pub struct BrokerView<'a> {
+    pub broker: i32,
+    pub host: &'a str,
+    pub port: u16,
+    pub rack: Option<&'a str>,
+    pub controller: bool,
+    pub leaders: usize,
+    pub replicas: usize,
+    pub out_of_sync: usize,
+    pub log_dirs: Vec<LogDirView>,
+}
+
+#[derive(Serialize)]
+pub struct LogDirView {
+    pub path: String,
+    pub error: Option<String>,
+    pub partitions: usize,
+    pub size_bytes: u64,
+    pub usable_bytes: Option<u64>,
+    pub total_bytes: Option<u64>,
+}
+
+impl LogDirView {
+    pub fn of(dir: &LogDir) -> LogDirView {
+        LogDirView {
+            path: dir.path.clone(),
+            error: dir.error.as_ref().map(ToString::to_string),
+            partitions: dir.partitions.len(),
+            size_bytes: dir.size_bytes(),
+            usable_bytes: dir.usable_bytes,
+            total_bytes: dir.total_bytes,
+        }
+    }
 }

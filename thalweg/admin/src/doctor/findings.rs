@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::report::NodeReport;
 use thalweg_client::{Metadata, TopicInfo};
 use thalweg_common::format::bytes;
@@ -13,7 +13,7 @@ use super::clients;
 use crate::commands::Commands;
 
 /// One thing that was looked at.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
     pub level: Level,
     pub about: String,
@@ -22,7 +22,8 @@ pub struct Finding {
     pub remedy: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Level {
     Good,
     /// It works, and will bite some day.
@@ -31,14 +32,6 @@ pub enum Level {
 }
 
 impl Level {
-    pub fn name(self) -> &'static str {
-        match self {
-            Level::Good => "good",
-            Level::Warning => "warning",
-            Level::Bad => "bad",
-        }
-    }
-
     pub fn mark(self) -> &'static str {
         match self {
             Level::Good => "ok",
@@ -59,11 +52,6 @@ impl Finding {
 
     pub fn unchecked(about: &str, cause: &str) -> Finding {
         Finding::warning(about, format!("not checked: {cause}"), "fix that cause, then check again")
-    }
-
-    pub fn to_json(&self) -> Value {
-        let Finding { level, about, what, effects, remedy } = self;
-        json!({"level": level.name(), "about": about, "what": what, "effects": effects, "remedy": remedy})
     }
 
     pub fn bad(about: &str, what: String, remedy: impl Into<String>) -> Finding {

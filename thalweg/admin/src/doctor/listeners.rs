@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use serde_json::json;
+use serde::Serialize;
 use thalweg_client::admin::report::{ArrivalReport, EndpointReport, NodeReport};
 use thalweg_client::{Client, ClientConfig, Security};
 use thalweg_model::NodeId;
@@ -161,27 +161,51 @@ impl Reachability {
         }
     }
 
-    pub fn to_json(&self) -> serde_json::Value {
+    pub fn view(&self) -> ReachabilityView<'_> {
         let endpoints = self.endpoints().map(|(node, endpoint)| {
             let outcome = self.tried.get(&(node, endpoint.address.clone()));
-            json!({
-                "broker": node,
-                "listener": endpoint.listener,
-                "address": endpoint.address,
-                "clients": endpoint.clients,
-                "network": endpoint.network,
-                "works": matches!(outcome, Some(Attempt::Works { .. })),
-                "outcome": outcome.map(outcome_text),
-            })
+            EndpointView {
+                broker: node,
+                listener: &endpoint.listener,
+                address: &endpoint.address,
+                clients: endpoint.clients.as_deref(),
+                network: endpoint.network.as_deref(),
+                works: matches!(outcome, Some(Attempt::Works { .. })),
+                outcome: outcome.map(outcome_text),
+            }
         });
-        let arrivals = self.arrivals.iter().map(|(node, arrival)| json!({"broker": node, "arrival": arrival}));
-        json!({
-            "you": self.report.asker,
-            "endpoints": endpoints.collect::<Vec<_>>(),
-            "arrivals": arrivals.collect::<Vec<_>>(),
-            "wrong": self.wrong(),
-        })
+        ReachabilityView {
+            you: &self.report.asker,
+            endpoints: endpoints.collect(),
+            arrivals: self.arrivals.iter().map(|(node, arrival)| ArrivalView { broker: *node, arrival }).collect(),
+            wrong: self.wrong(),
+        }
     }
+}
+
+#[derive(Serialize)]
+pub struct ReachabilityView<'a> {
+    pub you: &'a ArrivalReport,
+    pub endpoints: Vec<EndpointView<'a>>,
+    pub arrivals: Vec<ArrivalView<'a>>,
+    pub wrong: Vec<String>,
+}
+
+#[derive(Serialize)]
+pub struct EndpointView<'a> {
+    pub broker: i32,
+    pub listener: &'a str,
+    pub address: &'a str,
+    pub clients: Option<&'a str>,
+    pub network: Option<&'a str>,
+    pub works: bool,
+    pub outcome: Option<String>,
+}
+
+#[derive(Serialize)]
+pub struct ArrivalView<'a> {
+    pub broker: i32,
+    pub arrival: &'a ArrivalReport,
 }
 
 pub fn outcome_text(tried: &Attempt) -> String {

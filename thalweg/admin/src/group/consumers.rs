@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::{GroupKind, GroupListing, GroupMember};
 use thalweg_client::{Client, ErrorCode};
 use tokio::time::{Instant, timeout_at};
 
+use super::ListingView;
 use super::lag::Leaderless;
-use super::listing_json;
 use super::progress::Progress;
 use crate::Notes;
 use crate::failure::Failure;
@@ -25,13 +25,23 @@ pub struct TopicConsumer {
 }
 
 impl TopicConsumer {
-    pub fn to_json(&self) -> Value {
-        let mut value = listing_json(&self.group);
-        value["members"] = json!(self.member_count);
-        value["lag"] = json!(self.lag);
-        value["time_lag_ms"] = json!(self.time_lag_ms);
-        value
+    pub fn view(&self) -> TopicConsumerView<'_> {
+        TopicConsumerView {
+            group: ListingView::of(&self.group),
+            members: self.member_count,
+            lag: self.lag,
+            time_lag_ms: self.time_lag_ms,
+        }
     }
+}
+
+#[derive(Serialize)]
+pub struct TopicConsumerView<'a> {
+    #[serde(flatten)]
+    pub group: ListingView<'a>,
+    pub members: usize,
+    pub lag: Option<i64>,
+    pub time_lag_ms: Option<i64>,
 }
 
 /// Sorted by id. Kafka's protocol has no index by topic, so this asks about each group, for at most `time_max`.

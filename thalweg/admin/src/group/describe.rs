@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::{
     Admin, GroupDescription, GroupDetails, GroupKind, GroupMember, MemberDetails, StreamsDetails, StreamsMember,
 };
@@ -12,7 +12,7 @@ use thalweg_model::TopicPartition;
 
 use super::lag::{self, Commits, Lag, Leaderless};
 use super::progress::Progress;
-use super::queues::{self, Queues};
+use super::queues::{CountsView, QueueView, Queues};
 use crate::failure::Failure;
 
 pub struct GroupStatus {
@@ -104,66 +104,129 @@ impl GroupStatus {
         self.streams.as_ref()?.members.get(&member.member_id)
     }
 
-    pub fn to_json(&self) -> Value {
-        let partition = |(tp, lag): (&TopicPartition, &Lag)| {
-            let committed = self.committed.get(tp);
-            let partition = json!({
-                "topic": tp.topic.as_str(),
-                "partition": tp.partition.0,
-                "committed_offset": committed.map(|committed| committed.offset.0),
-                "metadata": committed.map(|committed| committed.metadata.as_str()),
-                "log_end_offset": lag.end.map(|end| end.0),
-                "lag": lag.records,
-                "time_lag_ms": lag.ms,
-                "member": self.readers.get(tp).and_then(|i| self.group.members.get(*i)).map(|m| m.member_id.as_str()),
-            });
-            queues::with_counts(partition, self.queues.get(tp))
-        };
-        let member = |member: &GroupMember| {
-            let details = self.details.get(&member.member_id);
-            let mut value = json!({
-                "member": member.member_id,
-                "instance": member.group_instance_id,
-                "client": member.client_id,
-                "host": member.client_host,
-                "subscription": member.subscription,
-                "assignment": member.assignment,
-                "protocol": self.protocol(member),
-                "member_epoch": details.map(|details| details.member_epoch),
-                "target_assignment": details.map(|details| &details.target_assignment),
-                "pattern": details.map(|details| &details.pattern),
-                "rack": details.map(|details| &details.rack),
-            });
-            if let Some(thread) = self.stream_thread(member) {
-                value["process"] = json!(thread.process_id);
-                value["endpoint"] = json!(thread.endpoint);
-                value["active_tasks"] = json!(thread.active_tasks);
-                value["standby_tasks"] = json!(thread.standby_tasks);
-            }
-            value
-        };
-        let mut group = json!({
-            "group": self.group.group_id,
-            "type": self.type_name,
-            "group_epoch": self.group_epoch,
-            "state": self.group.state,
-            "protocol_type": self.group.protocol_type,
-            "assignor": self.group.protocol,
-            "coordinator": self.group.coordinator.0,
-            "total_lag": self.total_lag(),
-            "time_lag_ms": self.time_lag_ms(),
-            "read_rate": self.read_rate(),
-            "write_rate": self.write_rate(),
-            "keeping_up": self.is_keeping_up(),
-            "drained_in_ms": self.drain_ms(),
-            "partitions": self.lags.iter().map(partition).collect::<Vec<_>>(),
-            "members": self.group.members.iter().map(member).collect::<Vec<_>>(),
-        });
-        if let Some(streams) = &self.streams {
-            group["problem"] = json!(streams.problem);
+    pub fn view(&self) -> GroupView<'_> {
+        GroupView {
+            group: &self.group.group_id,
+            kind: self.type_name,
+            group_epoch: self.group_epoch,
+            state: &self.group.state,
+            protocol_type: &self.group.protocol_type,
+            assignor: &self.group.protocol,
+            coordinator: self.group.coordinator.0,
+            total_lag: self.total_lag(),
+            time_lag_ms: self.time_lag_ms(),
+            read_rate: self.read_rate(),
+            write_rate: self.write_rate(),
+            keeping_up: self.is_keeping_up(),
+            drained_in_ms: self.drain_ms(),
+            partitions: self.lags.iter().map(|(tp, lag)| self.partition_view(tp, lag)).collect(),
+            members: self.group.members.iter().map(|member| self.member_view(member)).collect(),
+            problem: self.streams.as_ref().map(|streams| streams.problem.as_deref()),
+            totals: (!self.queues.is_empty()).then(|| CountsView::total(&self.queues)),
         }
-        queues::with_totals(group, &self.queues)
     }
+
+    fn partition_view<'a>(&'a self, tp: &'a TopicPartition, lag: &Lag) -> PartitionView<'a> {
+        let committed = self.committed.get(tp);
+        PartitionView {
+            topic: tp.topic.as_str(),
+            partition: tp.partition.0,
+            committed_offset: committed.map(|committed| committed.offset.0),
+            metadata: committed.map(|committed| committed.metadata.as_str()),
+            log_end_offset: lag.end.map(|end| end.0),
+            lag: lag.records,
+            time_lag_ms: lag.ms,
+            member: self.readers.get(tp).and_then(|i| self.group.members.get(*i)).map(|m| m.member_id.as_str()),
+            queue: self.queues.get(tp).map(QueueView::of),
+        }
+    }
+
+    fn member_view<'a>(&'a self, member: &'a GroupMember) -> MemberView<'a> {
+        let details = self.details.get(&member.member_id);
+        MemberView {
+            member: &member.member_id,
+            instance: member.group_instance_id.as_deref(),
+            client: &member.client_id,
+            host: &member.client_host,
+            subscription: member.subscription.as_deref(),
+            assignment: member.assignment.as_ref(),
+            protocol: self.protocol(member),
+            member_epoch: details.map(|details| details.member_epoch),
+            target_assignment: details.map(|details| &details.target_assignment),
+            pattern: details.and_then(|details| details.pattern.as_deref()),
+            rack: details.and_then(|details| details.rack.as_deref()),
+            thread: self.stream_thread(member).map(|thread| StreamThreadView {
+                process: &thread.process_id,
+                endpoint: thread.endpoint.as_deref(),
+                active_tasks: &thread.active_tasks,
+                standby_tasks: &thread.standby_tasks,
+            }),
+        }
+    }
+}
+
+#[derive(Serialize)]
+pub struct GroupView<'a> {
+    pub group: &'a str,
+    #[serde(rename = "type")]
+    pub kind: &'static str,
+    pub group_epoch: Option<i32>,
+    pub state: &'a str,
+    pub protocol_type: &'a str,
+    pub assignor: &'a str,
+    pub coordinator: i32,
+    pub total_lag: i64,
+    pub time_lag_ms: Option<i64>,
+    pub read_rate: Option<f64>,
+    pub write_rate: f64,
+    pub keeping_up: bool,
+    pub drained_in_ms: Option<i64>,
+    pub partitions: Vec<PartitionView<'a>>,
+    pub members: Vec<MemberView<'a>>,
+    /// Only a streams group has this key; it is `null` while there is no problem.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<Option<&'a str>>,
+    #[serde(flatten)]
+    pub totals: Option<CountsView>,
+}
+
+#[derive(Serialize)]
+pub struct PartitionView<'a> {
+    pub topic: &'a str,
+    pub partition: i32,
+    pub committed_offset: Option<i64>,
+    pub metadata: Option<&'a str>,
+    pub log_end_offset: Option<i64>,
+    pub lag: Option<i64>,
+    pub time_lag_ms: Option<i64>,
+    pub member: Option<&'a str>,
+    #[serde(flatten)]
+    pub queue: Option<QueueView<'a>>,
+}
+
+#[derive(Serialize)]
+pub struct MemberView<'a> {
+    pub member: &'a str,
+    pub instance: Option<&'a str>,
+    pub client: &'a str,
+    pub host: &'a str,
+    pub subscription: Option<&'a [String]>,
+    pub assignment: Option<&'a BTreeMap<String, Vec<i32>>>,
+    pub protocol: &'static str,
+    pub member_epoch: Option<i32>,
+    pub target_assignment: Option<&'a BTreeMap<String, Vec<i32>>>,
+    pub pattern: Option<&'a str>,
+    pub rack: Option<&'a str>,
+    #[serde(flatten)]
+    pub thread: Option<StreamThreadView<'a>>,
+}
+
+#[derive(Serialize)]
+pub struct StreamThreadView<'a> {
+    pub process: &'a str,
+    pub endpoint: Option<&'a str>,
+    pub active_tasks: &'a [String],
+    pub standby_tasks: &'a [String],
 }
 
 /// `None` if the group has not committed lately, or the cluster does not tell.
@@ -175,4 +238,46 @@ async fn commits(admin: &Admin, group_id: &str) -> Result<Option<Commits>, Failu
     let seen = report.progress.iter().filter(|one| one.over_ms > 0 && one.age_ms <= lag::RATE_WINDOW_MS);
     let records_per_s = seen.clone().map(|one| one.records as f64 * 1_000.0 / one.over_ms as f64).sum();
     Ok(seen.map(|one| one.age_ms).min().map(|age_ms| Commits { records_per_s, age_ms }))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+    use thalweg_client::admin::QueueReport;
+    use thalweg_model::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn the_keys_of_share_groups_are_absent_in_others_and_null_where_unknown() {
+        let tp = topic_partition("t", 0).unwrap();
+        let mut status = GroupStatus {
+            group: GroupDescription {
+                group_id: "g".into(),
+                state: "Empty".into(),
+                protocol_type: String::new(),
+                protocol: String::new(),
+                coordinator: NodeId(1),
+                members: Vec::new(),
+            },
+            kind: GroupKind::Classic,
+            type_name: "classic",
+            streams: None,
+            group_epoch: None,
+            details: BTreeMap::new(),
+            queues: Queues::new(),
+            committed: BTreeMap::new(),
+            lags: [(tp.clone(), Lag::default())].into(),
+            readers: BTreeMap::new(),
+            commits: None,
+        };
+        let plain = json!(status.view());
+        status.queues.insert(tp, QueueReport::default());
+        let extended = json!(status.view());
+        for (key, expected) in
+            [("/waiting", json!(0)), ("/partitions/0/waiting", Value::Null), ("/partitions/0/error", Value::Null)]
+        {
+            assert_eq!((plain.pointer(key), extended.pointer(key)), (None, Some(&expected)), "{key}");
+        }
+    }
 }

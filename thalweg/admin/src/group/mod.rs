@@ -11,7 +11,7 @@ pub mod progress;
 pub mod queues;
 pub mod seek;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::{Admin, GroupListing};
 use thalweg_client::{ClientError, ErrorCode};
 use thalweg_common::text::{last_argument, shell_word};
@@ -19,14 +19,26 @@ use thalweg_common::text::{last_argument, shell_word};
 use crate::Notes;
 use crate::failure::Failure;
 
-pub fn listing_json(group: &GroupListing) -> Value {
-    json!({
-        "group": group.group_id,
-        "state": group.state,
-        "type": group.kind,
-        "protocol_type": group.protocol_type,
-        "coordinator": group.coordinator.0,
-    })
+#[derive(Serialize)]
+pub struct ListingView<'a> {
+    pub group: &'a str,
+    pub state: &'a str,
+    #[serde(rename = "type")]
+    pub kind: &'a str,
+    pub protocol_type: &'a str,
+    pub coordinator: i32,
+}
+
+impl ListingView<'_> {
+    pub fn of(group: &GroupListing) -> ListingView<'_> {
+        ListingView {
+            group: &group.group_id,
+            state: &group.state,
+            kind: &group.kind,
+            protocol_type: &group.protocol_type,
+            coordinator: group.coordinator.0,
+        }
+    }
 }
 
 pub async fn delete(admin: &Admin, group: &str, may_be_missing: bool) -> Result<Notes, Failure> {

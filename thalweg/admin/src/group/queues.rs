@@ -2,57 +2,58 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::QueueReport;
 use thalweg_model::TopicPartition;
 
 pub type Queues = BTreeMap<TopicPartition, QueueReport>;
 
-pub struct Count {
-    pub label: &'static str,
-    pub heading: &'static str,
-    pub field: &'static str,
-    pub of: fn(&QueueReport) -> Option<u64>,
+#[derive(Serialize)]
+pub struct QueueView<'a> {
+    #[serde(flatten)]
+    pub counts: CountsView,
+    pub is_stopped: bool,
+    pub error: Option<&'a str>,
 }
 
-impl Count {
-    pub fn total(&self, queues: &Queues) -> u64 {
-        queues.values().filter_map(self.of).sum()
+impl QueueView<'_> {
+    pub fn of(queue: &QueueReport) -> QueueView<'_> {
+        QueueView { counts: CountsView::of(queue), is_stopped: queue.is_stopped, error: queue.error.as_deref() }
     }
 }
 
-pub fn with_totals(mut group: Value, queues: &Queues) -> Value {
-    for count in COUNTS.iter().filter(|_| !queues.is_empty()) {
-        group[count.field] = json!(count.total(queues));
-    }
-    group
+#[derive(Serialize)]
+pub struct CountsView {
+    pub waiting: Option<u64>,
+    pub in_flight: u64,
+    pub dead_letters_pending: u64,
+    pub dead_lettered: u64,
+    pub discarded: u64,
+    pub deleted: u64,
 }
 
-pub fn with_counts(mut partition: Value, queue: Option<&QueueReport>) -> Value {
-    let Some(queue) = queue else { return partition };
-    for count in &COUNTS {
-        partition[count.field] = json!((count.of)(queue));
+impl CountsView {
+    pub fn of(queue: &QueueReport) -> CountsView {
+        CountsView {
+            waiting: queue.waiting_count,
+            in_flight: queue.in_flight_count,
+            dead_letters_pending: queue.dead_letter_pending_count,
+            dead_lettered: queue.dead_lettered_count,
+            discarded: queue.discarded_count,
+            deleted: queue.deleted_count,
+        }
     }
-    partition["is_stopped"] = json!(queue.is_stopped);
-    partition["error"] = json!(queue.error);
-    partition
-}
 
-pub const COUNTS: [Count; 6] = [
-    Count { label: "waiting", heading: "WAITING", field: "waiting", of: |queue| queue.waiting_count },
-    Count { label: "in flight", heading: "IN-FLIGHT", field: "in_flight", of: |queue| Some(queue.in_flight_count) },
-    Count {
-        label: "dead letters pending",
-        heading: "DEAD-PENDING",
-        field: "dead_letters_pending",
-        of: |queue| Some(queue.dead_letter_pending_count),
-    },
-    Count {
-        label: "dead-lettered",
-        heading: "DEAD-LETTERED",
-        field: "dead_lettered",
-        of: |queue| Some(queue.dead_lettered_count),
-    },
-    Count { label: "discarded", heading: "DISCARDED", field: "discarded", of: |queue| Some(queue.discarded_count) },
-    Count { label: "deleted unprocessed", heading: "DELETED", field: "deleted", of: |queue| Some(queue.deleted_count) },
-];
+    /// A count that is unknown adds nothing.
+    pub fn total(queues: &Queues) -> CountsView {
+        let sum = |count: fn(&QueueReport) -> u64| queues.values().map(count).sum::<u64>();
+        CountsView {
+            waiting: Some(sum(|queue| queue.waiting_count.unwrap_or(0))),
+            in_flight: sum(|queue| queue.in_flight_count),
+            dead_letters_pending: sum(|queue| queue.dead_letter_pending_count),
+            dead_lettered: sum(|queue| queue.dead_lettered_count),
+            discarded: sum(|queue| queue.discarded_count),
+            deleted: sum(|queue| queue.deleted_count),
+        }
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::{Admin, GroupDescription, GroupKind};
 use thalweg_client::consumer::CommittedOffset;
 use thalweg_client::{Client, ClientError, Isolation};
@@ -155,17 +155,23 @@ fn refuse(group: &GroupDescription) -> Failure {
     ))
 }
 
-pub fn to_json(moves: &Moves) -> Value {
-    let entry = |(tp, step): (&TopicPartition, &Move)| {
-        json!({
-            "topic": tp.topic.as_str(),
-            "partition": tp.partition.0,
-            "from": step.from.map(|from| from.0),
-            "to": step.to.0,
-            "delta": step.from.map(|from| step.to.since(from)),
-        })
-    };
-    moves.iter().map(entry).collect()
+pub fn views(moves: &Moves) -> impl Iterator<Item = MoveView<'_>> {
+    moves.iter().map(|(tp, step)| MoveView {
+        topic: tp.topic.as_str(),
+        partition: tp.partition.0,
+        from: step.from.map(|from| from.0),
+        to: step.to.0,
+        delta: step.from.map(|from| step.to.since(from)),
+    })
+}
+
+#[derive(Serialize)]
+pub struct MoveView<'a> {
+    pub topic: &'a str,
+    pub partition: i32,
+    pub from: Option<i64>,
+    pub to: i64,
+    pub delta: Option<i64>,
 }
 
 pub const DRY_RUN_NOTE: &str = "nothing was changed: --dry-run";

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
 use thalweg_model::NodeId;
 
 use super::{Check, Fault};
@@ -23,10 +22,6 @@ impl Problem {
     pub fn in_one_line(&self) -> String {
         let cause = &self.cause.problem;
         if self.effects.is_empty() { cause.clone() } else { format!("{cause} (so {})", self.effects.join("; ")) }
-    }
-
-    pub fn to_json(&self) -> Value {
-        json!({"problem": self.cause.problem, "remedy": self.cause.remedy, "effects": self.effects})
     }
 }
 

@@ -11,12 +11,12 @@ pub(crate) mod obstacles;
 mod partitions;
 pub mod quorum;
 mod replicas;
+pub mod view;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde_json::json;
 use thalweg_client::admin::Admin;
 use thalweg_client::{ClientError, Metadata};
 use thalweg_common::format::list;
@@ -158,31 +158,6 @@ impl Examination {
         for check in self.checks.iter_mut().filter(|check| check.fault.is_none()) {
             *check = check.clone().unknown(cause);
         }
-    }
-
-    pub fn to_json(&self) -> serde_json::Value {
-        let check = |check: &Check| {
-            let (problem, remedy) = check.fault.as_ref().map(|fault| (&fault.problem, &fault.remedy)).unzip();
-            let status = match (&check.fault, check.is_unknown) {
-                (None, _) => "ok",
-                (Some(_), false) => "bad",
-                (Some(_), true) => "unknown",
-            };
-            json!({
-                "check": check.name,
-                "good": check.fault.is_none(),
-                "status": status,
-                "detail": check.detail,
-                "problem": problem,
-                "remedy": remedy,
-            })
-        };
-        json!({
-            "healthy": self.problems().is_empty(),
-            "checks": self.checks.iter().map(check).collect::<Vec<_>>(),
-            "problems": self.failures().iter().map(Problem::to_json).collect::<Vec<_>>(),
-            "warnings": self.tolerated().iter().map(Problem::to_json).collect::<Vec<_>>(),
-        })
     }
 }
 

@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_client::{Client, Metadata};
 use thalweg_model::NodeId;
-use thalweg_wire::link::{LinkReport, LinkSummary, LinkedPartitionStatus, LinkedState, LinkedTopic, SupervisorStatus};
+use thalweg_wire::link::{
+    FailedPartition, LinkReport, LinkSettings, LinkSummary, LinkedPartitionStatus, LinkedState, LinkedTopic,
+    SupervisorStatus,
+};
 use tokio::time::timeout;
 
 use super::problems::problems;
@@ -128,33 +131,34 @@ impl LinkStatus {
             .try_fold(Lag::default(), |sum, topic| Some(sum.plus(topic.lag()?)))
     }
 
-    pub fn summary_json(&self, commands: &Commands) -> Value {
-        let problems = problems(self, commands).into_iter().map(|problem| {
-            json!({"problem": problem.fault.problem, "remedy": problem.fault.remedy, "serious": problem.is_serious})
+    pub fn summary_view(&self, commands: &Commands) -> SummaryView<'_> {
+        let problems = problems(self, commands).into_iter().map(|problem| ProblemView {
+            problem: problem.fault.problem,
+            remedy: problem.fault.remedy,
+            serious: problem.is_serious,
         });
-        json!({
-            "link": self.link.name,
-            "id": self.link.id,
-            "state": self.state(),
-            "source_cluster_id": self.link.source_cluster_id,
-            "settings": self.link.settings,
-            "has_login": self.link.has_login,
-            "created_at_ms": self.link.created_at_ms,
-            "topic_count": self.topics.len(),
-            "promoted_count": self.topics.iter().filter(|topic| topic.is_promoted()).count(),
-            "lag_records": self.lag().map(|lag| lag.count),
-            "lag_ms": self.lag().map(|lag| lag.ms),
-            "problems": problems.collect::<Value>(),
-        })
+        SummaryView {
+            link: &self.link.name,
+            id: &self.link.id,
+            state: self.state(),
+            source_cluster_id: &self.link.source_cluster_id,
+            settings: &self.link.settings,
+            has_login: self.link.has_login,
+            created_at_ms: self.link.created_at_ms,
+            topic_count: self.topics.len(),
+            promoted_count: self.topics.iter().filter(|topic| topic.is_promoted()).count(),
+            lag_records: self.lag().map(|lag| lag.count),
+            lag_ms: self.lag().map(|lag| lag.ms),
+            problems: problems.collect(),
+        }
     }
 
-    pub fn to_json(&self, commands: &Commands) -> Value {
-        let mut value = self.summary_json(commands);
-        value["topics"] = self.topics.iter().map(|topic| topic.to_json(self.link.is_paused)).collect();
-        if let (Value::Object(fields), Value::Object(more)) = (&mut value, json!(self.supervisor)) {
-            fields.extend(more);
+    pub fn view(&self, commands: &Commands) -> LinkView<'_> {
+        LinkView {
+            summary: self.summary_view(commands),
+            topics: self.topics.iter().map(|topic| topic.view(self.link.is_paused)).collect(),
+            supervisor: &self.supervisor,
         }
-        value
     }
 }
 
@@ -201,20 +205,65 @@ impl TopicStatus {
         })
     }
 
-    fn to_json(&self, is_paused: bool) -> Value {
+    fn view(&self, is_paused: bool) -> TopicView<'_> {
         let lag = self.lag().filter(|_| self.is_copied());
-        json!({
-            "topic": self.stored.name,
-            "state": self.state(is_paused),
-            "partition_count": self.stored.partition_count,
-            "lag_records": lag.map(|lag| lag.count),
-            "lag_ms": lag.map(|lag| lag.ms),
-            "failure": self.failure(),
-            "failed_partitions": self.stored.failed_partitions,
-            "forced": self.stored.is_forced,
-            "partitions": self.partitions.values().collect::<Vec<_>>(),
-        })
+        TopicView {
+            topic: &self.stored.name,
+            state: self.state(is_paused),
+            partition_count: self.stored.partition_count,
+            lag_records: lag.map(|lag| lag.count),
+            lag_ms: lag.map(|lag| lag.ms),
+            failure: self.failure(),
+            failed_partitions: &self.stored.failed_partitions,
+            forced: self.stored.is_forced,
+            partitions: self.partitions.values().collect(),
+        }
     }
+}
+
+#[derive(Serialize)]
+pub struct LinkView<'a> {
+    #[serde(flatten)]
+    pub summary: SummaryView<'a>,
+    pub topics: Vec<TopicView<'a>>,
+    #[serde(flatten)]
+    pub supervisor: &'a SupervisorStatus,
+}
+
+#[derive(Serialize)]
+pub struct SummaryView<'a> {
+    pub link: &'a str,
+    pub id: &'a str,
+    pub state: &'static str,
+    pub source_cluster_id: &'a str,
+    pub settings: &'a LinkSettings,
+    pub has_login: bool,
+    pub created_at_ms: i64,
+    pub topic_count: usize,
+    pub promoted_count: usize,
+    pub lag_records: Option<i64>,
+    pub lag_ms: Option<i64>,
+    pub problems: Vec<ProblemView>,
+}
+
+#[derive(Serialize)]
+pub struct ProblemView {
+    pub problem: String,
+    pub remedy: String,
+    pub serious: bool,
+}
+
+#[derive(Serialize)]
+pub struct TopicView<'a> {
+    pub topic: &'a str,
+    pub state: &'static str,
+    pub partition_count: i32,
+    pub lag_records: Option<i64>,
+    pub lag_ms: Option<i64>,
+    pub failure: Option<String>,
+    pub failed_partitions: &'a [FailedPartition],
+    pub forced: bool,
+    pub partitions: Vec<&'a LinkedPartitionStatus>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

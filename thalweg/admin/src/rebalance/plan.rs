@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::{Order, PlanStep};
 use thalweg_coordinator::planner::{self, Goals};
@@ -94,25 +93,50 @@ pub fn plan_moves(situation: &Situation, goals: Goals, grow_to: usize) -> Moves 
 }
 
 /// A plan with its cost and risk, as if broker `drain` were draining. Changes nothing.
-pub async fn preview(admin: &Admin, wanted: &[Goal], drain: Option<i32>, notes: &mut Notes) -> Result<Value, Failure> {
+pub async fn preview(
+    admin: &Admin,
+    wanted: &[Goal],
+    drain: Option<i32>,
+    notes: &mut Notes,
+) -> Result<PlanView, Failure> {
     let mut situation = Situation::fetch(admin, wanted.contains(&Goal::Traffic), notes).await?;
     if let Some(id) = drain {
         let broker = situation.report.brokers.iter_mut().find(|broker| broker.id == id);
         broker.ok_or_else(|| Failure::not_found(format!("there is no broker {id}")))?.is_draining = true;
     }
     let Moves { steps, stuck } = plan_moves(&situation, goals(wanted), 0);
-    let share =
-        |[replicas, leaders, bytes]: [u64; 3]| json!({"replicas": replicas, "leaders": leaders, "bytes": bytes});
-    let brokers = shares(&situation, &steps).into_iter();
-    let brokers =
-        brokers.map(|(id, [before, after])| json!({"broker": id, "before": share(before), "after": share(after)}));
-    Ok(json!({
-        "brokers": brokers.collect::<Value>(),
-        "seconds": seconds(&steps, situation.report.move_rate),
-        "risk": risk(&situation, &steps),
-        "stuck": stuck,
-        "plan": PlanFile::new(&situation, steps),
-    }))
+    Ok(PlanView {
+        brokers: shares(&situation, &steps),
+        seconds: seconds(&steps, situation.report.move_rate),
+        risk: risk(&situation, &steps),
+        stuck,
+        plan: PlanFile::new(&situation, steps),
+    })
+}
+
+#[derive(Serialize)]
+pub struct PlanView {
+    pub brokers: Vec<ShareChange>,
+    pub seconds: u64,
+    pub risk: String,
+    pub stuck: Vec<String>,
+    pub plan: PlanFile,
+}
+
+#[derive(Serialize)]
+pub struct ShareChange {
+    pub broker: i32,
+    pub before: Share,
+    pub after: Share,
+}
+
+/// What one broker holds.
+#[derive(Clone, Copy, Default, Serialize)]
+pub struct Share {
+    pub replicas: u64,
+    /// The partitions whose preferred leader it is.
+    pub leaders: u64,
+    pub bytes: u64,
 }
 
 /// The time that the broker takes that is given most.
@@ -151,11 +175,11 @@ pub fn risk(situation: &Situation, steps: &[PlanStep]) -> String {
 }
 
 /// Replicas, preferred leaders and bytes of each broker, before and after.
-pub fn shares(situation: &Situation, steps: &[PlanStep]) -> BTreeMap<i32, [[u64; 3]; 2]> {
+pub fn shares(situation: &Situation, steps: &[PlanStep]) -> Vec<ShareChange> {
     let moved: BTreeMap<(&str, i32), &PlanStep> =
         steps.iter().map(|step| ((step.topic.as_str(), step.partition), step)).collect();
-    let mut shares: BTreeMap<i32, [[u64; 3]; 2]> =
-        situation.report.brokers.iter().map(|b| (b.id, [[0; 3]; 2])).collect();
+    let mut shares: BTreeMap<i32, [Share; 2]> =
+        situation.report.brokers.iter().map(|b| (b.id, [Share::default(); 2])).collect();
     for topic in &situation.report.topics {
         for (index, partition) in (0..).zip(&topic.partitions) {
             let size = situation.size(&topic.name, index);
@@ -163,14 +187,14 @@ pub fn shares(situation: &Situation, steps: &[PlanStep]) -> BTreeMap<i32, [[u64;
             for (when, replicas) in [&partition.replicas, after].into_iter().enumerate() {
                 for (place, id) in replicas.iter().enumerate() {
                     let share = &mut shares.entry(*id).or_default()[when];
-                    share[0] += 1;
-                    share[1] += u64::from(place == 0);
-                    share[2] += size;
+                    share.replicas += 1;
+                    share.leaders += u64::from(place == 0);
+                    share.bytes += size;
                 }
             }
         }
     }
-    shares
+    shares.into_iter().map(|(broker, [before, after])| ShareChange { broker, before, after }).collect()
 }
 
 impl PlanFile {

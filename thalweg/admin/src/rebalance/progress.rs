@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::{PlacementReport, PlanStep, StepProgress};
 use thalweg_model::NodeId;
@@ -76,19 +76,40 @@ fn seen(report: &PlacementReport, step: &PlanStep) -> StepProgress {
 }
 
 /// The running plan of `report` with its progress.
-pub async fn status_json(admin: &Admin, report: &PlacementReport) -> Value {
-    let Some(plan) = &report.plan else { return json!({"plan": null}) };
+pub async fn status_view<'a>(admin: &Admin, report: &'a PlacementReport) -> StatusView<'a> {
+    let Some(plan) = &report.plan else { return StatusView { plan: None, progress: None } };
     let progress = progress_of(admin, report, &plan.steps).await;
-    json!({
-        "plan": plan.id,
-        "age_ms": plan.age_ms,
-        "moves": plan.steps.len(),
-        "done": progress.done,
-        "moving": progress.moving,
-        "waiting": progress.waiting,
-        "left_out": progress.left_out,
-        "bytes": progress.bytes,
-        "copied_bytes": progress.copied,
-        "steps": plan.steps,
-    })
+    let progress = ProgressView {
+        age_ms: plan.age_ms,
+        moves: plan.steps.len(),
+        done: progress.done,
+        moving: progress.moving,
+        waiting: progress.waiting,
+        left_out: progress.left_out,
+        bytes: progress.bytes,
+        copied_bytes: progress.copied,
+        steps: &plan.steps,
+    };
+    StatusView { plan: Some(plan.id), progress: Some(progress) }
+}
+
+/// Both fields are `None` while no plan runs.
+#[derive(Serialize)]
+pub struct StatusView<'a> {
+    pub plan: Option<u64>,
+    #[serde(flatten)]
+    pub progress: Option<ProgressView<'a>>,
+}
+
+#[derive(Serialize)]
+pub struct ProgressView<'a> {
+    pub age_ms: i64,
+    pub moves: usize,
+    pub done: usize,
+    pub moving: usize,
+    pub waiting: usize,
+    pub left_out: usize,
+    pub bytes: u64,
+    pub copied_bytes: u64,
+    pub steps: &'a [PlanStep],
 }

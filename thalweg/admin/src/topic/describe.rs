@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource};
 use thalweg_client::{Isolation, PartitionInfo, TopicInfo};
 use thalweg_model::{ErrorCode, Offset};
 use thalweg_wire::link::{LinkedState, TopicLink};
+use thalweg_wire::tiering::PartitionTier;
 
 use super::tiers::Tiers;
 use crate::Notes;
-use crate::configs::config_value;
+use crate::configs::ConfigView;
 use crate::failure::Failure;
 
 pub struct TopicDetails {
@@ -67,30 +68,55 @@ impl TopicDetails {
         Some((level, meaning))
     }
 
-    pub fn to_json(&self) -> Value {
+    pub fn view(&self) -> TopicView<'_> {
         let partition = |partition: &PartitionInfo| {
             let ends = self.ends.get(&partition.index);
             let ids = |nodes: &[thalweg_model::NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
-            let entry = json!({
-                "partition": partition.index,
-                "leader": partition.leader.map(|node| node.0),
-                "leader_epoch": partition.leader_epoch.0,
-                "replicas": ids(&partition.replicas),
-                "isr": ids(&partition.isr),
-                "offline_replicas": ids(&partition.offline),
-                "log_start_offset": ends.map(|range| range.start.0),
-                "log_end_offset": ends.map(|range| range.end.0),
-            });
-            self.tiers.annotate(partition.index, entry)
+            PartitionView {
+                partition: partition.index,
+                leader: partition.leader.map(|node| node.0),
+                leader_epoch: partition.leader_epoch.0,
+                replicas: ids(&partition.replicas),
+                isr: ids(&partition.isr),
+                offline_replicas: ids(&partition.offline),
+                log_start_offset: ends.map(|range| range.start.0),
+                log_end_offset: ends.map(|range| range.end.0),
+                tier: self.tiers.0.get(&partition.index),
+            }
         };
-        json!({
-            "topic": self.topic.name,
-            "id": self.topic.id.to_string(),
-            "internal": self.topic.is_internal,
-            "link": self.link,
-            "durability": self.durability().map(|(level, _)| level),
-            "partitions": self.topic.partitions.iter().map(partition).collect::<Vec<_>>(),
-            "configs": self.configs.iter().map(config_value).collect::<Vec<_>>(),
-        })
+        TopicView {
+            topic: &self.topic.name,
+            id: self.topic.id.to_string(),
+            internal: self.topic.is_internal,
+            link: self.link.as_ref(),
+            durability: self.durability().map(|(level, _)| level),
+            partitions: self.topic.partitions.iter().map(partition).collect(),
+            configs: self.configs.iter().map(ConfigView::of).collect(),
+        }
     }
+}
+
+#[derive(Serialize)]
+pub struct TopicView<'a> {
+    pub topic: &'a str,
+    pub id: String,
+    pub internal: bool,
+    pub link: Option<&'a TopicLink>,
+    pub durability: Option<&'a str>,
+    pub partitions: Vec<PartitionView<'a>>,
+    pub configs: Vec<ConfigView<'a>>,
+}
+
+#[derive(Serialize)]
+pub struct PartitionView<'a> {
+    pub partition: i32,
+    pub leader: Option<i32>,
+    pub leader_epoch: i32,
+    pub replicas: Vec<i32>,
+    pub isr: Vec<i32>,
+    pub offline_replicas: Vec<i32>,
+    pub log_start_offset: Option<i64>,
+    pub log_end_offset: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tier: Option<&'a PartitionTier>,
 }

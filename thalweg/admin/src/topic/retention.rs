@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
-use serde_json::{Value, json};
+use serde::Serialize;
 use thalweg_client::TopicInfo;
 use thalweg_client::admin::Admin;
-use thalweg_client::admin::report::TopicReport;
+use thalweg_client::admin::report::{PartitionReport, TopicReport};
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::compaction::ReplicaCompaction;
+use thalweg_wire::tiering::PartitionTier;
 
 use super::tiers::Tiers;
 use crate::Notes;
@@ -34,15 +35,23 @@ impl Retention {
         (count > 0).then(|| format!("{count} more segment(s) are not shown"))
     }
 
-    pub fn to_json(&self) -> Value {
-        let entries = self.report.partitions.iter().map(|partition| {
-            let mut entry = json!(partition);
-            let own = self.replicas.iter().filter(|replica| replica.partition == partition.partition);
-            entry["compaction"] = own.map(|replica| json!(replica)).collect();
-            self.tiers.annotate(partition.partition, entry)
-        });
-        entries.collect()
+    /// One for each partition.
+    pub fn views(&self) -> impl Iterator<Item = RetentionView<'_>> {
+        self.report.partitions.iter().map(move |report| RetentionView {
+            report,
+            compaction: self.replicas.iter().filter(|replica| replica.partition == report.partition).collect(),
+            tier: self.tiers.0.get(&report.partition),
+        })
     }
+}
+
+#[derive(Serialize)]
+pub struct RetentionView<'a> {
+    #[serde(flatten)]
+    pub report: &'a PartitionReport,
+    pub compaction: Vec<&'a ReplicaCompaction>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tier: Option<&'a PartitionTier>,
 }
 
 /// The compacted replicas on the brokers that respond.

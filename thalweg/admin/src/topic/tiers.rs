@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde_json::{Value, json};
 use thalweg_client::TopicInfo;
 use thalweg_client::admin::Admin;
 use thalweg_model::NodeId;
@@ -39,14 +38,6 @@ impl Tiers {
     /// Whether the partition's leader refuses clients until its log agrees with the bucket.
     pub fn is_opening(&self, partition: i32) -> bool {
         self.0.get(&partition).is_some_and(|tier| tier.state == UploadState::Opening)
-    }
-
-    /// Adds the field `tier` to the JSON of a partition that is tiered.
-    pub fn annotate(&self, partition: i32, mut entry: Value) -> Value {
-        if let Some(tier) = self.0.get(&partition) {
-            entry["tier"] = json!(tier);
-        }
-        entry
     }
 }
 

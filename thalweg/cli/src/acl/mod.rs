@@ -37,11 +37,19 @@ pub async fn run(command: AclCommand) -> Result<(), Failure> {
 
 fn print(acls: &[Acl], output: Output) -> Result<(), Failure> {
     if output.format.is_data() {
-        return output::print_value(output.format, &acls.iter().map(acl::to_json).collect());
+        return output::print_reports(output.format, acls.iter().map(acl::AclView::of));
     }
     let mut table = Table::new(&["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"]);
-    for row in acls.iter().map(acl::fields) {
-        table.row(row.into());
+    for one in acls.iter().map(acl::AclView::of) {
+        table.row(vec![
+            one.principal,
+            one.permission,
+            one.operation,
+            one.resource_type,
+            one.name,
+            one.pattern,
+            one.host,
+        ]);
     }
     table.print()
 }

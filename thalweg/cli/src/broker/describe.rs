@@ -1,9 +1,10 @@
 //! `thalweg broker describe`.
 
 use clap::Args;
-use thalweg_admin::broker::describe::BrokerDetails;
+use serde::Serialize;
+use thalweg_admin::broker::describe::{BrokerDetails, BrokerView};
 use thalweg_admin::broker::live_broker;
-use thalweg_admin::configs::config_value;
+use thalweg_admin::configs::ConfigView;
 use thalweg_admin::failure::Failure;
 use thalweg_client::admin::{ConfigEntry, ConfigResource};
 use thalweg_common::format::bytes;
@@ -11,7 +12,7 @@ use thalweg_model::NodeId;
 
 use crate::shared::configs::print_configs;
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, print_line, print_value};
+use crate::shared::output::{Output, Table, print_line, print_reports};
 
 #[derive(Debug, Args)]
 pub struct Describe {
@@ -31,16 +32,14 @@ impl Describe {
         let client = self.connection.open().await?;
         let admin = client.admin();
         let cluster = admin.cluster().await?;
-        let mut values = Vec::new();
+        let mut all = Vec::new();
         for (i, id) in self.ids.iter().enumerate() {
             let node = live_broker(&client, NodeId(*id))?;
             let Some(broker) = cluster.brokers.get(&node) else { continue };
             let found = BrokerDetails::fetch(&admin, &cluster, broker).await?;
             let configs = admin.describe_configs(&ConfigResource::Broker(node)).await?;
             if self.output.format.is_data() {
-                let mut value = found.to_json();
-                value["configs"] = configs.iter().map(config_value).collect();
-                values.push(value);
+                all.push((found, configs));
                 continue;
             }
             if i > 0 {
@@ -48,8 +47,19 @@ impl Describe {
             }
             print(&found, &configs, self.all_configs || self.output.format.is_wide())?;
         }
-        if self.output.format.is_data() { print_value(self.output.format, &values.into()) } else { Ok(()) }
+        let views = all.iter().map(|(found, configs)| DescribedBroker {
+            broker: found.view(),
+            configs: configs.iter().map(ConfigView::of).collect(),
+        });
+        if self.output.format.is_data() { print_reports(self.output.format, views) } else { Ok(()) }
     }
+}
+
+#[derive(Serialize)]
+struct DescribedBroker<'a> {
+    #[serde(flatten)]
+    broker: BrokerView<'a>,
+    configs: Vec<ConfigView<'a>>,
 }
 
 fn print(details: &BrokerDetails, configs: &[ConfigEntry], all_configs: bool) -> Result<(), Failure> {

@@ -1,7 +1,8 @@
 //! `thalweg broker list`.
 
 use clap::Args;
-use thalweg_admin::broker::describe::BrokerDetails;
+use serde::Serialize;
+use thalweg_admin::broker::describe::{BrokerDetails, BrokerView};
 use thalweg_admin::broker::state::state;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::traffic::Traffic;
@@ -11,7 +12,7 @@ use thalweg_client::admin::placement::PlacementReport;
 use thalweg_common::format::bytes;
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, note, print_value, with_notes};
+use crate::shared::output::{Output, Table, note, print_reports, with_notes};
 
 #[derive(Debug, Args)]
 pub struct List {
@@ -43,12 +44,8 @@ impl List {
             brokers.push(BrokerDetails::fetch(&admin, &cluster, broker).await?);
         }
         if self.output.format.is_data() {
-            let value = |found: &BrokerDetails| {
-                let mut value = found.to_json();
-                value["state"] = state_of(found).into();
-                value
-            };
-            return print_value(self.output.format, &brokers.iter().map(value).collect());
+            let views = brokers.iter().map(|found| ListedBroker { broker: found.view(), state: state_of(found) });
+            return print_reports(self.output.format, views);
         }
         let mut headings = vec!["BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "SIZE"];
         if self.output.format.is_wide() {
@@ -76,4 +73,11 @@ impl List {
         }
         table.print()
     }
+}
+
+#[derive(Serialize)]
+struct ListedBroker<'a> {
+    #[serde(flatten)]
+    broker: BrokerView<'a>,
+    state: Option<&'static str>,
 }

@@ -5,7 +5,7 @@ use thalweg_admin::failure::Failure;
 use thalweg_admin::health::{Examination, examine};
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, print_value};
+use crate::shared::output::{Output, Table, print_report};
 
 #[derive(Debug, Args)]
 #[command(after_help = "The exit code is 1 if some client cannot write or read, or if a failure has left no spare.")]
@@ -27,7 +27,7 @@ impl Health {
             found.tolerate_nothing();
         }
         if self.output.format.is_data() {
-            print_value(self.output.format, &found.to_json())?;
+            print_report(self.output.format, &found.view())?;
         } else {
             table(&found).print()?;
         }

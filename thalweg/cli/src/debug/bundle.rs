@@ -36,7 +36,7 @@ impl WriteBundle {
         let is_piped = file_argument::is_dash(&path);
         let file = if is_piped { None } else { Some(create(&path)?) };
         let written = self.collect().await.and_then(|bundle| {
-            let mut text = serde_json::to_vec_pretty(&bundle.to_json())?;
+            let mut text = serde_json::to_vec_pretty(&bundle.redacted())?;
             text.push(b'\n');
             let written = file.map_or_else(|| file_argument::write_to_stdout(&text), |mut file| file.write_all(&text));
             written.map_err(|cause| Failure::from(cause).at(&name))?;

@@ -5,7 +5,7 @@ use thalweg_admin::doctor::listeners::{Reachability, outcome_text};
 use thalweg_admin::failure::Failure;
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, note, print_line, print_value};
+use crate::shared::output::{Output, Table, note, print_line, print_report};
 
 #[derive(Debug, Args)]
 #[command(after_help = "The exit code is 0 if every advertised address is reachable from this machine.")]
@@ -21,7 +21,7 @@ impl Listeners {
         let client = self.connection.open().await?;
         let findings = Reachability::test(&client).await?;
         if self.output.format.is_data() {
-            print_value(self.output.format, &findings.to_json())?;
+            print_report(self.output.format, &findings.view())?;
         } else {
             print(&findings)?;
         }

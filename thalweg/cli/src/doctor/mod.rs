@@ -10,7 +10,7 @@ use thalweg_client::{Client, Metadata};
 
 use self::listeners::Listeners;
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, note, print_value};
+use crate::shared::output::{Output, Table, note, print_report};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Connects to every broker at its advertised address. The exit code is 0 if no check fails.")]
@@ -48,7 +48,7 @@ impl Doctor {
 
     fn show(&self, client: &Client, cluster: &Metadata, found: &[Finding]) -> Result<(), Failure> {
         if self.output.format.is_data() {
-            return print_value(self.output.format, &found.iter().map(Finding::to_json).collect());
+            return print_report(self.output.format, &found);
         }
         let mut table = Table::new(&["", "ABOUT", "WHAT"]);
         for finding in found {

@@ -1,13 +1,13 @@
 //! `thalweg group config`.
 
 use clap::Args;
-use thalweg_admin::configs::config_value;
+use thalweg_admin::configs::ConfigView;
 use thalweg_admin::failure::Failure;
 use thalweg_client::admin::ConfigResource;
 
 use crate::shared::configs::print_configs;
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, print_value};
+use crate::shared::output::{Output, print_reports};
 
 #[derive(Debug, Args)]
 pub struct Config {
@@ -27,7 +27,7 @@ impl Config {
         let configs =
             self.connection.open().await?.admin().describe_configs(&ConfigResource::Group(self.group)).await?;
         if self.output.format.is_data() {
-            return print_value(self.output.format, &configs.iter().map(config_value).collect());
+            return print_reports(self.output.format, configs.iter().map(ConfigView::of));
         }
         print_configs(&configs, self.all || self.output.format.is_wide())
     }

@@ -6,14 +6,14 @@ use clap::Args;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::group::describe::GroupStatus;
 use thalweg_admin::group::lag::{Lag, Leaderless};
-use thalweg_admin::group::queues::{COUNTS, Queues};
+use thalweg_admin::group::queues::{CountsView, Queues};
 use thalweg_client::admin::GroupKind;
 use thalweg_common::format::{grouped, list};
 use thalweg_common::time;
 use thalweg_model::TopicPartition;
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, note, print_line, print_value};
+use crate::shared::output::{Output, Table, note, print_line, print_reports};
 
 #[derive(Debug, Args)]
 #[command(after_help = "LAG counts unread records. TIME-LAG is the age of the first unread record.")]
@@ -29,11 +29,11 @@ pub struct Describe {
 impl Describe {
     pub async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
-        let mut values = Vec::new();
+        let mut all = Vec::new();
         for (i, group_id) in self.groups.iter().enumerate() {
             let described = GroupStatus::fetch(&client, group_id, Leaderless::Wait).await?;
             if self.output.format.is_data() {
-                values.push(described.to_json());
+                all.push(described);
                 continue;
             }
             if i > 0 {
@@ -41,7 +41,11 @@ impl Describe {
             }
             print(&described, self.output.format.is_wide())?;
         }
-        if self.output.format.is_data() { print_value(self.output.format, &values.into()) } else { Ok(()) }
+        if self.output.format.is_data() {
+            print_reports(self.output.format, all.iter().map(GroupStatus::view))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -181,8 +185,9 @@ fn print_threads(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
 }
 
 fn add_totals(summary: &mut Table, queues: &Queues) {
+    let total = CountsView::total(queues);
     for count in &COUNTS {
-        summary.row(vec![count.label.to_owned(), grouped(count.total(queues))]);
+        summary.row(vec![count.label.to_owned(), grouped((count.of)(&total).unwrap_or(0))]);
     }
 }
 
@@ -194,7 +199,7 @@ fn print_queues(queues: &Queues, lags: &BTreeMap<TopicPartition, Lag>) -> Result
         let lag = lags.get(tp).copied().unwrap_or_default();
         let mut row = vec![tp.topic.to_string(), tp.partition.to_string(), list(queue.start_offset), list(lag.end)];
         row.push(list(lag.ms.map(time::span)));
-        row.extend(COUNTS.iter().map(|count| list((count.of)(queue))));
+        row.extend(COUNTS.iter().map(|count| list((count.of)(&CountsView::of(queue)))));
         table.row(row);
     }
     table.print()?;
@@ -205,3 +210,19 @@ fn print_queues(queues: &Queues, lags: &BTreeMap<TopicPartition, Lag>) -> Result
     }
     Ok(())
 }
+
+/// A record count of a share group: a row of the summary, and a column of the partitions.
+struct Count {
+    label: &'static str,
+    heading: &'static str,
+    of: fn(&CountsView) -> Option<u64>,
+}
+
+const COUNTS: [Count; 6] = [
+    Count { label: "waiting", heading: "WAITING", of: |counts| counts.waiting },
+    Count { label: "in flight", heading: "IN-FLIGHT", of: |counts| Some(counts.in_flight) },
+    Count { label: "dead letters pending", heading: "DEAD-PENDING", of: |counts| Some(counts.dead_letters_pending) },
+    Count { label: "dead-lettered", heading: "DEAD-LETTERED", of: |counts| Some(counts.dead_lettered) },
+    Count { label: "discarded", heading: "DISCARDED", of: |counts| Some(counts.discarded) },
+    Count { label: "deleted unprocessed", heading: "DELETED", of: |counts| Some(counts.deleted) },
+];

@@ -1,7 +1,6 @@
 //! `thalweg group explain`.
 
 use clap::Args;
-use serde_json::json;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::group::explain::{DEFAULT_COUNT, Rebalances, rebalances};
 use thalweg_client::admin::report::{CauseReport, GroupReport, MemberReport, RebalanceReport};
@@ -10,7 +9,7 @@ use thalweg_common::text::{printable, shell_word};
 use thalweg_common::time;
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, note, print_line, print_value};
+use crate::shared::output::{Output, Table, note, print_line, print_report};
 
 #[derive(Debug, Args)]
 #[command(after_help = "The leading coordinator keeps a group's last 20 rebalances in memory. A failover clears\n\
@@ -31,7 +30,7 @@ impl Explain {
         let admin = self.connection.open().await?.admin();
         let Rebalances { is_share, report } = rebalances(&admin, &self.group, self.count).await?;
         if self.output.format.is_data() {
-            return print_value(self.output.format, &json!(report));
+            return print_report(self.output.format, &report);
         }
         if is_share {
             note(&format!(

@@ -5,12 +5,12 @@ use std::time::Duration;
 use clap::Args;
 use thalweg_admin::Notes;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::group::ListingView;
 use thalweg_admin::group::consumers::{self, TopicConsumer};
-use thalweg_admin::group::listing_json;
 use thalweg_common::time;
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Format, Output, Table, note, print_value};
+use crate::shared::output::{Format, Output, Table, note, print_reports};
 
 #[derive(Debug, Args)]
 pub struct List {
@@ -35,7 +35,7 @@ impl List {
             groups.retain(|group| group.group_id.contains(filter.as_str()));
         }
         match self.output.format {
-            Format::Json | Format::Yaml => print_value(self.output.format, &groups.iter().map(listing_json).collect()),
+            Format::Json | Format::Yaml => print_reports(self.output.format, groups.iter().map(ListingView::of)),
             Format::Table => {
                 let mut table = Table::new(&["GROUP", "STATE"]);
                 for group in groups {
@@ -60,7 +60,7 @@ impl List {
         found.retain(|one| one.group.group_id.contains(self.filter.as_deref().unwrap_or_default()));
         notes.iter().for_each(|line| note(line));
         if self.output.format.is_data() {
-            return print_value(self.output.format, &found.iter().map(TopicConsumer::to_json).collect());
+            return print_reports(self.output.format, found.iter().map(TopicConsumer::view));
         }
         let mut table = Table::new(&["GROUP", "STATE", "TYPE", "MEMBERS", "LAG", "TIME-LAG"]);
         for TopicConsumer { group, member_count, lag, time_lag_ms } in found {

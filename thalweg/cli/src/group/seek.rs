@@ -7,7 +7,7 @@ use thalweg_admin::position::Position;
 use thalweg_admin::selection::Selection;
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, note, print_value, with_notes};
+use crate::shared::output::{Output, Table, note, print_reports, with_notes};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Without --topic, resets every partition with a committed offset. A position outside the log\n\
@@ -43,7 +43,7 @@ impl Seek {
         let client = connection.open().await?;
         let moves = with_notes(async |notes| request.run(&client, &connection.commands(), notes).await).await?;
         if output.format.is_data() {
-            print_value(output.format, &seek::to_json(&moves))?;
+            print_reports(output.format, seek::views(&moves))?;
         } else {
             print(&moves)?;
         }

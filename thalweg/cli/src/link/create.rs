@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use serde_json::json;
+use serde::Serialize;
 use thalweg_admin::Notes;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::link::status::LinkStatus;
@@ -15,7 +15,7 @@ use thalweg_wire::link::{CreatedLink, LinkOrder, LinkPlan, LinkSettings, LinkWar
 use super::settings::{Settings, local_config};
 use super::status::print_warnings;
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, note, print_line, print_value};
+use crate::shared::output::{Output, Table, note, print_line, print_report};
 
 #[derive(Debug, Args)]
 #[command(mut_arg("command_config", local_config), mut_arg("topics", |arg| arg.required(true)))]
@@ -64,10 +64,14 @@ impl Create {
             wait_for_topics(&client, name, &plan).await;
         }
         if self.output.format.is_data() {
-            let mut value = json!(plan);
-            (value["link"], value["dry_run"]) = (json!(name), json!(self.dry_run));
-            (value["source_cluster_id"], value["settings"]) = (json!(link.source_cluster_id), json!(link.settings));
-            print_value(self.output.format, &value)?;
+            let created = CreationView {
+                plan: &plan,
+                link: name,
+                dry_run: self.dry_run,
+                source_cluster_id: &link.source_cluster_id,
+                settings: &link.settings,
+            };
+            print_report(self.output.format, &created)?;
         } else {
             print_plan(&plan)?;
         }
@@ -86,6 +90,16 @@ impl Create {
         }
         Ok(())
     }
+}
+
+#[derive(Serialize)]
+struct CreationView<'a> {
+    #[serde(flatten)]
+    plan: &'a LinkPlan,
+    link: &'a str,
+    dry_run: bool,
+    source_cluster_id: &'a str,
+    settings: &'a LinkSettings,
 }
 
 /// So that the next command finds them. `link status` explains a topic that stays missing.

@@ -6,7 +6,7 @@ use thalweg_admin::link::status::LinkStatus;
 
 use super::status::lag_cells;
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, print_value, with_notes};
+use crate::shared::output::{Output, Table, print_reports, with_notes};
 
 #[derive(Debug, Args)]
 pub struct List {
@@ -24,7 +24,7 @@ impl List {
             with_notes(async |notes| LinkStatus::fetch_from(&client.admin(), &cluster, "", notes).await).await?;
         if self.output.format.is_data() {
             let commands = self.connection.commands();
-            return print_value(self.output.format, &links.iter().map(|link| link.summary_json(&commands)).collect());
+            return print_reports(self.output.format, links.iter().map(|link| link.summary_view(&commands)));
         }
         let mut table = Table::new(&["LINK", "STATE", "SOURCE", "TOPICS", "LAG", "TIME-LAG"]);
         for status in links {

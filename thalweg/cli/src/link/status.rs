@@ -10,7 +10,7 @@ use thalweg_common::time::span;
 use thalweg_wire::link::{LinkWarning, SupervisorStatus};
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, print_line, print_value, with_notes};
+use crate::shared::output::{Output, Table, print_line, print_report, with_notes};
 
 #[derive(Debug, Args)]
 pub struct Status {
@@ -26,7 +26,7 @@ impl Status {
         let (client, commands) = (self.connection.open().await?, self.connection.commands());
         let status = with_notes(async |notes| LinkStatus::fetch(&client, &self.name, notes).await).await?;
         if self.output.format.is_data() {
-            return print_value(self.output.format, &status.to_json(&commands));
+            return print_report(self.output.format, &status.view(&commands));
         }
         print_summary(&status)?;
         print_topics(&status)?;

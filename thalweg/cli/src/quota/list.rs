@@ -22,7 +22,7 @@ impl List {
     pub async fn run(self) -> Result<(), Failure> {
         let quotas = quota::list(&self.connection.open().await?.admin()).await?;
         if self.output.format.is_data() {
-            return output::print_value(self.output.format, &quotas.iter().map(quota::to_json).collect());
+            return output::print_reports(self.output.format, quotas.iter().map(quota::QuotaView::of));
         }
         let mut table = Table::new(&["USER", "CLIENT-ID", "PRODUCE", "FETCH", "REQUEST-TIME"]);
         for (entity, values) in quotas {

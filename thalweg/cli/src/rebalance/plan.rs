@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
 use thalweg_admin::failure::Failure;
-use thalweg_admin::rebalance::plan::{self, DEFAULT_GOALS, Goal, PlanFile, risk, seconds, shares};
+use thalweg_admin::rebalance::plan::{self, DEFAULT_GOALS, Goal, PlanFile, ShareChange, risk, seconds, shares};
 use thalweg_admin::rebalance::situation::Situation;
 use thalweg_client::admin::placement::PlanStep;
 use thalweg_common::file_argument;
@@ -15,7 +15,7 @@ use thalweg_common::format::{bytes, list};
 use thalweg_common::text::last_argument;
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, note, print_line, print_value, with_notes};
+use crate::shared::output::{Output, Table, note, print_line, print_report, with_notes};
 use crate::shared::watch_plan::duration;
 
 #[derive(Debug, Args)]
@@ -58,7 +58,7 @@ impl Plan {
         });
         if self.output.format.is_data() {
             saved?;
-            return print_value(self.output.format, &serde_json::to_value(&file)?);
+            return print_report(self.output.format, &file);
         }
         if is_piped {
             file_argument::write_to_stdout(text.as_bytes())?;
@@ -117,13 +117,18 @@ fn summary(situation: &Situation, steps: &[PlanStep]) -> String {
 
 fn share_table(situation: &Situation, steps: &[PlanStep]) -> Table {
     let mut table = Table::new(&["BROKER", "REPLICAS", "LEADERS", "BYTES"]);
-    for (id, [before, after]) in shares(situation, steps) {
-        let change = |at: usize, text: &dyn Fn(u64) -> String| match before[at] == after[at] {
-            true => text(before[at]),
-            false => format!("{} -> {}", text(before[at]), text(after[at])),
+    for ShareChange { broker, before, after } in shares(situation, steps) {
+        let change = |from: u64, to: u64, text: &dyn Fn(u64) -> String| match from == to {
+            true => text(from),
+            false => format!("{} -> {}", text(from), text(to)),
         };
         let number = |count: u64| count.to_string();
-        table.row(vec![id.to_string(), change(0, &number), change(1, &number), change(2, &bytes)]);
+        table.row(vec![
+            broker.to_string(),
+            change(before.replicas, after.replicas, &number),
+            change(before.leaders, after.leaders, &number),
+            change(before.bytes, after.bytes, &bytes),
+        ]);
     }
     table
 }

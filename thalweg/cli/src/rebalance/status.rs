@@ -2,11 +2,11 @@
 
 use clap::Args;
 use thalweg_admin::failure::Failure;
-use thalweg_admin::rebalance::progress::{progress_of, status_json};
+use thalweg_admin::rebalance::progress::{progress_of, status_view};
 use thalweg_common::format::{bytes, list};
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, note, print_line, print_value};
+use crate::shared::output::{Output, Table, note, print_line, print_report};
 use crate::shared::watch_plan::{self, LineOptions, watch};
 
 #[derive(Debug, Args)]
@@ -25,7 +25,7 @@ impl Status {
         let admin = self.connection.open().await?.admin();
         let report = admin.placement().await?;
         if self.output.format.is_data() && !(self.watch && report.plan.is_some()) {
-            return print_value(self.output.format, &status_json(&admin, &report).await);
+            return print_report(self.output.format, &status_view(&admin, &report).await);
         }
         let Some(plan) = &report.plan else {
             note("no plan is in progress");

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use clap::{Args, ValueEnum};
+use serde::Serialize;
 use serde_json::Value;
 use thalweg_admin::Notes;
 use thalweg_admin::failure::Failure;
@@ -87,6 +88,16 @@ impl Table {
 /// The width on a terminal.
 fn columns(text: &str) -> usize {
     ratatui::text::Span::raw(text).width()
+}
+
+/// Prints a report as JSON or YAML. The conversion to a [`Value`] sorts its keys.
+pub fn print_report(format: Format, report: &impl Serialize) -> Result<(), Failure> {
+    print_value(format, &serde_json::to_value(report)?)
+}
+
+/// As [`print_report`], for an array.
+pub fn print_reports(format: Format, reports: impl Iterator<Item = impl Serialize>) -> Result<(), Failure> {
+    print_report(format, &reports.collect::<Vec<_>>())
 }
 
 /// A value: JSON on one line, or YAML.

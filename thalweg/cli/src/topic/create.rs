@@ -1,7 +1,6 @@
 //! `thalweg topic create`.
 
 use clap::Args;
-use serde_json::json;
 use thalweg_admin::configs::{setting, untiered_warning_of};
 use thalweg_admin::failure::Failure;
 use thalweg_admin::topic::change;
@@ -10,7 +9,7 @@ use thalweg_model::ErrorCode;
 
 use crate::shared::configs::warn_if_ignored;
 use crate::shared::connection::Connection;
-use crate::shared::output::{Format, Output, Table, note, print_value};
+use crate::shared::output::{Format, Output, Table, note, print_report};
 
 #[derive(Debug, Args)]
 pub struct Create {
@@ -76,7 +75,7 @@ impl Create {
             note("nothing was created: --dry-run");
         }
         match self.output.format {
-            Format::Json | Format::Yaml => print_value(self.output.format, &json!(created)),
+            Format::Json | Format::Yaml => print_report(self.output.format, &created),
             Format::Table | Format::Wide if created.is_empty() => Ok(()),
             Format::Table | Format::Wide => table.print(),
         }

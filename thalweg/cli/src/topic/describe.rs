@@ -9,7 +9,7 @@ use thalweg_model::Offset;
 use super::tiers::print_tiers;
 use crate::shared::configs::print_configs;
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, print_line, print_value, with_notes};
+use crate::shared::output::{Output, Table, print_line, print_reports, with_notes};
 
 #[derive(Debug, Args)]
 pub struct Describe {
@@ -27,11 +27,11 @@ pub struct Describe {
 impl Describe {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
-        let mut values = Vec::new();
+        let mut all = Vec::new();
         for (i, name) in self.topics.iter().enumerate() {
             let described = with_notes(async |notes| TopicDetails::fetch(&admin, name, notes).await).await?;
             if self.output.format.is_data() {
-                values.push(described.to_json());
+                all.push(described);
                 continue;
             }
             if i > 0 {
@@ -39,7 +39,11 @@ impl Describe {
             }
             print(&described, self.output.format.is_wide(), self.all_configs)?;
         }
-        if self.output.format.is_data() { print_value(self.output.format, &values.into()) } else { Ok(()) }
+        if self.output.format.is_data() {
+            print_reports(self.output.format, all.iter().map(TopicDetails::view))
+        } else {
+            Ok(())
+        }
     }
 }
 

@@ -1,12 +1,11 @@
 //! `thalweg topic list`.
 
 use clap::Args;
-use serde_json::json;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::topic::list::list;
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, print_value};
+use crate::shared::output::{Output, Table, print_report};
 
 #[derive(Debug, Args)]
 pub struct List {
@@ -28,7 +27,7 @@ impl List {
             topics.retain(|topic| topic.topic.contains(filter.as_str()));
         }
         if self.output.format.is_data() {
-            return print_value(self.output.format, &json!(topics));
+            return print_report(self.output.format, &topics);
         }
         let headings = ["TOPIC", "PARTITIONS", "REPLICAS", "INTERNAL", "LEADERLESS", "UNDER-REPLICATED", "ID"];
         let column_count = if self.output.format.is_wide() { headings.len() } else { 3 };

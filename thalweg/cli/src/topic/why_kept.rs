@@ -11,7 +11,7 @@ use thalweg_wire::compaction::ReplicaCompaction;
 
 use super::tiers::print_tiers;
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, note, print_line, print_value, with_notes};
+use crate::shared::output::{Output, Table, note, print_line, print_reports, with_notes};
 use crate::shared::suggest;
 
 #[derive(Debug, Args)]
@@ -31,7 +31,7 @@ impl WhyKept {
         let admin = self.connection.open().await?.admin();
         let retention = with_notes(async |notes| Retention::fetch(&admin, &self.topic, notes).await).await?;
         if self.output.format.is_data() {
-            print_value(self.output.format, &retention.to_json())?;
+            print_reports(self.output.format, retention.views())?;
         } else {
             print(&retention.report, self.output.format.is_wide())?;
             print_compaction(&retention.replicas)?;

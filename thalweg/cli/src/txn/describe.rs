@@ -9,7 +9,7 @@ use thalweg_common::text::shell_word;
 use thalweg_common::time;
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, note, print_line, print_value};
+use crate::shared::output::{Output, Table, note, print_line, print_reports};
 
 #[derive(Debug, Args)]
 pub struct Describe {
@@ -31,7 +31,7 @@ impl Describe {
             all.push(TransactionDetails::fetch(&admin, &cluster, id, &commands).await?);
         }
         if self.output.format.is_data() {
-            return print_value(self.output.format, &all.iter().map(TransactionDetails::to_json).collect());
+            return print_reports(self.output.format, all.iter().map(TransactionDetails::view));
         }
         for (index, described) in all.iter().enumerate() {
             if index > 0 {

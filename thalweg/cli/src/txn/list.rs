@@ -2,11 +2,11 @@
 
 use clap::Args;
 use thalweg_admin::failure::Failure;
-use thalweg_admin::txn::{is_open, listing_json};
+use thalweg_admin::txn::{ListingView, is_open};
 use thalweg_common::text::shell_word;
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, print_value};
+use crate::shared::output::{Output, Table, print_reports};
 
 #[derive(Debug, Args)]
 pub struct List {
@@ -28,7 +28,7 @@ impl List {
         listings
             .retain(|listing| listing.transactional_id.contains(&filter) && (!self.open || is_open(&listing.state)));
         if self.output.format.is_data() {
-            return print_value(self.output.format, &listings.iter().map(listing_json).collect());
+            return print_reports(self.output.format, listings.iter().map(ListingView::of));
         }
         let mut table = Table::new(&["TRANSACTIONAL-ID", "STATE", "PRODUCER-ID"]);
         for listing in listings {

@@ -21,7 +21,7 @@ impl List {
     pub async fn run(self) -> Result<(), Failure> {
         let users = self.connection.open().await?.admin().users().await?;
         if self.output.format.is_data() {
-            return output::print_value(self.output.format, &users.iter().map(user::to_json).collect());
+            return output::print_reports(self.output.format, users.iter().map(user::UserView::of));
         }
         let mut table = Table::new(&["USER", "MECHANISMS"]);
         for user in users {

@@ -13,7 +13,7 @@ use crate::error::{ApiError, Result};
 pub async fn list(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let listed = call.admin().acls(&AclFilter::default()).await.map_err(Failure::from)?;
-    Ok(call.command("acl/list", None).reply(listed.iter().map(acl::to_json).collect(), Notes::new()))
+    Ok(call.command("acl/list", None).reply_list(listed.iter().map(acl::AclView::of), Notes::new()))
 }
 
 pub async fn add(call: &mut Call) -> Result<Reply> {
@@ -24,7 +24,7 @@ pub async fn add(call: &mut Call) -> Result<Reply> {
         call.admin().create_acls(&acls).await.map_err(Failure::from)?;
         notes.push(format!("added {} ACL(s)", acls.len()));
     }
-    Ok(line.reply(acls.iter().map(acl::to_json).collect(), notes))
+    Ok(line.reply_list(acls.iter().map(acl::AclView::of), notes))
 }
 
 pub async fn delete(call: &mut Call) -> Result<Reply> {
@@ -35,7 +35,7 @@ pub async fn delete(call: &mut Call) -> Result<Reply> {
     if !is_dry_run {
         notes.push(format!("deleted {} ACL(s)", acl::delete(&call.admin(), &acls).await?));
     }
-    Ok(line.reply(acls.iter().map(acl::to_json).collect(), notes))
+    Ok(line.reply_list(acls.iter().map(acl::AclView::of), notes))
 }
 
 fn read_selection(call: &mut Call, verb: &'static str) -> Result<(Selection, CommandLine)> {

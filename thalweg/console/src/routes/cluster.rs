@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 use thalweg_admin::broker::config;
-use thalweg_admin::configs::config_value;
+use thalweg_admin::configs::ConfigView;
 use thalweg_admin::health::examine;
 use thalweg_admin::health::quorum::survey_quorum;
 use thalweg_admin::{Notes, figures};
@@ -21,7 +21,7 @@ use crate::error::{ApiError, Result};
 pub async fn health(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let found = examine(&call.admin(), &call.commands()).await?;
-    Ok(call.command("cluster/health", None).reply(found.to_json(), Notes::new()))
+    Ok(call.command("cluster/health", None).reply(json!(found.view()), Notes::new()))
 }
 
 pub async fn brokers(call: &mut Call) -> Result<Reply> {
@@ -30,7 +30,7 @@ pub async fn brokers(call: &mut Call) -> Result<Reply> {
         let report = call.admin().explain_any_broker().await?;
         cluster.brokers.values_mut().filter(|broker| is_loopback(broker)).for_each(|one| use_registered(one, &report));
     }
-    let data = figures::brokers(&call.admin(), &cluster, &mut notes).await?;
+    let data = json!(figures::brokers(&call.admin(), &cluster, &mut notes).await?);
     Ok(call.command("broker/list", None).reply(data, notes))
 }
 
@@ -81,7 +81,7 @@ pub async fn list_config(call: &mut Call) -> Result<Reply> {
     line.option("--broker", broker);
     line.switch("--all", true);
     let entries = config::list(&call.link.client, broker).await?;
-    Ok(line.reply(entries.iter().map(config_value).collect(), Notes::new()))
+    Ok(line.reply_list(entries.iter().map(ConfigView::of), Notes::new()))
 }
 
 pub async fn set_config(call: &mut Call) -> Result<Reply> {

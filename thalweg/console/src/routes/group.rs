@@ -9,7 +9,7 @@ use thalweg_admin::group::describe::GroupStatus;
 use thalweg_admin::group::explain::{DEFAULT_COUNT, rebalances};
 use thalweg_admin::group::lag::Leaderless;
 use thalweg_admin::group::seek::{self, Seek};
-use thalweg_admin::group::{self, listing_json, problems};
+use thalweg_admin::group::{self, ListingView, problems};
 use thalweg_admin::position::Position;
 use thalweg_admin::selection::Selection;
 use thalweg_admin::{Notes, figures};
@@ -23,14 +23,12 @@ pub async fn list(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let mut line = call.command("group/list", None);
     line.option("--topic", &topic);
-    let data = match &topic {
-        None => call.admin().groups().await.map_err(Failure::from)?.iter().map(listing_json).collect(),
-        Some(topic) => {
-            let found = consumers::of_topic(&call.link.client, topic, SEARCH_TIME_MAX, &mut notes).await?;
-            found.iter().map(TopicConsumer::to_json).collect()
-        }
+    let Some(topic) = &topic else {
+        let groups = call.admin().groups().await.map_err(Failure::from)?;
+        return Ok(line.reply_list(groups.iter().map(ListingView::of), notes));
     };
-    Ok(line.reply(data, notes))
+    let found = consumers::of_topic(&call.link.client, topic, SEARCH_TIME_MAX, &mut notes).await?;
+    Ok(line.reply_list(found.iter().map(TopicConsumer::view), notes))
 }
 
 pub async fn lags(call: &mut Call) -> Result<Reply> {
@@ -57,7 +55,7 @@ pub async fn describe(call: &mut Call) -> Result<Reply> {
     let (group, mut notes) = (call.parameters.required("group")?, Notes::new());
     call.parameters.finish()?;
     let status = GroupStatus::fetch(&call.link.client, &group, Leaderless::Skip(&mut notes)).await?;
-    Ok(call.command("group/describe", Some(&group)).reply(json!([status.to_json()]), notes))
+    Ok(call.command("group/describe", Some(&group)).reply(json!([status.view()]), notes))
 }
 
 pub async fn explain(call: &mut Call) -> Result<Reply> {
@@ -89,7 +87,7 @@ pub async fn seek(call: &mut Call) -> Result<Reply> {
     let request = Seek { group, to, topics, dry_run, live, share };
     let moves = request.run(&call.link.client, &call.commands(), &mut notes).await?;
     notes.extend(dry_run.then(|| seek::DRY_RUN_NOTE.to_owned()));
-    Ok(line.reply(seek::to_json(&moves), notes))
+    Ok(line.reply_list(seek::views(&moves), notes))
 }
 
 pub async fn delete(call: &mut Call) -> Result<Reply> {

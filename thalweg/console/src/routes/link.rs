@@ -10,5 +10,5 @@ use crate::error::Result;
 pub async fn list(call: &mut Call) -> Result<Reply> {
     let (cluster, commands, mut notes) = (live_brokers(call).await?, call.commands(), Notes::new());
     let links = LinkStatus::fetch_from(&call.admin(), &cluster, "", &mut notes).await?;
-    Ok(call.command("link/list", None).reply(links.iter().map(|link| link.summary_json(&commands)).collect(), notes))
+    Ok(call.command("link/list", None).reply_list(links.iter().map(|link| link.summary_view(&commands)), notes))
 }

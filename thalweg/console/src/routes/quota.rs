@@ -12,7 +12,7 @@ use crate::error::{ApiError, Result};
 pub async fn list(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let listed = quota::list(&call.admin()).await?;
-    Ok(call.command("quota/list", None).reply(listed.iter().map(quota::to_json).collect(), Notes::new()))
+    Ok(call.command("quota/list", None).reply_list(listed.iter().map(quota::QuotaView::of), Notes::new()))
 }
 
 pub async fn set(call: &mut Call) -> Result<Reply> {

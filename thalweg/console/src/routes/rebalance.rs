@@ -1,9 +1,9 @@
 //! The routes `rebalance/*`.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use thalweg_admin::failure::Failure;
 use thalweg_admin::rebalance::plan::{DEFAULT_GOALS, Goal, PlanFile, preview};
-use thalweg_admin::rebalance::progress::status_json;
+use thalweg_admin::rebalance::progress::status_view;
 use thalweg_admin::{Notes, rebalance};
 
 use crate::call::{Call, Reply};
@@ -20,7 +20,7 @@ pub async fn plan(call: &mut Call) -> Result<Reply> {
     line.option("--goals", &names);
     let goals = names.as_ref().map_or(Ok(default), |names| names.split(',').map(goal).collect())?;
     let mut notes = Notes::new();
-    Ok(line.reply(preview(&call.admin(), &goals, drain, &mut notes).await?, notes))
+    Ok(line.reply(json!(preview(&call.admin(), &goals, drain, &mut notes).await?), notes))
 }
 
 pub async fn apply(call: &mut Call) -> Result<Reply> {
@@ -38,7 +38,7 @@ pub async fn status(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let admin = call.admin();
     let report = admin.placement().await.map_err(Failure::from)?;
-    Ok(call.command("rebalance/status", None).reply(status_json(&admin, &report).await, Notes::new()))
+    Ok(call.command("rebalance/status", None).reply(json!(status_view(&admin, &report).await), Notes::new()))
 }
 
 pub async fn cancel(call: &mut Call) -> Result<Reply> {

@@ -30,7 +30,7 @@ pub async fn describe(call: &mut Call) -> Result<Reply> {
     let (topic, mut notes) = (call.parameters.required("topic")?, Notes::new());
     call.parameters.finish()?;
     let details = TopicDetails::fetch(&call.admin(), &topic, &mut notes).await?;
-    Ok(call.command("topic/describe", Some(&topic)).reply(json!([details.to_json()]), notes))
+    Ok(call.command("topic/describe", Some(&topic)).reply(json!([details.view()]), notes))
 }
 
 pub async fn why_kept(call: &mut Call) -> Result<Reply> {
@@ -38,7 +38,7 @@ pub async fn why_kept(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let retention = Retention::fetch(&call.admin(), &topic, &mut notes).await?;
     notes.extend(retention.left_out());
-    Ok(call.command("topic/why-kept", Some(&topic)).reply(retention.to_json(), notes))
+    Ok(call.command("topic/why-kept", Some(&topic)).reply_list(retention.views(), notes))
 }
 
 pub async fn create(call: &mut Call) -> Result<Reply> {

@@ -3,7 +3,7 @@
 use serde_json::json;
 use thalweg_admin::Notes;
 use thalweg_admin::failure::Failure;
-use thalweg_admin::txn::{TransactionDetails, listing_json};
+use thalweg_admin::txn::{ListingView, TransactionDetails};
 
 use crate::call::{Call, Reply};
 use crate::error::{ApiError, Result};
@@ -11,7 +11,7 @@ use crate::error::{ApiError, Result};
 pub async fn list(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let listed = call.admin().transactions().await.map_err(Failure::from)?;
-    Ok(call.command("txn/list", None).reply(listed.iter().map(listing_json).collect(), Notes::new()))
+    Ok(call.command("txn/list", None).reply_list(listed.iter().map(ListingView::of), Notes::new()))
 }
 
 pub async fn describe(call: &mut Call) -> Result<Reply> {
@@ -23,5 +23,5 @@ pub async fn describe(call: &mut Call) -> Result<Reply> {
     let admin = call.admin();
     let cluster = admin.cluster().await.map_err(Failure::from)?;
     let details = TransactionDetails::fetch(&admin, &cluster, &id, &call.commands()).await?;
-    Ok(call.command("txn/describe", Some(&id)).reply(json!([details.to_json()]), Notes::new()))
+    Ok(call.command("txn/describe", Some(&id)).reply(json!([details.view()]), Notes::new()))
 }

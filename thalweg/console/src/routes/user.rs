@@ -11,7 +11,7 @@ use crate::error::Result;
 pub async fn list(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let listed = call.admin().users().await.map_err(Failure::from)?;
-    Ok(call.command("user/list", None).reply(listed.iter().map(user::to_json).collect(), Notes::new()))
+    Ok(call.command("user/list", None).reply_list(listed.iter().map(user::UserView::of), Notes::new()))
 }
 
 pub async fn create(call: &mut Call) -> Result<Reply> {

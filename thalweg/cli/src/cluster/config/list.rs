@@ -2,12 +2,12 @@
 
 use clap::Args;
 use thalweg_admin::broker::config;
-use thalweg_admin::configs::config_value;
+use thalweg_admin::configs::ConfigView;
 use thalweg_admin::failure::Failure;
 
 use crate::shared::configs::print_configs;
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, print_value};
+use crate::shared::output::{Output, print_reports};
 
 #[derive(Debug, Args)]
 pub struct List {
@@ -27,7 +27,7 @@ impl List {
     pub async fn run(self) -> Result<(), Failure> {
         let configs = config::list(&self.connection.open().await?, self.broker).await?;
         if self.output.format.is_data() {
-            return print_value(self.output.format, &configs.iter().map(config_value).collect());
+            return print_reports(self.output.format, configs.iter().map(ConfigView::of));
         }
         print_configs(&configs, self.all || self.output.format.is_wide())
     }

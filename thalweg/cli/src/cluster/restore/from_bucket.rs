@@ -13,7 +13,7 @@ use thalweg_node::recovery::restored_id;
 use thalweg_proto::v1::{BucketOwner, BucketRecord};
 
 use super::{Restore, check_cluster, effects};
-use crate::shared::output::{Format, Table, note, print_value};
+use crate::shared::output::{Format, Table, note, print_report};
 use crate::shared::stopped_node::StoppedNode;
 
 struct Prepared {
@@ -78,7 +78,7 @@ impl Restore {
         match self.format.unwrap_or(Format::Table) {
             Format::Table => by_topic(report).print().and_then(|()| effects::print_tables(report, false))?,
             Format::Wide => by_partition(report).print().and_then(|()| effects::print_tables(report, true))?,
-            format => print_value(format, &serde_json::to_value(report)?)?,
+            format => print_report(format, &report)?,
         }
         let (cluster, time) = (&report.cluster_id, moment(report.backup_time_ms));
         note(&format!("\nCluster {cluster} loses:"));

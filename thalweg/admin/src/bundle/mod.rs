@@ -1,5 +1,7 @@
 //! Collects a debug bundle. A part that cannot be read is listed as missing, and the others are still collected.
 
+mod parts;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,9 +10,9 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 use thalweg_broker::quorum_probe;
-use thalweg_client::admin::placement::{PlacedPartition, PlacedTopic, PlacementReport};
+use thalweg_client::admin::placement::{PlacedTopic, PlacementReport};
 use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource, ConfigSource};
-use thalweg_common::redact::{HIDDEN, is_secret_name, redact_all};
+use thalweg_common::redact::redact_all;
 use thalweg_common::time;
 use thalweg_model::NodeId;
 use thalweg_node_tls::NodeTls;
@@ -21,18 +23,21 @@ use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Endpoint;
 
-use crate::broker::describe::log_dir_value;
+use self::parts::{
+    BrokerAnswers, BrokerPart, ClusterPart, ConfigPart, CoordinatorPart, Document, GroupPart, QuorumPart, TopicPart,
+};
+use crate::broker::describe::LogDirView;
 use crate::broker::state::state;
 use crate::commands::Commands;
 use crate::doctor::diagnose_after;
-use crate::doctor::findings::Finding;
 use crate::failure::Failure;
 use crate::health::examine;
 use crate::health::quorum::survey_quorum;
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Bundle {
-    parts: serde_json::Map<String, Value>,
+    cluster: Option<ClusterPart>,
+    coordinators: Option<QuorumPart>,
     /// Each part that is missing, with the cause.
     pub missing: Vec<String>,
     quorum: Option<QuorumReport>,
@@ -42,7 +47,7 @@ pub struct Bundle {
 
 impl Bundle {
     pub fn is_empty(&self) -> bool {
-        self.parts.is_empty()
+        self.cluster.is_none() && self.coordinators.is_none()
     }
 
     /// Everything that the brokers' Kafka port offers.
@@ -52,34 +57,36 @@ impl Bundle {
         let ids: BTreeSet<i32> =
             cluster.brokers.keys().map(|id| id.0).chain(placement.brokers.iter().map(|broker| broker.id)).collect();
         let mut brokers = Vec::new();
-        for one in join_all(ids.into_iter().map(|id| of_broker(admin, &placement, id))).await {
+        for (broker, one) in join_all(ids.into_iter().map(|id| of_broker(admin, &placement, id))).await {
             self.missing.extend(one.missing);
             self.covered_coordinators.extend(one.covered_coordinators);
-            brokers.push(one.parts);
+            brokers.push(broker);
         }
-        self.put("cluster_id", json!(cluster.cluster_id));
-        self.put("brokers", json!(brokers));
-        self.put("plan", json!(placement.plan));
-        self.add_topics(admin, &placement.topics).await;
-        if let Some(groups) = self.read("groups", admin.groups()).await {
-            let groups = groups.iter().map(|one| json!({"group": one.group_id, "type": one.kind, "state": one.state}));
-            self.put("groups", groups.collect());
-        }
+        let topics = self.read_topics(admin, &placement.topics).await;
+        let groups = self.read("groups", admin.groups()).await;
         // Without the caller's flags, which name its user and files.
         let commands = Commands::default();
-        if let Some(health) = self.read_within("health", CHECKS_TIMEOUT, examine(admin, &commands)).await {
-            self.put("health", health.to_json());
-            let findings = diagnose_after(&health, admin, &cluster, &commands);
-            if let Some(findings) = self.read_within("doctor", CHECKS_TIMEOUT, findings).await {
-                self.put("doctor", findings.iter().map(Finding::to_json).collect());
-            }
+        let health = self.read_within("health", CHECKS_TIMEOUT, examine(admin, &commands)).await;
+        let mut doctor = None;
+        if let Some(health) = &health {
+            let findings = diagnose_after(health, admin, &cluster, &commands);
+            doctor = self.read_within("doctor", CHECKS_TIMEOUT, findings).await;
         }
+        self.cluster = Some(ClusterPart {
+            cluster_id: cluster.cluster_id.clone(),
+            brokers,
+            plan: placement.plan,
+            topics,
+            groups: groups.map(|groups| groups.into_iter().map(GroupPart::of).collect()),
+            health: health.map(|health| health.view()),
+            doctor,
+        });
         let survey = async { Ok::<_, Failure>(survey_quorum(admin, &cluster).await) };
         self.quorum = self.read_within("quorum", CHECKS_TIMEOUT, survey).await.flatten();
     }
 
-    async fn add_topics(&mut self, admin: &Admin, topics: &[PlacedTopic]) {
-        let mut values: Vec<Value> = topics.iter().map(topic_value).collect();
+    async fn read_topics(&mut self, admin: &Admin, topics: &[PlacedTopic]) -> Vec<TopicPart> {
+        let mut parts: Vec<TopicPart> = topics.iter().map(TopicPart::of).collect();
         let describe =
             async |topic: &PlacedTopic| admin.describe_configs(&ConfigResource::Topic(topic.name.clone())).await;
         let mut responses = stream::iter(topics)
@@ -87,10 +94,10 @@ impl Bundle {
             .buffered(CALLS_MAX)
             .take_until(Box::pin(tokio::time::sleep(CHECKS_TIMEOUT)));
         let (mut read_count, mut cause) = (0, "timed out".to_owned());
-        for value in &mut values {
+        for part in &mut parts {
             match responses.next().await {
                 Some(Ok(entries)) => {
-                    value["configs"] = configs(entries.iter().filter(|entry| entry.source == ConfigSource::Topic));
+                    part.configs = Some(configs(entries, |source| source == ConfigSource::Topic));
                     read_count += 1;
                 }
                 Some(Err(error)) => cause = error.to_string(),
@@ -100,7 +107,7 @@ impl Bundle {
         if read_count < topics.len() {
             self.missing.push(format!("the configuration of {} topic(s): {cause}", topics.len() - read_count));
         }
-        self.put("topics", values.into());
+        parts
     }
 
     /// The quorum, and the coordinators whose process no broker has described. `seeds` may be empty if a broker has named some.
@@ -119,25 +126,25 @@ impl Bundle {
         let mut nodes = Vec::new();
         for (id, result) in asked {
             match result {
-                Ok(node) => nodes.push(json!({"coordinator": id, "node": node})),
+                Ok(node) => nodes.push(CoordinatorPart { coordinator: id, node }),
                 Err(cause) => self.missing.push(format!("coordinator {id}: {cause}")),
             }
         }
-        self.put("quorum", json!(quorum));
-        self.put("coordinators", nodes.into());
+        self.coordinators = Some(QuorumPart { quorum, coordinators: nodes });
     }
 
-    pub fn to_json(&self) -> Value {
-        let mut value = Value::Object(self.parts.clone());
-        value["collected_at"] = time::format(time::now()).into();
-        value["version"] = env!("CARGO_PKG_VERSION").into();
-        value["missing"] = json!(self.missing);
+    /// The content of the file. It is a JSON tree because redaction visits every text, including those that nodes have sent.
+    pub fn redacted(&self) -> Value {
+        let document = Document {
+            collected_at: time::format(time::now()),
+            version: env!("CARGO_PKG_VERSION"),
+            missing: &self.missing,
+            cluster: self.cluster.as_ref(),
+            coordinators: self.coordinators.as_ref(),
+        };
+        let mut value = json!(document);
         redact_all(&mut value, &[]);
         value
-    }
-
-    fn put(&mut self, name: &str, value: Value) {
-        self.parts.insert(name.to_owned(), value);
     }
 
     async fn read<T>(&mut self, part: &str, request: impl Future<Output = Result<T, impl Into<Failure>>>) -> Option<T> {
@@ -160,35 +167,39 @@ impl Bundle {
     }
 }
 
-async fn of_broker(admin: &Admin, placement: &PlacementReport, id: i32) -> Bundle {
-    let (mut found, node) = (Bundle::default(), NodeId(id));
+/// The returned bundle holds only what is missing and which coordinator is covered.
+async fn of_broker(admin: &Admin, placement: &PlacementReport, id: i32) -> (BrokerPart, Bundle) {
+    let mut found = Bundle::default();
     let placed = placement.brokers.iter().find(|broker| broker.id == id);
-    found.put("broker", id.into());
-    found.put("state", placed.map(|broker| state(placement, broker)).into());
-    if placed.is_some_and(|broker| broker.is_fenced) {
+    let answers = if placed.is_some_and(|broker| broker.is_fenced) {
         found.missing.push(format!("broker {id}: it is down or fenced; attach its log"));
-        return found;
-    }
+        None
+    } else {
+        ask_broker(admin, id, &mut found).await
+    };
+    (BrokerPart { broker: id, state: placed.map(|broker| state(placement, broker)), answers }, found)
+}
+
+async fn ask_broker(admin: &Admin, id: i32, found: &mut Bundle) -> Option<BrokerAnswers> {
+    let node = NodeId(id);
     // One request first, so that a broker that hangs costs one timeout.
-    let Some(report) = found.read(&format!("broker {id}"), admin.explain_broker(node)).await else { return found };
-    found.put("report", json!(report));
+    let report = found.read(&format!("broker {id}"), admin.explain_broker(node)).await?;
     let part = |name: &str| format!("{name} of broker {id}");
     let health = found.read(&part("health"), admin.broker_health(node)).await.flatten();
-    if let Some(dirs) = found.read(&part("log directories"), admin.log_dirs(node)).await {
-        found.put("log_dirs", dirs.iter().map(log_dir_value).collect());
-    }
-    if let Some(entries) =
-        found.read(&part("configuration"), admin.describe_configs(&ConfigResource::Broker(node))).await
-    {
-        found.put("configs", configs(entries.iter().filter(|entry| entry.source != ConfigSource::Default)));
-    }
+    let dirs = found.read(&part("log directories"), admin.log_dirs(node)).await;
+    let entries = found.read(&part("configuration"), admin.describe_configs(&ConfigResource::Broker(node))).await;
     let document = async { parse(admin.diagnostics(node).await?.ok_or_else(|| Failure::failed(TOO_OLD))?) };
-    if let Some(document) = found.read(&part("metrics and log"), document).await {
-        found.put("node", document);
+    let document = found.read(&part("metrics and log"), document).await;
+    if document.is_some() {
         found.covered_coordinators.extend(health.as_ref().and_then(|health| health.coordinator_id));
     }
-    found.put("health", json!(health));
-    found
+    Some(BrokerAnswers {
+        report,
+        health,
+        log_dirs: dirs.map(|dirs| dirs.iter().map(LogDirView::of).collect()),
+        configs: entries.map(|entries| configs(entries, |source| source != ConfigSource::Default)),
+        node: document,
+    })
 }
 
 async fn of_coordinator(address: &str, tls: Option<&Arc<NodeTls>>) -> Result<Value, String> {
@@ -206,21 +217,8 @@ fn parse(document: String) -> Result<Value, Failure> {
     Ok(serde_json::from_str(&document)?)
 }
 
-fn configs<'a>(entries: impl Iterator<Item = &'a ConfigEntry>) -> Value {
-    let value = |entry: &ConfigEntry| {
-        let is_secret = entry.is_sensitive || is_secret_name(&entry.name);
-        let value = if is_secret { Some(HIDDEN) } else { entry.value.as_deref() };
-        json!({"name": entry.name, "value": value, "source": entry.source.name()})
-    };
-    entries.map(value).collect()
-}
-
-/// One line for each partition keeps the file small.
-fn topic_value(topic: &PlacedTopic) -> Value {
-    let line =
-        |(index, one): (usize, &PlacedPartition)| format!("{index}: {}", json!(one).to_string().replace('"', ""));
-    let partitions: Vec<String> = topic.partitions.iter().enumerate().map(line).collect();
-    json!({"topic": topic.name, "id": topic.id, "min_isr": topic.min_isr, "partitions": partitions})
+fn configs(entries: Vec<ConfigEntry>, is_wanted: fn(ConfigSource) -> bool) -> Vec<ConfigPart> {
+    entries.into_iter().filter(|entry| is_wanted(entry.source)).map(ConfigPart::of).collect()
 }
 
 const TOO_OLD: &str = "the node runs an earlier version, or is still starting; attach its log";
