@@ -12,12 +12,18 @@ use thalweg_model::NodeId;
 use self::network::narrowest;
 
 pub(crate) mod authorizer;
+mod compat;
 pub(crate) mod connections;
 pub mod exposure;
+pub(crate) mod group_keys;
 pub(crate) mod groups;
 mod http;
 #[doc(hidden)]
 pub mod kafka_keys;
+#[doc(hidden)]
+pub mod key;
+#[doc(hidden)]
+pub mod keys;
 pub mod log_levels;
 mod memory;
 pub mod network;
@@ -96,7 +102,7 @@ pub struct BrokerConfig {
 impl BrokerConfig {
     /// Threads that append to logs.
     pub fn worker_count(&self) -> usize {
-        match self.properties.size("num.io.threads") {
+        match self.properties.read(keys::NUM_IO_THREADS) {
             0 => std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX),
             count => count,
         }

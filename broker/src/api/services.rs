@@ -26,8 +26,8 @@ use crate::cluster::consumer_client::ConsumerCalls;
 use crate::cluster::context::ClusterContext;
 use crate::cluster::group_client::GroupCalls;
 use crate::cluster::producer_ids::ProducerIds;
-use crate::config::BrokerConfig;
 use crate::config::exposure::Exposure;
+use crate::config::{BrokerConfig, keys};
 use crate::link::Links;
 use crate::machine::api::authorizer::Authorizer;
 use crate::machine::api::clients::ClientKinds;
@@ -109,8 +109,9 @@ impl Services {
     /// # Errors
     /// A worker thread cannot be started.
     pub fn new(config: BrokerConfig, clock: Clock, metrics: Arc<Metrics>) -> io::Result<Services> {
-        let fetch_sessions = SharedSessions::new(config.properties.size("max.incremental.fetch.session.cache.slots"))
-            .fitted_to(config.properties.size("queued.max.request.bytes"));
+        let fetch_sessions =
+            SharedSessions::new(config.properties.read(keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS))
+                .fitted_to(config.properties.read(keys::QUEUED_MAX_REQUEST_BYTES));
         let manager = Arc::new(ReplicaManager::start(ClusterContext::new(config, clock, metrics))?);
         Ok(Services {
             groups: GroupCalls::of_broker(&manager),
@@ -118,14 +119,14 @@ impl Services {
             quota_buckets: SharedBuckets::new(&manager.config.properties),
             denial_limit: DenialLimit::default(),
             creation_log_limit: DenialLimit::default(),
-            feed_lag: SharedFeedLag::new(manager.config.properties.millis("metadata.max.lag.ms")),
+            feed_lag: SharedFeedLag::new(manager.config.properties.read(keys::METADATA_MAX_LAG_MS)),
             consumers: ConsumerCalls::new(Arc::clone(&manager.coordinators)),
             links: Arc::new(Links::new(Arc::clone(&manager))),
             disks: Arc::default(),
             patterns: Patterns::default(),
             offsets_readers: OffsetsReaders::default(),
             fetch_sessions,
-            queues: Queues::new(manager.config.properties.size("group.share.max.share.sessions")),
+            queues: Queues::new(manager.config.properties.read(keys::GROUP_SHARE_MAX_SHARE_SESSIONS)),
             producer_ids: ProducerIds::default(),
             history: SharedHistory::default(),
             clients: SeenClients::default(),

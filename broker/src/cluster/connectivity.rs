@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use thalweg_model::NodeId;
 
 use super::context::ClusterContext;
+use crate::config::keys;
 use crate::machine::cluster::contacts::Contacts;
 use crate::machine::cluster::reach::Reach;
 
@@ -40,7 +41,8 @@ impl Drop for OpenFetch<'_> {
     fn drop(&mut self) {
         // A pause that neither delays a write nor ends the follower's session is no reason to change the ISR.
         let properties = &self.cluster.config.properties;
-        let limit = properties.millis("replica.lag.time.max.ms").max(properties.millis("broker.session.timeout.ms"));
+        let limit =
+            properties.read(keys::REPLICA_LAG_TIME_MAX_MS).max(properties.read(keys::BROKER_SESSION_TIMEOUT_MS));
         self.connectivity.contacts().ended(self.follower, self.cluster.clock.mono().plus(limit));
     }
 }

@@ -18,7 +18,8 @@ use super::endpoints;
 use super::lease::LeaseCell;
 use super::tier::bucket::BucketAccess;
 use super::tier::head_client::HeadQueue;
-use crate::config::BrokerConfig;
+use crate::config::key::{Key, Value};
+use crate::config::{BrokerConfig, keys};
 use crate::machine::cluster::suspects::Suspects;
 use crate::machine::image::{ConfigScope, Image};
 use crate::metrics::Metrics;
@@ -176,18 +177,21 @@ impl ClusterContext {
 
     /// A number that may change while brokers run, as it holds for broker `node`: its own before that of all brokers before
     /// what this one's file says.
-    pub fn running_number(&self, node: NodeId, name: &str) -> i64 {
+    pub(crate) fn running_value<T>(&self, node: NodeId, key: Key<T>) -> T
+    where
+        T: for<'a> Value<Read<'a> = T>,
+    {
         let image = self.image();
         let set = [ConfigScope::Broker(node), ConfigScope::BrokerDefault];
-        let set = set.iter().find_map(|scope| image.overrides(scope).get(name)?.parse().ok());
-        set.unwrap_or_else(|| self.config.properties.number(name))
+        let set = set.iter().find_map(|scope| T::parse(image.overrides(scope).get(key.name())?));
+        set.unwrap_or_else(|| self.config.properties.read(key))
     }
 
     /// The file's values of these keys count only at the cluster's first start, so a later edit would otherwise go unnoticed.
     pub(crate) fn warn_of_ignored_settings(&self) {
         let image = self.image();
-        for key in ["min.insync.replicas", "log.durability"] {
-            if let Some((given, true)) = self.config.properties.text(key)
+        for key in [keys::MIN_INSYNC_REPLICAS.name(), keys::LOG_DURABILITY.name()] {
+            if let Some(given) = self.config.properties.given(key)
                 && let Some(in_effect) = image.overrides(&ConfigScope::BrokerDefault).get(key)
                 && !in_effect.eq_ignore_ascii_case(given)
             {

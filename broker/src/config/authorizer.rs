@@ -1,11 +1,10 @@
 //! The authorizer's properties.
 
-use super::Properties;
+use super::{Properties, keys};
 
 /// Either property turns the authorizer on.
 pub(crate) fn is_enabled(properties: &Properties) -> bool {
-    properties.boolean("authorizer.enable")
-        || properties.text("authorizer.class.name").is_some_and(|(class, _)| !class.is_empty())
+    properties.read(keys::AUTHORIZER_ENABLE) || !properties.read(keys::AUTHORIZER_CLASS_NAME).is_empty()
 }
 
 /// The entries of `super.users`. Semicolons separate them, because certificate subjects contain commas.

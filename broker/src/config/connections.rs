@@ -2,13 +2,15 @@
 
 use std::net::IpAddr;
 
+use super::key::Key;
+use super::keys;
 use super::properties::{self, Properties, Property};
 
 /// A listener's own limit, which applies in addition to the broker's.
-pub fn of_listener(properties: &Properties, listener: &str, key: &str) -> Option<usize> {
+pub fn of_listener(properties: &Properties, listener: &str, key: Key<usize>) -> Option<usize> {
     let is_own = |only: Option<&str>| only.is_some_and(|only| only.eq_ignore_ascii_case(listener));
-    let is_given = properties.given_keys().any(|(only, given)| given == key && is_own(only));
-    is_given.then(|| properties.of_listener(listener).size(key))
+    let is_given = properties.given_keys().any(|(only, given)| given == key.name() && is_own(only));
+    is_given.then(|| properties.of_listener(listener).read(key))
 }
 
 /// The cluster setting that replaces [`ADDRESS_RATE`] for one address.
@@ -38,7 +40,7 @@ pub fn parse_address(text: &str) -> Result<IpAddr, String> {
     text.parse().map_err(|_| format!("'{text:.64}' is not an IP address; name one address, such as 10.0.0.7"))
 }
 
-pub const COUNT: &str = "max.connections";
-pub const ADDRESS_COUNT: &str = "max.connections.per.ip";
-pub const RATE: &str = "max.connection.creation.rate";
-pub const ADDRESS_RATE: &str = "max.connection.creation.rate.per.ip";
+pub const COUNT: &str = keys::MAX_CONNECTIONS.name();
+pub const ADDRESS_COUNT: &str = keys::MAX_CONNECTIONS_PER_IP.name();
+pub const RATE: &str = keys::MAX_CONNECTION_CREATION_RATE.name();
+pub const ADDRESS_RATE: &str = keys::MAX_CONNECTION_CREATION_RATE_PER_IP.name();

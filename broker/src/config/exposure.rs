@@ -13,7 +13,7 @@ use thalweg_security::tls::FileStatus;
 use thalweg_wire::exposure::{CertificateReport, ExposureReport, OpenPort};
 
 use super::security::{Protocol, authenticates, client_auth};
-use super::{ListenerConfig, Properties, authorizer};
+use super::{ListenerConfig, Properties, authorizer, keys};
 
 #[derive(Debug, Default)]
 pub struct Exposure {
@@ -32,9 +32,10 @@ impl Exposure {
         let name = &listener.name;
         let has_tls = matches!(Protocol::of(properties, name), Protocol::Ssl | Protocol::SaslSsl);
         let own = properties.of_listener(name);
-        let truststore = (client_auth(properties, name) != "none").then_some("ssl.truststore.location");
-        for key in ["ssl.keystore.location"].into_iter().chain(truststore) {
-            if let Some((path, _)) = own.text(key).filter(|(path, _)| has_tls && !path.is_empty()) {
+        let truststore = (client_auth(properties, name) != "none").then_some(keys::SSL_TRUSTSTORE_LOCATION);
+        for key in [keys::SSL_KEYSTORE_LOCATION].into_iter().chain(truststore) {
+            let path = own.read(key);
+            if has_tls && !path.is_empty() {
                 self.add_certificate(path.into(), None);
             }
         }

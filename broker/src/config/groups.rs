@@ -4,7 +4,32 @@ use thalweg_model::topic_config::ConfigType;
 use thalweg_model::{ErrorCode, TopicName};
 use thalweg_proto::v1::Assignor;
 
+use super::key::{Key, Value, is_joined};
+use super::keys;
 use super::properties::{self, Properties, Property, Scope};
+
+/// A key that a group can set. The constants are in [`group_keys`](super::group_keys).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GroupKey<T> {
+    pub name: &'static str,
+    /// As [`definition`].
+    pub definition: Key<T>,
+}
+
+impl<T: Value> GroupKey<T> {
+    /// # Panics
+    /// As [`Key::new`].
+    pub(super) const fn new(name: &'static str) -> GroupKey<T> {
+        let mut inherited = INHERITED_KEYS;
+        while let [first, later @ ..] = inherited {
+            if is_joined(first, "", name) {
+                return GroupKey { name, definition: Key::in_table(properties::PROPERTIES, "group.", name) };
+            }
+            inherited = later;
+        }
+        GroupKey { name, definition: Key::in_table(OWN_KEYS, "", name) }
+    }
+}
 
 /// The definition of a group key: the node property `group.KEY`, which is its default, or a row of [`OWN_KEYS`].
 pub(crate) fn definition(key: &str) -> Option<&'static Property> {
@@ -18,7 +43,7 @@ pub(crate) fn keys() -> impl Iterator<Item = &'static str> {
 
 /// Refuses a member of a `consumer` or `streams` group if that protocol is turned off.
 pub(crate) fn check_protocol_is_on(properties: &Properties, protocol: &str) -> Result<(), (ErrorCode, String)> {
-    let listed = properties.given("group.coordinator.rebalance.protocols");
+    let listed = properties.given(keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS.name());
     if listed.is_none_or(|list| list.split(',').any(|name| name.trim().eq_ignore_ascii_case(protocol))) {
         return Ok(());
     }
@@ -28,7 +53,7 @@ pub(crate) fn check_protocol_is_on(properties: &Properties, protocol: &str) -> R
 }
 
 pub(crate) fn check_shares_are_on(properties: &Properties) -> Result<(), (ErrorCode, String)> {
-    if properties.boolean("group.share.enable") {
+    if properties.read(keys::GROUP_SHARE_ENABLE) {
         return Ok(());
     }
     Err((ErrorCode::UnsupportedVersion, "share groups are turned off by the broker's group.share.enable".to_owned()))

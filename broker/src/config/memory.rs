@@ -1,35 +1,38 @@
 //! Derives the defaults of the node's buffers from one memory budget.
 
-use super::properties::{Properties, property};
+use super::key::Key;
+use super::keys;
+use super::properties::Properties;
 
 impl Properties {
     /// Lowers the defaults of buffers to their shares of the budget, which is `node.memory.bytes` or else `limit_bytes`.
     /// Values that were set stay as they are.
     pub fn fit_to_memory(&mut self, limit_bytes: Option<u64>) {
-        let set_bytes = Some(self.number("node.memory.bytes").unsigned_abs()).filter(|bytes| *bytes > 0);
+        let set_bytes = Some(self.read(keys::NODE_MEMORY_BYTES) as u64).filter(|bytes| *bytes > 0);
         let Some(budget_bytes) = set_bytes.or(limit_bytes) else { return };
-        for (name, divisor) in SHARES {
-            let default = property(name).and_then(|property| property.default.parse().ok());
+        for (key, divisor) in SHARES {
+            let default = key.property.default.parse::<u64>();
             let bytes = (budget_bytes / divisor).max(BUFFER_BYTES_MIN).min(default.expect("a size of the table"));
-            self.fitted.insert(name, bytes.to_string());
+            self.fitted.insert(key.name(), bytes.to_string());
         }
     }
 
     /// The buffers that [`Properties::fit_to_memory`] has considered, with the sizes in effect. Empty without a budget.
     pub fn buffer_sizes(&self) -> impl Iterator<Item = (&'static str, usize)> {
-        self.fitted.keys().map(|name| (*name, self.size(name)))
+        let fitted = SHARES.into_iter().filter(|(key, _)| self.fitted.contains_key(key.name()));
+        fitted.map(|(key, _)| (key.name(), self.read(key)))
     }
 }
 
 /// Each buffer gets the budget divided by this number. Together they leave 40% for the program and its metadata.
 /// While a coordinator's disk is slow, its queue of writes takes up to 2.5 times the store's share from that rest.
-const SHARES: [(&str, u64); 5] = [
-    ("coordinator.store.memory.bytes", 16),
-    ("log.cleaner.dedupe.buffer.size", 8),
-    ("queued.max.request.bytes", 8),
-    ("replica.fetch.response.max.bytes", 64),
+const SHARES: [(Key<usize>, u64); 5] = [
+    (keys::COORDINATOR_STORE_MEMORY_BYTES, 16),
+    (keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE, 8),
+    (keys::QUEUED_MAX_REQUEST_BYTES, 8),
+    (keys::REPLICA_FETCH_RESPONSE_MAX_BYTES, 64),
     // One request may finish beyond `queued.max.request.bytes`.
-    ("socket.request.max.bytes", 4),
+    (keys::SOCKET_REQUEST_MAX_BYTES, 4),
 ];
 /// Holds a batch of the default `message.max.bytes`.
 const BUFFER_BYTES_MIN: u64 = 2 << 20;
@@ -41,7 +44,7 @@ mod tests {
     fn sizes_mib(pairs: &[(&str, &str)], limit_mib: Option<u64>) -> [usize; 5] {
         let mut properties = Properties::parse(pairs.to_vec()).unwrap();
         properties.fit_to_memory(limit_mib.map(|mib| mib << 20));
-        SHARES.map(|(name, _)| properties.size(name) >> 20)
+        SHARES.map(|(key, _)| properties.read(key) >> 20)
     }
 
     #[test]

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use thalweg_security::oauth::{Endpoint, TokenRules};
 
-use super::Properties;
+use super::key::{Key, Text};
+use super::{Properties, keys};
 
 #[derive(Debug)]
 pub(crate) struct OAuthSettings {
@@ -18,41 +19,44 @@ impl OAuthSettings {
     /// The settings are incomplete; says how to fix them.
     pub fn of(properties: &Properties, listener: &str) -> Result<OAuthSettings, String> {
         let properties = properties.of_listener(listener);
-        let text = |key: &str| properties.text(key).map(|(value, _)| value).filter(|value| !value.is_empty());
+        let text = |key: Key<Text>| Some(properties.read(key)).filter(|value| !value.is_empty());
         let url =
             text(JWKS_URL).ok_or_else(|| format!("OAUTHBEARER needs the issuer's public keys; set {JWKS_URL}"))?;
         let mut jwks: Endpoint = url.parse()?;
         if let Some(ca) = text(JWKS_CA) {
             jwks = jwks.with_ca(ca.as_ref()).map_err(|cause| format!("{JWKS_CA}: {cause}"))?;
         }
-        let audiences = text("sasl.oauthbearer.expected.audience").unwrap_or_default().split(',').map(str::trim);
+        let audiences = text(keys::SASL_OAUTHBEARER_EXPECTED_AUDIENCE).unwrap_or_default().split(',').map(str::trim);
         let rules = TokenRules {
-            issuer: text("sasl.oauthbearer.expected.issuer").map(str::to_owned),
+            issuer: text(keys::SASL_OAUTHBEARER_EXPECTED_ISSUER).map(str::to_owned),
             audiences: audiences.filter(|audience| !audience.is_empty()).map(str::to_owned).collect(),
             user_claim: text(USER_CLAIM)
                 .ok_or_else(|| format!("{USER_CLAIM} must name a claim, such as sub"))?
                 .to_owned(),
-            clock_skew: Duration::from_secs(properties.number("sasl.oauthbearer.clock.skew.seconds").unsigned_abs()),
+            clock_skew: Duration::from_secs(properties.read(keys::SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS)),
         };
-        for (claim, is_missing) in [("issuer", rules.issuer.is_none()), ("audience", rules.audiences.is_empty())] {
-            if is_missing && !properties.boolean(&format!("{PREFIX}allow.unverified.{claim}")) {
+        for (claim, is_missing, is_allowed) in [
+            ("issuer", rules.issuer.is_none(), keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER),
+            ("audience", rules.audiences.is_empty(), keys::SASL_OAUTHBEARER_ALLOW_UNVERIFIED_AUDIENCE),
+        ] {
+            if is_missing && !properties.read(is_allowed) {
                 return Err(format!("OAUTHBEARER would accept tokens of any {claim}; set {PREFIX}expected.{claim}"));
             }
         }
         Ok(OAuthSettings {
             jwks,
             rules,
-            refresh_interval: properties.millis("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
+            refresh_interval: properties.read(keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS),
         })
     }
 }
 
 /// Checks the syntax of this module's properties. The error is what was expected.
 pub(super) fn check(key: &str, value: &str) -> Result<(), String> {
-    if key == JWKS_URL && !value.is_empty() { value.parse::<Endpoint>().map(drop) } else { Ok(()) }
+    if key == JWKS_URL.name() && !value.is_empty() { value.parse::<Endpoint>().map(drop) } else { Ok(()) }
 }
 
 pub(super) const PREFIX: &str = "sasl.oauthbearer.";
-const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
-const JWKS_CA: &str = "sasl.oauthbearer.jwks.endpoint.ca.location";
-const USER_CLAIM: &str = "sasl.oauthbearer.sub.claim.name";
+const JWKS_URL: Key<Text> = keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_URL;
+const JWKS_CA: Key<Text> = keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_CA_LOCATION;
+const USER_CLAIM: Key<Text> = keys::SASL_OAUTHBEARER_SUB_CLAIM_NAME;

@@ -3,13 +3,13 @@
 mod table;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use thalweg_model::topic_config::{self, ConfigType};
 use thalweg_proto::BUCKET_URL_KEY;
 use thiserror::Error;
 
 pub use self::table::{PROPERTIES, Property, Scope};
+use super::key::{Key, Value};
 use super::security;
 
 /// What this node was told, over the defaults of [`PROPERTIES`]. Every value in it has been checked.
@@ -117,33 +117,19 @@ impl Properties {
         self.fitted.get(property.name).map_or(property.default, String::as_str)
     }
 
-    /// A number of the table.
-    ///
-    /// # Panics
-    /// If `name` is not a number of [`PROPERTIES`]: an error of the program.
-    pub fn number(&self, name: &str) -> i64 {
-        let (text, _) = self.text(name).expect("the name is one of the table");
-        text.parse().expect("values are checked when they are set")
+    /// The value that was given, or else the default on this node.
+    #[doc(hidden)]
+    pub fn read<T: Value>(&self, key: Key<T>) -> T::Read<'_> {
+        T::parse(self.text_of(key.property)).expect("values are checked when they are set")
     }
 
-    /// # Panics
-    /// If `name` is not a boolean of [`PROPERTIES`]: an error of the program.
-    pub fn boolean(&self, name: &str) -> bool {
-        let (text, _) = self.text(name).expect("the name is one of the table");
-        text.eq_ignore_ascii_case("true")
+    #[doc(hidden)]
+    pub fn is_given<T: Value>(&self, key: Key<T>) -> bool {
+        self.given.contains_key(key.name())
     }
 
-    /// A number that serves as a count or size here; negative ones become 0.
-    pub fn size(&self, name: &str) -> usize {
-        usize::try_from(self.number(name)).unwrap_or(0)
-    }
-
-    /// A span of time given in milliseconds; negative ones become 0.
-    ///
-    /// # Panics
-    /// As [`Properties::number`].
-    pub fn millis(&self, name: &str) -> Duration {
-        Duration::from_millis(u64::try_from(self.number(name)).unwrap_or(0))
+    pub(crate) fn text_of(&self, property: &Property) -> &str {
+        self.given(property.name).unwrap_or_else(|| self.default_of(property))
     }
 
     /// The given values of the keys that [`is_bucket_setting`] names. An empty URL counts as not given.

@@ -10,7 +10,8 @@ use thalweg_security::sasl::SaslMechanism;
 use thalweg_security::tls::{Identity, ServerFiles};
 
 use super::connections::{COUNT, RATE};
-use super::{BrokerConfig, Properties};
+use super::key::{Key, Text};
+use super::{BrokerConfig, Properties, keys};
 
 /// Kafka's `security.protocol`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +52,8 @@ impl Protocol {
     }
 
     fn stated(properties: &Properties, listener: &str) -> Option<Protocol> {
-        let map = protocol_map(text(properties, PROTOCOL_MAP)).expect("values are checked when they are set");
+        let map = protocol_map(properties.read(keys::LISTENER_SECURITY_PROTOCOL_MAP))
+            .expect("values are checked when they are set");
         map.get(&listener.to_ascii_uppercase()).copied().or(Protocol::from_name(listener))
     }
 
@@ -87,7 +89,7 @@ impl ListenerSecurity {
     /// # Errors
     /// The settings are incomplete or cannot work; says how to fix them.
     pub fn of(config: &BrokerConfig, listener: &str) -> Result<Option<ListenerSecurity>, String> {
-        let is_mapped = !text(&config.properties, PROTOCOL_MAP).is_empty();
+        let is_mapped = !config.properties.read(keys::LISTENER_SECURITY_PROTOCOL_MAP).is_empty();
         let protocol = match Protocol::stated(&config.properties, listener) {
             // A typing error in the map must not leave a listener open.
             None if is_mapped => return Err(format!("{PROTOCOL_MAP} does not name it; add {listener}:PROTOCOL")),
@@ -109,19 +111,24 @@ impl ListenerSecurity {
         Ok(Some(ListenerSecurity {
             protocol,
             tls: protocol.has_tls().then(|| server_files(properties, &client_auth)).transpose()?,
-            principal_rules: text(properties, MAPPING_RULES).parse()?,
-            mechanisms: if protocol.has_sasl() { mechanisms(text(properties, MECHANISMS))? } else { Vec::new() },
-            session_lifetime: Some(properties.millis(REAUTH)).filter(|lifetime| !lifetime.is_zero()),
-            login_timeout: properties.millis("connection.authentication.timeout.ms"),
-            failure_delay: properties.millis("connection.failed.authentication.delay.ms"),
-            login_frame_bytes_max: properties.size("sasl.server.max.receive.size"),
+            principal_rules: properties.read(keys::SSL_PRINCIPAL_MAPPING_RULES).parse()?,
+            mechanisms: if protocol.has_sasl() {
+                mechanisms(properties.read(keys::SASL_ENABLED_MECHANISMS))?
+            } else {
+                Vec::new()
+            },
+            session_lifetime: Some(properties.read(keys::CONNECTIONS_MAX_REAUTH_MS))
+                .filter(|lifetime| !lifetime.is_zero()),
+            login_timeout: properties.read(keys::CONNECTION_AUTHENTICATION_TIMEOUT_MS),
+            failure_delay: properties.read(keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS),
+            login_frame_bytes_max: properties.read(keys::SASL_SERVER_MAX_RECEIVE_SIZE),
         }))
     }
 }
 
 /// The node replaces `auto` with the mode in effect before it starts the broker.
 pub(crate) fn requires_node_identity(properties: &Properties) -> bool {
-    text(properties, NODE_AUTHENTICATION).eq_ignore_ascii_case("required")
+    properties.read(keys::NODE_AUTHENTICATION).eq_ignore_ascii_case("required")
 }
 
 /// Whether every client of a listener must log in or present a certificate.
@@ -149,7 +156,7 @@ pub(crate) fn unused_settings(config: &BrokerConfig) -> Vec<String> {
 
 /// `max.connections.per.ip.overrides`.
 pub(crate) fn connection_overrides(properties: &Properties) -> BTreeMap<IpAddr, usize> {
-    overrides(text(properties, OVERRIDES)).expect("values are checked when they are set")
+    overrides(properties.read(keys::MAX_CONNECTIONS_PER_IP_OVERRIDES)).expect("values are checked when they are set")
 }
 
 /// Whether `listener.name.NAME.` may stand before a key.
@@ -175,7 +182,7 @@ pub(super) fn check(key: &str, value: &str) -> Result<(), String> {
 }
 
 fn offers_oauth(properties: &Properties, listener: &str) -> bool {
-    mechanisms(text(&properties.of_listener(listener), MECHANISMS))
+    mechanisms(properties.of_listener(listener).read(keys::SASL_ENABLED_MECHANISMS))
         .is_ok_and(|all| all.contains(&SaslMechanism::OAuthBearer))
 }
 
@@ -183,18 +190,18 @@ pub(super) fn client_auth(properties: &Properties, listener: &str) -> String {
     let is_own = |only: Option<&str>| only.is_some_and(|only| only.eq_ignore_ascii_case(listener));
     let is_prefixed = properties.given_keys().any(|(only, key)| key == CLIENT_AUTH && is_own(only));
     match Protocol::of(properties, listener).uses(CLIENT_AUTH, is_prefixed) {
-        true => text(&properties.of_listener(listener), CLIENT_AUTH).to_ascii_lowercase(),
+        true => properties.of_listener(listener).read(keys::SSL_CLIENT_AUTH).to_ascii_lowercase(),
         false => "none".to_owned(),
     }
 }
 
 fn server_files(properties: &Properties, client_auth: &str) -> Result<ServerFiles, String> {
-    let path = |key: &str| Some(text(properties, key)).filter(|path| !path.is_empty()).map(PathBuf::from);
-    let certificate = path("ssl.keystore.location").ok_or(
+    let path = |key: Key<Text>| Some(properties.read(key)).filter(|path| !path.is_empty()).map(PathBuf::from);
+    let certificate = path(keys::SSL_KEYSTORE_LOCATION).ok_or(
         "TLS needs a certificate; set ssl.keystore.location to its PEM file, and ssl.key.location if the key is in another",
     )?;
-    let key = path("ssl.key.location").unwrap_or_else(|| certificate.clone());
-    let client_ca = path("ssl.truststore.location")
+    let key = path(keys::SSL_KEY_LOCATION).unwrap_or_else(|| certificate.clone());
+    let client_ca = path(keys::SSL_TRUSTSTORE_LOCATION)
         .ok_or("ssl.client.auth needs the clients' CA; set ssl.truststore.location to its PEM file");
     Ok(ServerFiles {
         identity: Identity { certificate, key },
@@ -239,14 +246,10 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-fn text<'a>(properties: &'a Properties, key: &str) -> &'a str {
-    properties.text(key).expect("the name is one of the table").0
-}
-
-const PROTOCOL_MAP: &str = "listener.security.protocol.map";
-const NODE_AUTHENTICATION: &str = "node.authentication";
-const MECHANISMS: &str = "sasl.enabled.mechanisms";
-const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
-const CLIENT_AUTH: &str = "ssl.client.auth";
-const REAUTH: &str = "connections.max.reauth.ms";
-const OVERRIDES: &str = "max.connections.per.ip.overrides";
+const PROTOCOL_MAP: &str = keys::LISTENER_SECURITY_PROTOCOL_MAP.name();
+const NODE_AUTHENTICATION: &str = keys::NODE_AUTHENTICATION.name();
+const MECHANISMS: &str = keys::SASL_ENABLED_MECHANISMS.name();
+const MAPPING_RULES: &str = keys::SSL_PRINCIPAL_MAPPING_RULES.name();
+const CLIENT_AUTH: &str = keys::SSL_CLIENT_AUTH.name();
+const REAUTH: &str = keys::CONNECTIONS_MAX_REAUTH_MS.name();
+const OVERRIDES: &str = keys::MAX_CONNECTIONS_PER_IP_OVERRIDES.name();

@@ -15,7 +15,7 @@ use super::node_gate::{NodeGate, Verdict};
 use super::waiting_room::Seat;
 use crate::api::ConnectionInfo;
 use crate::api::services::Services;
-use crate::config::ListenerConfig;
+use crate::config::{ListenerConfig, keys};
 use crate::machine::network::connection_limits::Limit;
 use crate::transport::frame_reader::Input;
 use crate::transport::request_budget::ByteBudget;
@@ -50,7 +50,7 @@ impl Admission {
         }
         let info = ConnectionInfo { peer, local, listener: Arc::clone(&self.listener) };
         let arrived = services.arrivals.arrive(&info);
-        let input = Input::new(services.config.properties.size("socket.request.max.bytes"), self.budget.clone());
+        let input = Input::new(services.config.properties.read(keys::SOCKET_REQUEST_MAX_BYTES), self.budget.clone());
         let mut connection = Connection::new(stream, Arc::clone(services), info, input);
         let this = Arc::clone(self);
         self.tracker.spawn(async move {

@@ -11,7 +11,7 @@ use super::token_validator::TokenValidator;
 use crate::api::DenialLimit;
 use crate::config::oauth::OAuthSettings;
 use crate::config::security::{ListenerSecurity, Protocol, authenticates};
-use crate::config::{BrokerConfig, authorizer, connections};
+use crate::config::{BrokerConfig, authorizer, connections, keys};
 use crate::machine::image::Image;
 use crate::transport::certificates::Certificates;
 use crate::transport::crypto_pool::CryptoPool;
@@ -50,15 +50,16 @@ impl Authenticator {
         if !authorizer::is_enabled(&config.properties) {
             warn!(listener, "every admitted client has full access; set authorizer.enable=true to enforce ACLs");
         }
-        let mut super_users = authorizer::super_users(config.properties.text("super.users").unwrap_or_default().0);
+        let mut super_users = authorizer::super_users(config.properties.read(keys::SUPER_USERS));
         if !authenticates(&config.properties, listener) && super_users.any(|user| user == "User:ANONYMOUS") {
             warn!(listener, "clients without a certificate are super users; remove User:ANONYMOUS from super.users");
         }
         // Strangers must leave connections for users, and one address must leave logins for the others.
-        let connections_max = config.properties.size("max.connections").min(open_files::for_connections());
+        let connections_max = config.properties.read(keys::MAX_CONNECTIONS).min(open_files::for_connections());
         let protocols = config.listeners.iter().map(|listener| Protocol::of(&config.properties, &listener.name));
         let secured_count = protocols.filter(|protocol| *protocol != Protocol::Plaintext).count().max(1);
-        let own_max = connections::of_listener(&config.properties, listener, connections::COUNT).unwrap_or(usize::MAX);
+        let own_max =
+            connections::of_listener(&config.properties, listener, keys::MAX_CONNECTIONS).unwrap_or(usize::MAX);
         let pending_max = (own_max.min(connections_max / secured_count) / 2).clamp(PENDING_MIN, PENDING_MAX);
         let pending = ConnectionLimits::new(pending_max, pending_max / 2);
         Ok(Some(Arc::new(Authenticator {

@@ -9,8 +9,8 @@ use tokio::time::Instant;
 use super::authenticator::Authenticator;
 use super::limits::{ConnectionLimits, Slot};
 use crate::api::services::Services;
-use crate::config::BrokerConfig;
-use crate::config::connections::{self, ADDRESS_RATE, COUNT, RATE};
+use crate::config::connections::{self, ADDRESS_RATE};
+use crate::config::{BrokerConfig, keys};
 use crate::machine::image::ConfigScope;
 use crate::machine::network::connection_limits::{Holder, Limit, Resource};
 use crate::transport::open_files;
@@ -46,7 +46,7 @@ impl ClientGate {
     ) -> ClientGate {
         let position = config.listeners.iter().take_while(|other| other.name != listener).count();
         let own = |key| connections::of_listener(&config.properties, listener, key);
-        let is_exempt = position == 0 && config.listeners.len() > 1 && own(COUNT).is_some();
+        let is_exempt = position == 0 && config.listeners.len() > 1 && own(keys::MAX_CONNECTIONS).is_some();
         let descriptor_count = open_files::for_connections();
         let total_max = if is_exempt {
             // A little more, so that an operator gets in when the other listeners have used up the share.
@@ -59,8 +59,8 @@ impl ClientGate {
             is_exempt,
             of_broker,
             total_max,
-            of_listener: ConnectionLimits::new(own(COUNT).unwrap_or(usize::MAX), usize::MAX),
-            listener_rate: own(RATE).and_then(|rate| rate.try_into().ok()),
+            of_listener: ConnectionLimits::new(own(keys::MAX_CONNECTIONS).unwrap_or(usize::MAX), usize::MAX),
+            listener_rate: own(keys::MAX_CONNECTION_CREATION_RATE).and_then(|rate| rate.try_into().ok()),
             authenticator,
         }
     }
@@ -91,7 +91,8 @@ impl ClientGate {
         let image = services.image();
         let settings = image.overrides(&ConfigScope::BrokerDefault);
         let of_address = settings.get(&connections::address_key(address)).or(settings.get(ADDRESS_RATE));
-        let of_broker = u32::try_from(services.running_number(services.node_id(), RATE)).ok();
+        let of_broker =
+            u32::try_from(services.running_value(services.node_id(), keys::MAX_CONNECTION_CREATION_RATE)).ok();
         let rates = [
             (Holder::Address(address), of_address.and_then(|rate| rate.parse::<u32>().ok())),
             (self.listener, self.listener_rate),

@@ -35,6 +35,7 @@ use crate::api::data::replica_fetch::FollowerConnection;
 use crate::api::services::Services;
 use crate::api::{self, CloseReason, ConnectionInfo, Reply, RequestContext};
 use crate::cluster::unreachable;
+use crate::config::keys;
 use crate::machine::api::stale_answers::StaleAnswers;
 use crate::partition::worker::Append;
 use crate::transport::frame_reader::{Frame, Input, InputError, broken};
@@ -112,7 +113,7 @@ impl From<InputError> for Ended {
 
 impl Connection {
     pub fn new(stream: TcpStream, services: Arc<Services>, info: ConnectionInfo, input: Input) -> Connection {
-        let idle_ms = services.config.properties.number("connections.max.idle.ms");
+        let idle_max = services.config.properties.read(keys::CONNECTIONS_MAX_IDLE_MS);
         Connection {
             stream: Socket::new(stream),
             session: None,
@@ -126,7 +127,7 @@ impl Connection {
             held: None,
             follower: None,
             last_active: Instant::now(),
-            idle_max: Duration::from_millis(idle_ms.unsigned_abs()),
+            idle_max,
         }
     }
 
@@ -136,7 +137,7 @@ impl Connection {
 
     /// Call it before the first request.
     pub(super) fn use_budget(&mut self, budget: ByteBudget) {
-        self.input.replace_limits(self.services.config.properties.size("socket.request.max.bytes"), budget);
+        self.input.replace_limits(self.services.config.properties.read(keys::SOCKET_REQUEST_MAX_BYTES), budget);
     }
 
     /// As [`Connection::log_in`], for a peer that offers a broker's certificate.

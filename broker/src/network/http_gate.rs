@@ -21,7 +21,7 @@ use crate::api::caller::Caller;
 use crate::api::services::Services;
 use crate::api::{DenialLimit, HttpRoute};
 use crate::config::exposure::Exposure;
-use crate::config::{Properties, authorizer};
+use crate::config::{Properties, authorizer, keys};
 use crate::transport::certificates::Certificates;
 use crate::transport::crypto_pool::CryptoPool;
 
@@ -66,14 +66,16 @@ impl HttpGate {
         files: ServerFiles,
         services: Option<Arc<Services>>,
     ) -> Result<HttpGate, TlsError> {
-        let text = |key| properties.text(key).unwrap_or_default().0;
-        let lists = [text("http.metrics.principals"), text("super.users")];
+        let lists = [properties.read(keys::HTTP_METRICS_PRINCIPALS), properties.read(keys::SUPER_USERS)];
         Ok(HttpGate {
             services,
             certificates: Certificates::load(files)?,
-            principal_rules: text("ssl.principal.mapping.rules").parse().expect("values are checked when they are set"),
+            principal_rules: properties
+                .read(keys::SSL_PRINCIPAL_MAPPING_RULES)
+                .parse()
+                .expect("values are checked when they are set"),
             metrics_principals: lists.into_iter().flat_map(authorizer::super_users).map(str::to_owned).collect(),
-            failure_delay: properties.millis("connection.failed.authentication.delay.ms"),
+            failure_delay: properties.read(keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS),
             listener: "HTTP",
             passwords: PasswordCache::new(),
             pool: CryptoPool::new(1),

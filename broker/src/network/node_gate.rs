@@ -14,6 +14,7 @@ use super::limits::{ConnectionLimits, Slot};
 use super::node_login::NodeLogin;
 use super::waiting_room::{Seat, WaitingRoom};
 use crate::api::services::Services;
+use crate::config::keys;
 use crate::machine::network::connection_limits::Holder;
 use crate::machine::network::peer_claim::{CLAIM_BYTES_MAX, Claim};
 use crate::transport::open_files;
@@ -44,7 +45,7 @@ impl NodeGate {
     pub fn new(services: &Arc<Services>, is_secured: bool) -> NodeGate {
         let connections_max = open_files::for_nodes();
         let seat_count = (connections_max / 64).clamp(SEATS_MIN, SEATS_MAX);
-        let budget_bytes = services.config.properties.size("queued.max.request.bytes") / 4;
+        let budget_bytes = services.config.properties.read(keys::QUEUED_MAX_REQUEST_BYTES) / 4;
         NodeGate {
             services: Arc::clone(services),
             login: services.node_tls().map(NodeLogin::new),
@@ -84,7 +85,7 @@ impl NodeGate {
     async fn claim(&self, tcp: &TcpStream, seat: Option<&Seat>) -> Claim {
         let patience = match seat.is_some() || self.is_secured {
             true => FIRST_BYTES_WAIT,
-            false => self.services.config.properties.millis("connections.max.idle.ms"),
+            false => self.services.config.properties.read(keys::CONNECTIONS_MAX_IDLE_MS),
         };
         let mut first = [0u8; CLAIM_BYTES_MAX];
         let evicted = seat.map(|seat| seat.evicted.clone()).unwrap_or_default();

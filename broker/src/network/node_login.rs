@@ -10,6 +10,7 @@ use tracing::{info, warn};
 
 use crate::api::services::Services;
 use crate::api::{ConnectionInfo, DenialLimit};
+use crate::config::keys;
 use crate::transport::crypto_pool::CryptoPool;
 use crate::transport::socket::{Socket, Source};
 use crate::transport::tls::TlsSession;
@@ -29,7 +30,7 @@ impl NodeLogin {
 
     /// For a connection whose node marker has arrived. After an error the connection must end.
     pub async fn run(&self, socket: &mut Socket, services: &Services, info: &ConnectionInfo) -> io::Result<Subject> {
-        let limit = services.config.properties.millis("connection.authentication.timeout.ms");
+        let limit = services.config.properties.read(keys::CONNECTION_AUTHENTICATION_TIMEOUT_MS);
         let late = |_| Err(io::Error::new(ErrorKind::TimedOut, "no login within connection.authentication.timeout.ms"));
         let outcome = timeout(limit, self.handshake(socket)).await.unwrap_or_else(late);
         let (peer, listener, mechanism) = (info.peer, &info.listener.name, "node certificate");

@@ -18,6 +18,7 @@ use super::lifecycle::{self, BrokerLifecycle};
 use super::maintenance;
 use super::shutdown;
 use crate::api::services::Services;
+use crate::config::keys;
 use crate::config::security::{self, Protocol};
 use crate::network::listener::{BoundListener, ConnectionLimits};
 use crate::partition::cleaner::LogCleaner;
@@ -144,7 +145,7 @@ impl Broker {
         let broker_epoch = self.life.broker_epoch();
         let dirs = self.life.services.dirs().map(Arc::clone);
         if let (true, Some(dirs)) = (was_ready, &dirs)
-            && self.life.services.config.properties.boolean("controlled.shutdown.enable")
+            && self.life.services.config.properties.read(keys::CONTROLLED_SHUTDOWN_ENABLE)
         {
             self.life.controlled_shutdown(dirs).await;
         }
@@ -221,11 +222,11 @@ async fn run(
     life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(super::load_report::run(Arc::clone(services))));
     let properties = &services.config.properties;
     let limits = ConnectionLimits::with_overrides(
-        properties.size("max.connections"),
-        properties.size("max.connections.per.ip"),
+        properties.read(keys::MAX_CONNECTIONS),
+        properties.read(keys::MAX_CONNECTIONS_PER_IP),
         security::connection_overrides(properties),
     );
-    let budget = ByteBudget::new(properties.size("queued.max.request.bytes"));
+    let budget = ByteBudget::new(properties.read(keys::QUEUED_MAX_REQUEST_BYTES));
     // Clients that come before the broker is let in wait in the kernel's queue.
     let mut ready = life.ready.subscribe();
     tokio::select! {
@@ -288,15 +289,15 @@ fn show(config: &mut BrokerConfig, listeners: &[BoundListener]) {
     let advertised = advertised.collect();
     let dirs = config.log_dirs.iter().map(|path| path.display().to_string()).collect();
     let properties = &mut config.properties;
-    properties.show("listeners", list(listening));
-    properties.show("advertised.listeners", list(advertised));
-    properties.show("log.dirs", list(dirs));
+    properties.show(keys::LISTENERS.name(), list(listening));
+    properties.show(keys::ADVERTISED_LISTENERS.name(), list(advertised));
+    properties.show(keys::LOG_DIRS.name(), list(dirs));
     if let Some(rack) = &config.rack {
-        properties.show("broker.rack", rack.clone());
+        properties.show(keys::BROKER_RACK.name(), rack.clone());
     }
     if let Some(NodeId(id)) = config.broker_id {
-        properties.show("broker.id", id.to_string());
-        properties.show("node.id", id.to_string());
+        properties.show(keys::BROKER_ID.name(), id.to_string());
+        properties.show(keys::NODE_ID.name(), id.to_string());
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use tracing::{error, info};
 
 use crate::api::services::Services;
+use crate::config::keys;
 use crate::machine::node::stuck_disk::{Delay, DiskHistory, SAMPLE_INTERVAL};
 use crate::metrics::{DirLabel, Metrics};
 
@@ -17,7 +18,7 @@ use crate::metrics::{DirLabel, Metrics};
 pub(super) fn start(services: &Services, watches: &[Arc<Watch>]) -> io::Result<()> {
     let (status, metrics, runtime) =
         (Arc::downgrade(&services.disks), Arc::clone(&services.metrics), Handle::current());
-    let stuck_after = services.config.properties.millis("replica.lag.time.max.ms");
+    let stuck_after = services.config.properties.read(keys::REPLICA_LAG_TIME_MAX_MS);
     let mut dirs: Vec<Directory> = watches.iter().map(Directory::new).collect();
     let run = move || {
         while let Some(status) = status.upgrade() {

@@ -8,12 +8,13 @@ use thalweg_storage::LogDir;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::services::Services;
+use crate::config::keys;
 
 /// Runs until `stop`. The directory logs and reports its own errors.
 pub(super) async fn run(services: Arc<Services>, dir: Arc<LogDir>, stop: CancellationToken) {
     let properties = &services.config.properties;
-    let bytes_max = properties.number("log.journal.bytes").unsigned_abs();
-    while properties.boolean("log.journal.enable") && !dir.is_offline() {
+    let bytes_max = properties.read(keys::LOG_JOURNAL_BYTES);
+    while properties.read(keys::LOG_JOURNAL_ENABLE) && !dir.is_offline() {
         let mut pause = RETRY_PERIOD;
         if services.image().level() >= LEVEL_OF_JOURNAL {
             let (dir, now) = (Arc::clone(&dir), services.clock.mono());

@@ -25,7 +25,7 @@ use crate::cluster::catch_up;
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::rpc::in_time;
 use crate::cluster::rpc::kafka_code;
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, keys};
 use crate::error::BrokerError;
 use crate::machine::image::ImageBuilder;
 use crate::machine::node::lease::{HeartbeatAnswer, Lease};
@@ -102,7 +102,7 @@ impl BrokerLifecycle {
         }
         let found = {
             let (dirs, ready) = (Arc::clone(&dirs), self.ready.clone());
-            let threads = config.properties.size("num.recovery.threads.per.data.dir");
+            let threads = config.properties.read(keys::NUM_RECOVERY_THREADS_PER_DATA_DIR);
             let recovered = tokio::task::spawn_blocking(move || dirs.recover(threads, &ready)).await;
             recovered.map_err(|error| BrokerError::Recovery { reason: error.to_string() })?
         };
@@ -245,7 +245,7 @@ impl BrokerLifecycle {
     /// Heartbeats, and registers again when the coordinator has forgotten this life.
     async fn keep_lease(self: Arc<Self>, mut registrar: Registrar, dirs: Arc<LogDirs>) {
         let interval = Duration::from_millis(
-            self.services.config.properties.number("broker.heartbeat.interval.ms").unsigned_abs(),
+            self.services.config.properties.read(keys::BROKER_HEARTBEAT_INTERVAL_MS).unsigned_abs(),
         );
         let mut was_unfenced = false;
         loop {
@@ -297,7 +297,7 @@ impl BrokerLifecycle {
 
     fn should_withdraw(&self) -> bool {
         let lag = Duration::from_millis(self.services.metadata_lag().lag_ms);
-        let is_image_outdated = lag >= self.services.config.properties.millis("replica.lag.time.max.ms");
+        let is_image_outdated = lag >= self.services.config.properties.read(keys::REPLICA_LAG_TIME_MAX_MS);
         stuck_disk::withdraws(Standing::of(&self.services.next_image(), self.services.node_id()), is_image_outdated)
     }
 
@@ -425,7 +425,7 @@ pub fn open_dirs(
     identity: &Identity,
     new_ids: &[thalweg_model::TopicId],
 ) -> Result<LogDirs, BrokerError> {
-    let reserve = config.properties.number("log.dir.reserve.bytes").unsigned_abs();
+    let reserve = config.properties.read(keys::LOG_DIR_RESERVE_BYTES);
     Ok(LogDirs::open(disk, &config.log_dirs, identity, new_ids, reserve)?)
 }
 

@@ -12,6 +12,8 @@ use tracing::{error, info, warn};
 
 use crate::Readiness;
 use crate::api::services::Services;
+use crate::config::key::Key;
+use crate::config::keys;
 use crate::machine::replication::client_strain::ClientStrain;
 use crate::machine::replication::move_pace::JUDGE_INTERVAL;
 use crate::metrics::DirLabel;
@@ -26,21 +28,21 @@ pub async fn run(
     ready: watch::Sender<Readiness>,
     stop: CancellationToken,
 ) {
-    let every = |name: &str| {
-        let period = Duration::from_millis(services.config.properties.number(name).unsigned_abs().max(1));
+    let every = |key: Key<Duration>| {
+        let period = services.config.properties.read(key).max(Duration::from_millis(1));
         let mut interval = tokio::time::interval_at(tokio::time::Instant::now() + period, period);
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         interval
     };
-    let mut retention = every("log.retention.check.interval.ms");
-    let mut high_watermarks = every("replica.high.watermark.checkpoint.interval.ms");
-    let mut recovery_points = every("log.flush.offset.checkpoint.interval.ms");
+    let mut retention = every(keys::LOG_RETENTION_CHECK_INTERVAL_MS);
+    let mut high_watermarks = every(keys::REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS);
+    let mut recovery_points = every(keys::LOG_FLUSH_OFFSET_CHECKPOINT_INTERVAL_MS);
     // At once, too: recovery may have replayed many records for producers, and left no snapshot of them.
     recovery_points.reset_immediately();
-    let mut log_starts = every("log.flush.start.offset.checkpoint.interval.ms");
-    let lag_max = services.config.properties.millis("replica.lag.time.max.ms");
+    let mut log_starts = every(keys::LOG_FLUSH_START_OFFSET_CHECKPOINT_INTERVAL_MS);
+    let lag_max = services.config.properties.read(keys::REPLICA_LAG_TIME_MAX_MS);
     let mut in_sync = tokio::time::interval((lag_max / 4).clamp(TICK_MIN, TICK_MAX));
-    let expiration = services.config.properties.millis("producer.id.expiration.ms");
+    let expiration = services.config.properties.read(keys::PRODUCER_ID_EXPIRATION_MS);
     let mut producers = tokio::time::interval((expiration / 4).clamp(TICK_MIN, PRODUCERS_PERIOD_MAX));
     producers.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut gauges = tokio::time::interval(GAUGES_PERIOD);

@@ -18,6 +18,7 @@ use tracing::debug;
 
 use super::manager::ReplicaManager;
 use super::partitions::Partition;
+use crate::config::keys;
 
 pub(crate) struct LogCleaner {
     manager: Arc<ReplicaManager>,
@@ -151,19 +152,15 @@ pub(crate) fn check_enabled(manager: &ReplicaManager) -> Result<(), Disabled> {
     if manager.image().level() < LEVEL_OF_COMPACTION {
         return Err(Disabled::Level);
     }
-    manager.config.properties.boolean("log.cleaner.enable").then_some(()).ok_or(Disabled::Property)
-}
-
-fn setting(manager: &ReplicaManager, name: &str) -> u64 {
-    manager.running_number(manager.node_id(), name).unsigned_abs()
+    manager.config.properties.read(keys::LOG_CLEANER_ENABLE).then_some(()).ok_or(Disabled::Property)
 }
 
 fn thread_count(manager: &ReplicaManager) -> usize {
-    setting(manager, "log.cleaner.threads").clamp(1, THREADS_MAX) as usize
+    manager.running_value(manager.node_id(), keys::LOG_CLEANER_THREADS).clamp(1, THREADS_MAX) as usize
 }
 
 fn backoff(manager: &ReplicaManager) -> Duration {
-    Duration::from_millis(setting(manager, "log.cleaner.backoff.ms")).min(BACKOFF_MAX)
+    manager.running_value(manager.node_id(), keys::LOG_CLEANER_BACKOFF_MS).min(BACKOFF_MAX)
 }
 
 /// Passes share the runtime's blocking threads with other work.

@@ -19,6 +19,7 @@ use super::replication::produce_latency::ProduceLatency;
 use super::tier::read::TierCache;
 use super::worker::{WorkerEnv, Workers};
 use crate::cluster::context::ClusterContext;
+use crate::config::keys;
 use crate::machine::cluster::reach::Reach;
 use crate::machine::replication::move_pace::MovePace;
 
@@ -61,7 +62,11 @@ impl ReplicaManager {
             proposals,
         };
         Ok(ReplicaManager {
-            workers: Workers::start(config.worker_count(), config.properties.size("queued.max.requests"), &worker_env)?,
+            workers: Workers::start(
+                config.worker_count(),
+                config.properties.read(keys::QUEUED_MAX_REQUESTS),
+                &worker_env,
+            )?,
             partitions: Partitions::default(),
             warmer: Prefetcher::new(COLD_READS_MAX),
             flushers,

@@ -20,6 +20,7 @@ use self::background::FileWork;
 use self::moved::MovedLogs;
 use super::repair::ReplicaRepair;
 use super::replica_fetcher::ReplicaFetcherManager;
+use crate::config::keys;
 use crate::machine::image::{Changes, Image, PartitionImage};
 use crate::machine::replication::log_queue::Assignment;
 use crate::machine::replication::replica::ReplicaSettings;
@@ -332,7 +333,7 @@ impl Reconciler {
 /// The configuration of a topic's logs on this broker.
 pub fn log_config(manager: &ReplicaManager, config: &TopicConfig) -> LogConfig {
     LogConfig {
-        producer_id_expiration_ms: manager.config.properties.number("producer.id.expiration.ms"),
+        producer_id_expiration_ms: manager.config.properties.read(keys::PRODUCER_ID_EXPIRATION_MS.in_ms()),
         ..LogConfig::from_topic(config)
     }
 }
@@ -350,6 +351,6 @@ fn replica_settings(manager: &ReplicaManager, config: &TopicConfig) -> ReplicaSe
     ReplicaSettings {
         durability: config.durability,
         min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
-        lag_max: manager.config.properties.millis("replica.lag.time.max.ms"),
+        lag_max: manager.config.properties.read(keys::REPLICA_LAG_TIME_MAX_MS),
     }
 }

@@ -14,6 +14,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tracing::{error, info, warn};
 
 use crate::cluster::rpc::in_time;
+use crate::config::keys;
 use crate::machine::image::Image;
 use crate::machine::replication::loss_guard::AcceptedLoss;
 use crate::machine::replication::repair::RepairStep;
@@ -228,7 +229,7 @@ impl ReplicaRepair {
             let topics = || image.topics_with_prefix(name).take_while(|topic| may_be_cut || topic.name == tp.topic);
             let partitions = topics().filter_map(|topic| topic.partitions.get(&tp.partition));
             let hosted = partitions.filter(|partition| partition.replicas.contains(&manager.node_id()));
-            let reserve = manager.config.properties.number("log.dir.reserve.bytes").unsigned_abs();
+            let reserve = manager.config.properties.read(keys::LOG_DIR_RESERVE_BYTES);
             let is_full = dirs.free_bytes(path).is_some_and(|free| free <= reserve.saturating_mul(2));
             let mut copying = hosted.filter(|partition| !partition.isr.contains(&manager.node_id()));
             if copying.any(|partition| !is_full || partition.isr.len() < 2) {

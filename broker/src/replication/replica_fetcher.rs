@@ -26,6 +26,7 @@ use tracing::{debug, info, warn};
 use self::entries::Entries;
 use crate::cluster::endpoints;
 use crate::cluster::unreachable;
+use crate::config::keys;
 use crate::machine::partition::tombstones::RemovalMark;
 use crate::machine::replication::follower::{EpochEnd, FetchAnswer, FetchId, FetchPosition};
 use crate::machine::replication::move_pace::{AnswerTimes, MovePace};
@@ -138,7 +139,7 @@ impl ReplicaFetcher {
             answer_times: AnswerTimes::default(),
             is_leader_strained: false,
             is_failing: false,
-            backoff_max: manager.config.properties.millis("replica.fetch.backoff.ms"),
+            backoff_max: manager.config.properties.read(keys::REPLICA_FETCH_BACKOFF_MS),
             manager,
         }
     }
@@ -273,7 +274,7 @@ impl ReplicaFetcher {
 
     fn request(&mut self, number: u64) -> FetchRequest {
         let properties = &self.manager.config.properties;
-        let bytes_max = i32::try_from(properties.number("replica.fetch.max.bytes")).unwrap_or(i32::MAX);
+        let bytes_max = i32::try_from(properties.read(keys::REPLICA_FETCH_MAX_BYTES)).unwrap_or(i32::MAX);
         let is_first = self.session_epoch == 0;
         let mut topics: BTreeMap<_, Vec<FetchPartition>> = BTreeMap::new();
         for (partition, position) in self.entries.take_asked(number, is_first) {
@@ -295,9 +296,9 @@ impl ReplicaFetcher {
         let life = self.manager.image().brokers.get(&node).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
         FetchRequest {
             replica_state: ReplicaState { replica_id: node.0, replica_epoch: life.0 },
-            max_wait_ms: i32::try_from(properties.number("replica.fetch.wait.max.ms")).unwrap_or(i32::MAX),
+            max_wait_ms: i32::try_from(properties.read(keys::REPLICA_FETCH_WAIT_MAX_MS.in_ms())).unwrap_or(i32::MAX),
             min_bytes: 1,
-            max_bytes: i32::try_from(properties.number("replica.fetch.response.max.bytes")).unwrap_or(i32::MAX),
+            max_bytes: i32::try_from(properties.read(keys::REPLICA_FETCH_RESPONSE_MAX_BYTES)).unwrap_or(i32::MAX),
             session_id: i32::from(!is_first),
             session_epoch: self.session_epoch,
             topics: topics.into_iter().map(topic).collect(),
@@ -322,7 +323,7 @@ impl ReplicaFetcher {
         let parts = || response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes: usize = parts().map(|data| data.records.as_ref().map_or(0, Bytes::len)).sum();
         // Behind a full answer there is more at once.
-        let is_full = bytes >= self.manager.config.properties.size("replica.fetch.max.bytes") / 2;
+        let is_full = bytes >= self.manager.config.properties.read(keys::REPLICA_FETCH_MAX_BYTES) / 2;
         let mut tasks = Vec::with_capacity(parts().count());
         // Truncating a log or moving its start waits for the disk.
         let mut are_appends = true;
@@ -403,7 +404,7 @@ impl ReplicaFetcher {
     /// From a request to its answer, the wait for records included.
     fn timeout(&self) -> Duration {
         let properties = &self.manager.config.properties;
-        properties.millis("replica.fetch.wait.max.ms") + properties.millis("replica.socket.timeout.ms")
+        properties.read(keys::REPLICA_FETCH_WAIT_MAX_MS) + properties.read(keys::REPLICA_SOCKET_TIMEOUT_MS)
     }
 }
 

@@ -9,11 +9,12 @@ use thalweg_proto::{LEVEL_OF_SHARE_EXPIRY, v1};
 use super::queues::led_partition;
 use super::store::valid_end;
 use crate::cluster::share_client;
+use crate::config::keys;
 use crate::partition::manager::ReplicaManager;
 
 /// Never returns. After an error, the next round repeats the report.
 pub async fn report_drained(manager: &ReplicaManager) {
-    let interval = manager.config.properties.millis("offsets.retention.check.interval.ms");
+    let interval = manager.config.properties.read(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS);
     loop {
         tokio::time::sleep(interval.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
         if manager.image().level() < LEVEL_OF_SHARE_EXPIRY {

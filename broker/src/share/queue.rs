@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::lock;
 use crate::cluster::context::ClusterContext;
+use crate::config::group_keys;
 use crate::machine::api::group_config::GroupConfig;
 use crate::machine::share::partition::{Rules, SharePartition, Version};
 use crate::partition::fetch::delayed::FetchWaiters;
@@ -170,11 +171,11 @@ pub fn with_config<T>(cluster: &ClusterContext, group: &str, read: impl FnOnce(&
 
 pub fn rules(cluster: &ClusterContext, group: &str) -> Rules {
     with_config(cluster, group, |config| Rules {
-        lock_duration_ms: config.number("share.record.lock.duration.ms").unsigned_abs(),
-        delivery_count_max: config.number("share.delivery.count.limit") as u32,
-        unfinished_count_max: config.number("share.partition.max.record.locks"),
-        may_renew: config.boolean("share.renew.acknowledge.enable"),
-        has_dead_letter_topic: !config.text("errors.deadletterqueue.topic.name").is_empty(),
-        committed_only: config.text("share.isolation.level") == "read_committed",
+        lock_duration_ms: config.read(group_keys::SHARE_RECORD_LOCK_DURATION_MS).unsigned_abs(),
+        delivery_count_max: config.read(group_keys::SHARE_DELIVERY_COUNT_LIMIT) as u32,
+        unfinished_count_max: config.read(group_keys::SHARE_PARTITION_MAX_RECORD_LOCKS),
+        may_renew: config.read(group_keys::SHARE_RENEW_ACKNOWLEDGE_ENABLE),
+        has_dead_letter_topic: !config.read(group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME).is_empty(),
+        committed_only: config.read(group_keys::SHARE_ISOLATION_LEVEL) == "read_committed",
     })
 }

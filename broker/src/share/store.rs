@@ -16,6 +16,7 @@ use super::queue::{Queue, rules, with_config};
 use super::queues::Queues;
 use crate::cluster::rpc::kafka_code;
 use crate::cluster::share_client;
+use crate::config::group_keys;
 use crate::machine::api::group_config::reset_duration_ms;
 use crate::machine::share::partition::{SharePartition, Version};
 use crate::partition::manager::ReplicaManager;
@@ -86,7 +87,8 @@ pub fn valid_end(partition: &Partition, state: &v1::ShareState) -> Offset {
 }
 
 async fn first_offset(manager: &ReplicaManager, queue: &Queue, committed_only: bool) -> Result<Offset, ErrorCode> {
-    let reset = with_config(manager, &queue.group, |config| config.text("share.auto.offset.reset").to_owned());
+    let reset =
+        with_config(manager, &queue.group, |config| config.read(group_keys::SHARE_AUTO_OFFSET_RESET).to_owned());
     let partition = &queue.partition;
     if reset == "earliest" {
         return Ok(partition.log_start_offset());

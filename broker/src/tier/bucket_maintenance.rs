@@ -25,6 +25,7 @@ use self::deleted_topics::Deletions;
 use crate::cluster::context::ClusterContext;
 use crate::cluster::rpc::{in_time, kafka_code};
 use crate::cluster::tier::bucket::{Duty, Ownership};
+use crate::config::key::Key;
 use crate::machine::tier::bucket_maintenance::{Backoff, TAKEOVER, rank};
 
 /// Never returns, and may be dropped wherever it waits. Without a bucket it sets no timer.
@@ -119,8 +120,8 @@ impl Maintenance<'_> {
         rank(&self.cluster.next_image(), self.cluster.node_id())
     }
 
-    fn millis(self, property: &str) -> Duration {
-        Duration::from_millis(self.cluster.running_number(self.cluster.node_id(), property).max(0).unsigned_abs())
+    fn duration(self, key: Key<Duration>) -> Duration {
+        self.cluster.running_value(self.cluster.node_id(), key)
     }
 
     async fn propose<R: Clone, F>(

@@ -17,6 +17,7 @@ use tracing::debug;
 
 use crate::cluster::peers::PeerPool;
 use crate::cluster::tier::bucket::Duty;
+use crate::config::keys;
 use crate::machine::tier::reach::Standing;
 use crate::machine::tier::space::{Footprint, Relief, Uploads, Volume};
 use crate::machine::tier::upload::retention::CopyLag;
@@ -36,7 +37,7 @@ pub(crate) async fn run(manager: &Arc<ReplicaManager>, dirs: &Arc<LogDirs>) {
 }
 
 async fn watch_volumes(manager: &ReplicaManager, dirs: &Arc<LogDirs>) {
-    let reserve_bytes = manager.config.properties.number("log.dir.reserve.bytes").unsigned_abs();
+    let reserve_bytes = manager.config.properties.read(keys::LOG_DIR_RESERVE_BYTES);
     let appended_bytes = || manager.metrics.produced_bytes.get() + manager.metrics.replicated_bytes.get();
     loop {
         let (began, bytes_before) = (Instant::now(), appended_bytes());

@@ -24,6 +24,7 @@ use self::leadership::{Leadership, Settings};
 use self::term::{Slots, Term};
 use crate::cluster::tier::bucket::Duty;
 use crate::cluster::tier::head_client;
+use crate::config::keys;
 use crate::partition::manager::ReplicaManager;
 
 /// The Inspect kind with which a leader tells a follower that the bucket lacks offsets. The subject is `[TOPIC, PARTITION]` in JSON.
@@ -88,11 +89,11 @@ fn suspect_all(manager: &ReplicaManager) {
 }
 
 pub(super) fn object_bytes(manager: &ReplicaManager) -> u64 {
-    manager.running_number(manager.node_id(), "remote.object.bytes").clamp(1, OBJECT_BYTES_MAX).unsigned_abs()
+    manager.running_value(manager.node_id(), keys::REMOTE_OBJECT_BYTES).clamp(1, OBJECT_BYTES_MAX).unsigned_abs()
 }
 
 pub(super) fn delete_delay(manager: &ReplicaManager) -> Duration {
-    Duration::from_millis(manager.running_number(manager.node_id(), "remote.delete.delay.ms").max(0).unsigned_abs())
+    manager.running_value(manager.node_id(), keys::REMOTE_DELETE_DELAY_MS)
 }
 
 /// An object may be half as large again, and must stay within the time limit of one request.

@@ -38,6 +38,7 @@ use crate::api::access::Access;
 use crate::api::context::{CloseReason, Reply, RequestContext};
 use crate::api::services::Services;
 use crate::api::{offsets_topic, quotas};
+use crate::config::keys;
 use crate::machine::api::delayed_fetch::Delayed;
 use crate::machine::api::fetch_session::{Answered, FetchPlan, PartitionKey, SessionRequest, TopicKey, Wanted};
 use crate::partition::fetch::delayed::DelayedFetch;
@@ -181,8 +182,8 @@ fn min(min_bytes: i32) -> u64 {
 }
 
 fn bounds(services: &Services, version: i16, request: &FetchRequest) -> ReadBounds {
-    let allowed = services.config.properties.size("fetch.max.bytes");
-    let selects = || services.config.properties.given("replica.selector.class") != Some("");
+    let allowed = services.config.properties.read(keys::FETCH_MAX_BYTES);
+    let selects = || services.config.properties.given(keys::REPLICA_SELECTOR_CLASS.name()) != Some("");
     ReadBounds {
         bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(allowed),
         committed_only: request.isolation_level == READ_COMMITTED,

@@ -12,6 +12,7 @@ use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::api::transactions::errors::{for_version, next_producer};
 use crate::cluster::txn_client;
+use crate::config::keys;
 
 pub async fn handle(
     services: &Services,
@@ -46,8 +47,8 @@ async fn init(services: &Services, request: &InitProducerIdRequest) -> Result<(i
     let forwarded = v1::InitTransactionsRequest {
         producer: txn_client::producer(id, request.producer_id, request.producer_epoch),
         timeout_ms: request.transaction_timeout_ms,
-        timeout_ms_max: i32::try_from(properties.number("transaction.max.timeout.ms")).unwrap_or(i32::MAX),
-        expiration_ms: properties.number("transactional.id.expiration.ms"),
+        timeout_ms_max: i32::try_from(properties.read(keys::TRANSACTION_MAX_TIMEOUT_MS)).unwrap_or(i32::MAX),
+        expiration_ms: properties.read(keys::TRANSACTIONAL_ID_EXPIRATION_MS),
     };
     txn_client::init_transactions(services, forwarded).await.and_then(next_producer)
 }

@@ -27,6 +27,7 @@ use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::cluster::unreachable;
+use crate::config::keys;
 use crate::machine::api::offsets_topic;
 use crate::machine::image::{BrokerImage, Image, PartitionImage, TopicImage};
 
@@ -47,7 +48,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataR
         Some(topics) if names_by_id_too_early(cx.version(), &topics) => topics.into_iter().map(refused).collect(),
         Some(topics) => {
             let may_create = request.allow_auto_topic_creation
-                && services.config.properties.boolean("auto.create.topics.enable")
+                && services.config.properties.read(keys::AUTO_CREATE_TOPICS_ENABLE)
                 && !services.feed_lag.has_stopped();
             let mut failed = if may_create { create_missing(services, access, &topics).await } else { BTreeMap::new() };
             if wants_offsets_topic(services, access, &topics) {

@@ -26,6 +26,7 @@ use tokio::time::Instant;
 use super::fetch;
 use crate::api::context::{CloseReason, Reply, RequestContext};
 use crate::api::services::Services;
+use crate::config::keys;
 use crate::machine::replication::follower::{EpochEnd, FetchPosition};
 use crate::machine::replication::follower_session::{Asked, FollowerRequest, FollowerSession, Looked, Slot};
 use crate::machine::replication::leader::{FetchVerdict, FollowerId};
@@ -114,7 +115,7 @@ pub async fn handle(
     let is_probe = request.session_epoch == 0 && request.topics.is_empty();
     let _open = (!is_probe).then(|| services.partitions.connectivity.open_fetch(services, follower.id));
     let deadline = started + Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(WAIT_MAX);
-    let bytes_max = services.config.properties.size("fetch.max.bytes");
+    let bytes_max = services.config.properties.read(keys::FETCH_MAX_BYTES);
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(bytes_max);
     let begun = match connection.session.begin(follower_request(follower, request)) {
         Ok(begun) => begun,

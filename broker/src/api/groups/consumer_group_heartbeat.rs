@@ -19,7 +19,8 @@ use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
 use crate::api::state::patterns::Catalog;
 use crate::config::groups::check_protocol_is_on;
-use crate::machine::api::group_config::GroupConfig;
+use crate::config::keys;
+use crate::machine::api::group_config::{GroupConfig, Timing};
 
 pub async fn handle(
     services: &Services,
@@ -132,7 +133,7 @@ fn forwarded(
     let assignor = match &request.server_assignor {
         None => v1::Assignor::Unset,
         Some(name) => config.assignors().find(|known| known.name() == name).ok_or_else(|| {
-            let known = config.text("group.consumer.assignors");
+            let known = config.of_broker(keys::GROUP_CONSUMER_ASSIGNORS);
             (ErrorCode::UnsupportedAssignor, format!("assignor '{name:.100}' is not supported; choose from {known}"))
         })?,
     };
@@ -160,7 +161,7 @@ fn forwarded(
         settings: Some(settings),
         ..Default::default()
     };
-    Ok((heartbeat, config.heartbeat_interval_ms("consumer")))
+    Ok((heartbeat, config.heartbeat_interval_ms(Timing::CONSUMER)))
 }
 
 async fn resolve(

@@ -22,8 +22,9 @@ use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::ignored_settings::warn_of_stored;
 use crate::api::services::Services;
+use crate::config::group_keys;
 use crate::config::groups::check_protocol_is_on;
-use crate::machine::api::group_config::GroupConfig;
+use crate::machine::api::group_config::{GroupConfig, Timing};
 
 pub async fn handle(
     services: &Services,
@@ -131,9 +132,10 @@ fn configured(
     let config = GroupConfig::new(&image, &services.config.properties, services.node_id(), &request.group_id);
     let response = StreamsGroupHeartbeatResponse {
         member_id: request.member_id.clone(),
-        heartbeat_interval_ms: config.heartbeat_interval_ms("streams"),
-        task_offset_interval_ms: i32::try_from(config.number("streams.task.offset.interval.ms")).unwrap_or(i32::MAX),
-        acceptable_recovery_lag: config.number("streams.acceptable.recovery.lag"),
+        heartbeat_interval_ms: config.heartbeat_interval_ms(Timing::STREAMS),
+        task_offset_interval_ms: i32::try_from(config.read(group_keys::STREAMS_TASK_OFFSET_INTERVAL_MS))
+            .unwrap_or(i32::MAX),
+        acceptable_recovery_lag: config.read(group_keys::STREAMS_ACCEPTABLE_RECOVERY_LAG),
         ..Default::default()
     };
     (config.streams_settings(), response)

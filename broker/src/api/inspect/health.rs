@@ -12,6 +12,7 @@ use crate::api::admin_calls::{self, Refusal};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::quorum_probe;
+use crate::config::keys;
 use crate::partition::disk::log_dirs::LogDirs;
 
 pub async fn quorum(services: &Services) -> QuorumReport {
@@ -28,7 +29,7 @@ pub async fn broker(services: &Services) -> BrokerHealth {
     BrokerHealth {
         coordinator_id: services.local_coordinator.get().copied(),
         is_cut_off: !services.may_lead(),
-        reserve_bytes: services.config.properties.number("log.dir.reserve.bytes").unsigned_abs(),
+        reserve_bytes: services.config.properties.read(keys::LOG_DIR_RESERVE_BYTES),
         shortage: services.resources.shortage(),
         strays: on_disks(services, strays).await.unwrap_or_default(),
     }

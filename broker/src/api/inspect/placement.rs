@@ -10,6 +10,7 @@ use v1::operate_request::Kind;
 
 use crate::api::admin_calls::{self, Refusal};
 use crate::api::services::Services;
+use crate::config::keys;
 use crate::machine::image::{Image, PartitionImage, TopicImage};
 
 pub fn report(services: &Services) -> PlacementReport {
@@ -32,7 +33,7 @@ pub fn report(services: &Services) -> PlacementReport {
         age_ms: now.saturating_sub(plan.started_at_ms).max(0),
         steps: plan.steps.iter().map(|step| told(&image, step)).collect(),
     });
-    let move_rate = services.running_number(services.node_id(), "follower.replication.throttled.rate");
+    let move_rate = services.running_value(services.node_id(), keys::FOLLOWER_REPLICATION_THROTTLED_RATE);
     PlacementReport {
         cluster_id: image.cluster_id.to_string(),
         brokers: brokers.collect(),

@@ -14,12 +14,13 @@ use tracing::{info, warn};
 use super::log::{Log, WriteError, batch_of, off_thread};
 use crate::api::services::Services;
 use crate::cluster::group_changes_client::GroupChanges;
+use crate::config::keys;
 use crate::machine::api::offsets_topic::{NAME, Unconfirmed, format};
 use crate::partition::partitions::Partition;
 
 /// Never returns. Without readers it waits and holds nothing.
 pub async fn run(services: Arc<Services>) {
-    let idle_time = services.config.properties.millis("offsets.reader.idle.ms");
+    let idle_time = services.config.properties.read(keys::OFFSETS_READER_IDLE_MS);
     let mut demand = services.offsets_readers.demand();
     loop {
         demand.changed().await;

@@ -16,6 +16,7 @@ use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{self, Failure, failure};
+use crate::config::group_keys;
 use crate::config::groups::check_shares_are_on;
 use crate::machine::api::fetch_session::TopicKey;
 use crate::machine::share::partition::{Acknowledgement, Acknowledgements, NOT_HELD, Refusal, Version};
@@ -109,8 +110,9 @@ impl<'a> Exchange<'a> {
 
     pub async fn respond(mut self) -> ShareFetchResponse {
         self.confirm().await;
-        let lock_ms =
-            with_config(self.services, &self.member.group, |config| config.number("share.record.lock.duration.ms"));
+        let lock_ms = with_config(self.services, &self.member.group, |config| {
+            config.read(group_keys::SHARE_RECORD_LOCK_DURATION_MS)
+        });
         let mut response = ShareFetchResponse { acquisition_lock_timeout_ms: lock_ms as i32, ..Default::default() };
         let mut endpoints = BTreeMap::new();
         for (id, mut partition) in std::mem::take(&mut self.partitions) {

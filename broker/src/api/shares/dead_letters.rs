@@ -19,6 +19,7 @@ use tracing::warn;
 use crate::api::data::produce;
 use crate::api::services::Services;
 use crate::cluster::rpc::{in_time, kafka_code};
+use crate::config::{group_keys, keys};
 use crate::machine::image::Image;
 use crate::machine::share::partition::DeadLetter;
 use crate::partition::ack::{Acks, AppendOutcome};
@@ -35,7 +36,9 @@ pub async fn write_all(services: &Services, queue: &Arc<Queue>, permits: &Semaph
         let permit = permits.acquire().await;
         let letters = queue.read(|machine| Vec::from_iter(machine.dead_letters().take(LETTERS_PER_BATCH_MAX)));
         let Some(letters) = letters.filter(|letters| !letters.is_empty()) else { return };
-        let topic = with_config(services, &queue.group, |config| config.text(TOPIC_KEY).to_owned());
+        let topic = with_config(services, &queue.group, |config| {
+            config.read(group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME).to_owned()
+        });
         let result = if topic.is_empty() { Ok(letters.len()) } else { write(services, queue, &topic, &letters).await };
         drop(permit);
         match result {
@@ -94,7 +97,7 @@ fn destination(image: &Image, queue: &Queue, topic: &str) -> Result<(PartitionIn
 }
 
 async fn create(services: &Services, topic: &str) -> Result<(), String> {
-    if !services.config.properties.boolean("errors.deadletterqueue.auto.create.topics.enable") {
+    if !services.config.properties.read(keys::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE) {
         return Err(format!("it does not exist; create it with {ENABLE_KEY}=true"));
     }
     let configs = vec![v1::ConfigEntry { key: ENABLE_KEY.to_owned(), value: Some("true".to_owned()) }];
@@ -120,8 +123,9 @@ async fn build(
     letters: &[DeadLetter],
     bytes_max: usize,
 ) -> Result<RecordBatchBuilder, String> {
-    let copies =
-        with_config(services, &queue.group, |config| config.boolean("errors.deadletterqueue.copy.record.enable"));
+    let copies = with_config(services, &queue.group, |config| {
+        config.read(group_keys::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE)
+    });
     let (mut batch, now) = (RecordBatchBuilder::new(Compression::None), services.clock.bounds().latest);
     let mut originals = Vec::new().into_iter();
     for (position, letter) in letters.iter().enumerate() {
@@ -253,7 +257,7 @@ async fn send(
     Ok(AppendOutcome { message: result.error_message, ..AppendOutcome::failed(code) })
 }
 
-pub const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
+pub const TOPIC_KEY: &str = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name;
 const PRODUCE_VERSION: i16 = 11;
 const LETTERS_PER_BATCH_MAX: usize = 1_000;
 const BATCH_BYTES_MAX: usize = 512 << 10;

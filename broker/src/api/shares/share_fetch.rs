@@ -16,6 +16,7 @@ use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::api::{offsets_topic, quotas};
 use crate::cluster::share_client::Failure;
+use crate::config::keys;
 use crate::machine::share::partition::{Demand, SharePartition};
 use crate::machine::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH, PartitionId};
 use crate::partition::fetch::delayed::DelayedFetch;
@@ -115,7 +116,7 @@ async fn poll(
     mut deadline: Instant,
 ) {
     let services = exchange.services;
-    let bytes_max = services.config.properties.size("fetch.max.bytes").min(RESPONSE_BYTES_MAX);
+    let bytes_max = services.config.properties.read(keys::FETCH_MAX_BYTES).min(RESPONSE_BYTES_MAX);
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(bytes_max);
     let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max);
     let is_strict = request.share_acquire_mode == RECORD_LIMIT;

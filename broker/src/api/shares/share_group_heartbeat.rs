@@ -11,6 +11,7 @@ use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{self, Failure};
 use crate::config::groups::check_shares_are_on;
+use crate::config::{group_keys, keys};
 use crate::share::queue::with_config;
 
 pub async fn handle(
@@ -35,8 +36,12 @@ async fn heartbeat(
     check(&request).map_err(|message| (ErrorCode::InvalidRequest, message.to_owned()))?;
     let ShareGroupHeartbeatRequest { group_id, member_id, member_epoch, rack_id, subscribed_topic_names } = request;
     let [session_timeout_ms, interval_ms, member_count_max] = with_config(services, &group_id, |config| {
-        ["share.session.timeout.ms", "share.heartbeat.interval.ms", "group.share.max.size"]
-            .map(|key| config.number(key) as u32)
+        [
+            config.read(group_keys::SHARE_SESSION_TIMEOUT_MS),
+            config.read(group_keys::SHARE_HEARTBEAT_INTERVAL_MS),
+            config.of_broker(keys::GROUP_SHARE_MAX_SIZE),
+        ]
+        .map(|value| value as u32)
     });
     let has_topics = subscribed_topic_names.is_some();
     let mut topics = subscribed_topic_names.unwrap_or_default();

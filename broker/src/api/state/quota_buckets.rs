@@ -3,14 +3,14 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::config::Properties;
+use crate::config::{Properties, keys};
 use crate::machine::api::quota::QuotaBuckets;
 
 pub struct SharedBuckets(Mutex<QuotaBuckets>);
 
 impl SharedBuckets {
     pub fn new(properties: &Properties) -> SharedBuckets {
-        let window = Duration::from_secs(properties.number("quota.window.size.seconds").unsigned_abs());
+        let window = Duration::from_secs(properties.read(keys::QUOTA_WINDOW_SIZE_SECONDS));
         SharedBuckets(Mutex::new(QuotaBuckets::new(window, &rand::random())))
     }
 

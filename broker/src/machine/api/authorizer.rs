@@ -9,7 +9,7 @@ use std::sync::Arc;
 use thalweg_model::acl::{Acl, Hosts, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use thalweg_proto::LEVEL_OF_SECURITY;
 
-use crate::config::{Properties, authorizer};
+use crate::config::{Properties, authorizer, keys};
 use crate::machine::image::{Image, SharedMap};
 
 /// One broker's settings. The ACLs are in the [`Image`].
@@ -43,11 +43,11 @@ pub enum Decision<'a> {
 
 impl Authorizer {
     pub fn new(properties: &Properties) -> Authorizer {
-        let (super_users, _) = properties.text("super.users").unwrap_or_default();
+        let super_users = properties.read(keys::SUPER_USERS);
         Authorizer {
             is_enabled: authorizer::is_enabled(properties),
             super_users: authorizer::super_users(super_users).map(str::to_owned).collect(),
-            allows_without_acl: properties.boolean("allow.everyone.if.no.acl.found"),
+            allows_without_acl: properties.read(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND),
         }
     }
 

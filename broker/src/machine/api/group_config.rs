@@ -7,8 +7,10 @@ use thalweg_model::NodeId;
 use thalweg_model::limits::prefix;
 use thalweg_proto::v1::{Assignor, ConfigRecord, ConsumerSettings, StreamsSettings};
 
+use crate::config::groups::GroupKey;
 pub(crate) use crate::config::groups::reset_duration_ms;
-use crate::config::{Properties, groups, properties};
+use crate::config::key::{Key, Value};
+use crate::config::{Properties, Property, group_keys, groups, keys, properties};
 use crate::machine::image::{ConfigScope, Image};
 
 #[derive(Clone, Copy)]
@@ -24,68 +26,62 @@ impl<'a> GroupConfig<'a> {
         GroupConfig { image, properties, node, own: image.group_configs.get(group_id).map(Arc::as_ref) }
     }
 
-    /// The value of a group key or a node property.
-    ///
-    /// # Panics
-    /// If it is neither: an error of the program.
-    pub fn text(&self, key: &str) -> &'a str {
-        if let Some(value) = self.own.and_then(|own| own.get(key)) {
-            return value;
+    /// The group's own value, or else this broker's.
+    pub fn read<T: Value>(&self, key: GroupKey<T>) -> T::Read<'a> {
+        match self.own.and_then(|own| own.get(key.name)) {
+            Some(text) => T::parse(text).unwrap_or_default(),
+            None => self.of_broker(key.definition),
         }
-        let property = groups::definition(key).or_else(|| properties::property(key)).expect("the key is in a table");
+    }
+
+    /// The value in effect on this broker. Values are checked when they are set.
+    pub fn of_broker<T: Value>(&self, key: Key<T>) -> T::Read<'a> {
+        T::parse(self.text_of_broker(key.property)).unwrap_or_default()
+    }
+
+    fn text_of_broker(&self, property: &Property) -> &'a str {
         let scopes = [ConfigScope::Broker(self.node), ConfigScope::BrokerDefault];
         let dynamic = scopes.iter().find_map(|scope| self.image.overrides(scope).get(property.name));
-        dynamic.map(String::as_str).or_else(|| Some(self.properties.text(property.name)?.0)).unwrap_or(property.default)
-    }
-
-    /// Values are checked when they are set.
-    pub fn number(&self, key: &str) -> i64 {
-        self.text(key).parse().unwrap_or_default()
-    }
-
-    pub fn boolean(&self, key: &str) -> bool {
-        self.text(key).eq_ignore_ascii_case("true")
+        dynamic.map_or_else(|| self.properties.text_of(property), String::as_str)
     }
 
     /// The assignors that members may ask for. The first is the default.
     pub fn assignors(&self) -> impl Iterator<Item = Assignor> {
-        self.text("group.consumer.assignors").split(',').filter_map(|name| Assignor::from_name(name.trim()))
+        self.of_broker(keys::GROUP_CONSUMER_ASSIGNORS).split(',').filter_map(|name| Assignor::from_name(name.trim()))
     }
 
     pub fn consumer_settings(&self) -> ConsumerSettings {
-        let number = |key| u32::try_from(self.number(key)).unwrap_or(u32::MAX);
-        let policy = self.text("group.consumer.migration.policy");
+        let number = |key: GroupKey<i64>| u32::try_from(self.read(key)).unwrap_or(u32::MAX);
+        let policy = self.of_broker(keys::GROUP_CONSUMER_MIGRATION_POLICY);
         let allows = |direction| policy.eq_ignore_ascii_case("bidirectional") || policy.eq_ignore_ascii_case(direction);
         ConsumerSettings {
-            session_timeout_ms: number("consumer.session.timeout.ms"),
-            assignment_interval_ms: number("consumer.assignment.interval.ms"),
-            member_count_max: number("group.consumer.max.size"),
+            session_timeout_ms: number(group_keys::CONSUMER_SESSION_TIMEOUT_MS),
+            assignment_interval_ms: number(group_keys::CONSUMER_ASSIGNMENT_INTERVAL_MS),
+            member_count_max: u32::try_from(self.of_broker(keys::GROUP_CONSUMER_MAX_SIZE)).unwrap_or(u32::MAX),
             default_assignor: self.assignors().next().unwrap_or(Assignor::Uniform).into(),
-            required_assignor: Assignor::from_name(self.text("consumer.assignor")).unwrap_or_default().into(),
-            load_threshold_percent: number("consumer.load.threshold.percent"),
-            load_interval_ms: number("consumer.load.interval.ms"),
+            required_assignor: Assignor::from_name(self.read(group_keys::CONSUMER_ASSIGNOR)).unwrap_or_default().into(),
+            load_threshold_percent: number(group_keys::CONSUMER_LOAD_THRESHOLD_PERCENT),
+            load_interval_ms: number(group_keys::CONSUMER_LOAD_INTERVAL_MS),
             allows_upgrade: allows("upgrade"),
             allows_downgrade: allows("downgrade"),
         }
     }
 
     pub fn streams_settings(&self) -> StreamsSettings {
-        let number = |key| u32::try_from(self.number(key)).unwrap_or(u32::MAX);
-        let tags = self.text("streams.rack.aware.assignment.tags").split(',').map(str::trim);
+        let number = |key: GroupKey<i64>| u32::try_from(self.read(key)).unwrap_or(u32::MAX);
+        let tags = self.read(group_keys::STREAMS_RACK_AWARE_ASSIGNMENT_TAGS).split(',').map(str::trim);
         StreamsSettings {
-            session_timeout_ms: number("streams.session.timeout.ms"),
-            assignment_interval_ms: number("streams.assignment.interval.ms"),
-            initial_delay_ms: number("streams.initial.rebalance.delay.ms"),
-            member_count_max: number("group.streams.max.size"),
-            standby_count: number("streams.num.standby.replicas"),
+            session_timeout_ms: number(group_keys::STREAMS_SESSION_TIMEOUT_MS),
+            assignment_interval_ms: number(group_keys::STREAMS_ASSIGNMENT_INTERVAL_MS),
+            initial_delay_ms: number(group_keys::STREAMS_INITIAL_REBALANCE_DELAY_MS),
+            member_count_max: u32::try_from(self.of_broker(keys::GROUP_STREAMS_MAX_SIZE)).unwrap_or(u32::MAX),
+            standby_count: number(group_keys::STREAMS_NUM_STANDBY_REPLICAS),
             rack_tags: tags.filter(|tag| !tag.is_empty()).map(str::to_owned).collect(),
         }
     }
 
-    /// `kind` is `consumer` or `streams`.
-    pub fn heartbeat_interval_ms(&self, kind: &str) -> i32 {
-        let [interval_ms, timeout_ms] =
-            ["heartbeat.interval.ms", "session.timeout.ms"].map(|key| self.number(&format!("{kind}.{key}")));
+    pub fn heartbeat_interval_ms(&self, timing: Timing) -> i32 {
+        let (interval_ms, timeout_ms) = (self.read(timing.interval), self.read(timing.timeout));
         // Node properties are set one by one, so they can contradict each other.
         i32::try_from(if interval_ms < timeout_ms { interval_ms } else { timeout_ms / 3 }).unwrap_or(i32::MAX)
     }
@@ -99,15 +95,16 @@ impl<'a> GroupConfig<'a> {
         };
         let Some(value) = value else { return Ok(()) };
         properties::check(definition, value).map_err(|error| error.to_string().replace(definition.name, key))?;
-        let prefix = self.text("errors.deadletterqueue.topic.name.prefix");
-        if key == "errors.deadletterqueue.topic.name" && !value.is_empty() && !value.starts_with(prefix) {
+        let prefix = self.of_broker(keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX);
+        if key == group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name && !value.is_empty() && !value.starts_with(prefix)
+        {
             return Err(format!("{key} must start with '{prefix}' (errors.deadletterqueue.topic.name.prefix)"));
         }
         let (kind, rest) = key.split_once('.').unwrap_or_default();
         let rest = rest.strip_prefix("num.").unwrap_or(rest);
         let [min, max] = ["min", "max"].map(|bound| {
-            let name = properties::property(&format!("group.{kind}.{bound}.{rest}"))?.name;
-            Some((name, self.number(name)))
+            let property = properties::property(&format!("group.{kind}.{bound}.{rest}"))?;
+            Some((property.name, self.text_of_broker(property).parse::<i64>().unwrap_or_default()))
         });
         let number: i64 = value.parse().unwrap_or_default();
         match (min, max) {
@@ -125,15 +122,32 @@ impl<'a> GroupConfig<'a> {
     /// Checks that a group's own values fit together.
     pub fn check_combination(&self, own: &BTreeMap<String, String>) -> Result<(), String> {
         let config = GroupConfig { own: Some(own), ..*self };
-        for kind in ["consumer", "share", "streams"] {
-            let (interval, timeout) = (format!("{kind}.heartbeat.interval.ms"), format!("{kind}.session.timeout.ms"));
-            let is_set = own.contains_key(&interval) || own.contains_key(&timeout);
-            if is_set && config.number(&interval) >= config.number(&timeout) {
-                return Err(format!("{timeout} must be greater than {interval}"));
+        for Timing { interval, timeout } in [Timing::CONSUMER, Timing::SHARE, Timing::STREAMS] {
+            let is_set = own.contains_key(interval.name) || own.contains_key(timeout.name);
+            if is_set && config.read(interval) >= config.read(timeout) {
+                return Err(format!("{} must be greater than {}", timeout.name, interval.name));
             }
         }
         Ok(())
     }
+}
+
+/// The keys of a group protocol's heartbeats.
+#[derive(Clone, Copy)]
+pub(crate) struct Timing {
+    interval: GroupKey<i64>,
+    timeout: GroupKey<i64>,
+}
+
+impl Timing {
+    pub const CONSUMER: Timing = Timing {
+        interval: group_keys::CONSUMER_HEARTBEAT_INTERVAL_MS,
+        timeout: group_keys::CONSUMER_SESSION_TIMEOUT_MS,
+    };
+    pub const SHARE: Timing =
+        Timing { interval: group_keys::SHARE_HEARTBEAT_INTERVAL_MS, timeout: group_keys::SHARE_SESSION_TIMEOUT_MS };
+    pub const STREAMS: Timing =
+        Timing { interval: group_keys::STREAMS_HEARTBEAT_INTERVAL_MS, timeout: group_keys::STREAMS_SESSION_TIMEOUT_MS };
 }
 
 impl Image {

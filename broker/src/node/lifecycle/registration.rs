@@ -9,7 +9,7 @@ use super::{BACKOFF_FIRST, BACKOFF_MAX, BrokerLifecycle, CALL_PATIENCE, CALL_TIM
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::endpoints;
 use crate::cluster::rpc::{in_time, kafka_code};
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, keys};
 use crate::error::BrokerError;
 use crate::network::advertised;
 use crate::network::listener::BoundListener;
@@ -31,7 +31,7 @@ impl BrokerLifecycle {
     /// [`BrokerError::Refused`]: waiting would not help.
     pub(super) async fn register(&self, registrar: &mut Registrar) -> Result<v1::RegisterBrokerResponse, BrokerError> {
         let mut backoff = BACKOFF_FIRST;
-        let patience = DUPLICATE_SESSIONS * self.services.config.properties.millis("broker.session.timeout.ms");
+        let patience = DUPLICATE_SESSIONS * self.services.config.properties.read(keys::BROKER_SESSION_TIMEOUT_MS);
         let mut duplicate_since = None;
         let mut wanted = registrar.request.clone();
         loop {

@@ -12,7 +12,8 @@ use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
 use super::state::Failure;
-use super::{backoff, setting, thread_count};
+use super::{backoff, thread_count};
+use crate::config::keys;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 use crate::partition::replication::integrity::Cause;
@@ -89,7 +90,7 @@ impl Cleaning {
         let (manager, started) = (&self.manager, Instant::now());
         let job = self.ask(move |writer| writer.cleaning_job(is_forced)).await?.map_err(CleanError::from)?;
         let Some(mut job) = job else { return Ok(None) };
-        let buffer_bytes = usize::try_from(setting(manager, "log.cleaner.dedupe.buffer.size")).unwrap_or(usize::MAX);
+        let buffer_bytes = manager.running_value(manager.node_id(), keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
         let memory_bytes = buffer_bytes / thread_count(manager);
         let stats = loop {
             let cleaning = self.clone();
@@ -118,7 +119,7 @@ impl Cleaning {
         let manager = &self.manager;
         manager.metrics.cleaner.io_bytes.inc_by(bytes);
         while !self.is_cancelled() {
-            let rate = setting(manager, "log.cleaner.io.max.bytes.per.second");
+            let rate = manager.running_value(manager.node_id(), keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND);
             let delay = manager.cleaner.throttle.delay(manager.clock.mono(), std::mem::take(&mut bytes), rate);
             if delay < SLEEP_MIN {
                 return ControlFlow::Continue(());

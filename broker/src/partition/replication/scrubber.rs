@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 
 use super::integrity::Cause;
+use crate::config::keys;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 use crate::partition::worker::Workers;
@@ -78,7 +79,7 @@ async fn check<T: Send + 'static>(
 async fn check_suspects(manager: &ReplicaManager) {
     let integrity = &manager.partitions.integrity;
     // A follower rejects a whole response for one bad batch in it.
-    let bytes_max = manager.config.properties.number("replica.fetch.max.bytes").unsigned_abs();
+    let bytes_max = manager.config.properties.read(keys::REPLICA_FETCH_MAX_BYTES) as u64;
     loop {
         integrity.scrub_wanted.notified().await;
         let suspects = std::mem::take(&mut integrity.state().suspects);
@@ -120,8 +121,8 @@ async fn check_files_of(workers: &Workers, partition: &Arc<Partition>) {
 }
 
 async fn scrub(manager: &ReplicaManager) {
-    let interval = manager.config.properties.millis("log.scrub.interval.ms").min(INTERVAL_MAX);
-    let rate = manager.config.properties.number("log.scrub.bytes.per.second").unsigned_abs();
+    let interval = manager.config.properties.read(keys::LOG_SCRUB_INTERVAL_MS).min(INTERVAL_MAX);
+    let rate = manager.config.properties.read(keys::LOG_SCRUB_BYTES_PER_SECOND);
     let mut next_pass = Instant::now() + interval.min(FIRST_PASS_DELAY);
     if rate == 0 {
         return;

@@ -6,6 +6,8 @@ use std::time::Duration;
 use tracing::warn;
 
 use super::ReplicaFetcher;
+use crate::config::key::Key;
+use crate::config::keys;
 use crate::machine::replication::move_pace::Limit;
 use crate::partition::partitions::Partition;
 
@@ -23,17 +25,18 @@ impl ReplicaFetcher {
         // The leader had a full piece at once, so the time includes no wait for records.
         let is_slow = bytes >= PIECE_BYTES_MIN as usize / 2 && self.answer_times.is_slow(took);
         let sync_seconds = manager.flushers.oldest_seconds();
-        let limit = |node, name| {
-            let rate_max = u64::try_from(manager.running_number(node, name)).unwrap_or(1);
+        let limit = |node, key: Key<i64>| {
+            let rate_max = u64::try_from(manager.running_value(node, key)).unwrap_or(1);
             Limit { rate_max, is_strained: is_slow || sync_seconds > SLOW_SYNC_SECONDS }
         };
-        let mut ours = limit(manager.node_id(), "follower.replication.throttled.rate");
+        let mut ours = limit(manager.node_id(), keys::FOLLOWER_REPLICATION_THROTTLED_RATE);
         if ours.is_adaptive() {
             // A move at full speed makes syncs and responses slow, which is harmless while no producer waits.
             ours.is_strained =
                 self.is_leader_strained || manager.produce_latency.is_strained() || sync_seconds > STALLED_SYNC_SECONDS;
         }
-        let theirs = Some(limit(self.leader, "leader.replication.throttled.rate")).filter(|limit| !limit.is_adaptive());
+        let theirs =
+            Some(limit(self.leader, keys::LEADER_REPLICATION_THROTTLED_RATE)).filter(|limit| !limit.is_adaptive());
         let is_stuck = self.entries.is_stuck(partition.number, now, lag);
         let mut shared = manager.move_pace.lock().unwrap_or_else(PoisonError::into_inner);
         let mut pause = None;

@@ -16,6 +16,7 @@ use super::{CALL_TIMEOUT, Maintenance, backup_file, failure};
 use crate::cluster::coordinator_client::Lane;
 use crate::cluster::rpc::in_time;
 use crate::cluster::tier::bucket::Duty;
+use crate::config::keys;
 use crate::machine::image::Image;
 use crate::machine::tier::bucket_maintenance::{BackupSchedule, expired_backups, needs_backup};
 
@@ -52,7 +53,7 @@ impl<'a> Backups<'a> {
             self.schedule.changed(self.image.index);
         }
         drop(before);
-        let (began, interval) = (cluster.clock.mono(), self.task.millis("remote.backup.interval.ms"));
+        let (began, interval) = (cluster.clock.mono(), self.task.duration(keys::REMOTE_BACKUP_INTERVAL_MS));
         if let Some(rank) = self.task.rank().filter(|rank| self.schedule.is_check_due(began, *rank, interval)) {
             // The confirmation reports its own failure.
             let mut has_failed = cluster.confirm(own).await.is_err();

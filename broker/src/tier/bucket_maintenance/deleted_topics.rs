@@ -12,6 +12,7 @@ use tracing::{debug, info, warn};
 
 use super::Maintenance;
 use crate::cluster::tier::bucket::Duty;
+use crate::config::keys;
 use crate::machine::tier::bucket_maintenance::{Backoff, DeletedTopics};
 
 pub(super) struct Deletions<'a> {
@@ -29,7 +30,7 @@ impl<'a> Deletions<'a> {
     /// Empties the topics that are due, given a backup up to the index `backed_up`. Returns the pause until the next step.
     pub async fn step(&mut self, backed_up: u64) -> Duration {
         let cluster = self.task.cluster;
-        let (now, delay) = (cluster.clock.mono(), self.task.millis("remote.delete.delay.ms"));
+        let (now, delay) = (cluster.clock.mono(), self.task.duration(keys::REMOTE_DELETE_DELAY_MS));
         let pause = delay.clamp(PAUSE_MIN, PAUSE_MAX);
         let Some(rank) = self.task.rank() else { return pause };
         if rank == 0 && backed_up > 0 && now >= self.next_survey {

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 
 use super::evidence;
+use crate::config::keys;
 use crate::partition::disk::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
@@ -27,7 +28,7 @@ struct Due {
 
 /// Evicts at each check of retention, and in between from directories that are nearly full.
 pub(super) async fn run(manager: &ReplicaManager, dirs: &Arc<LogDirs>) {
-    let interval = manager.config.properties.millis("log.retention.check.interval.ms").max(Duration::from_millis(1));
+    let interval = manager.config.properties.read(keys::LOG_RETENTION_CHECK_INTERVAL_MS).max(Duration::from_millis(1));
     let mut checked_at = Instant::now();
     loop {
         sleep(interval.min(SPACE_INTERVAL)).await;

@@ -16,6 +16,7 @@ use super::expire::{self, Expired, Oldest};
 use super::repair::{self, Loss};
 use super::term::{Failure, Term};
 use super::{copy, sweep, verify};
+use crate::config::keys;
 use crate::machine::image::{Image, PartitionImage};
 use crate::machine::tier::upload::repairs::whole_sweep_interval;
 use crate::machine::tier::upload::retention::CopyLag;
@@ -70,7 +71,7 @@ impl Settings {
             may_lead: manager.may_lead(),
             object_bytes: super::object_bytes(manager),
             delete_delay: super::delete_delay(manager),
-            retention_interval: manager.config.properties.millis("log.retention.check.interval.ms"),
+            retention_interval: manager.config.properties.read(keys::LOG_RETENTION_CHECK_INTERVAL_MS),
         }
     }
 }

@@ -20,9 +20,9 @@ use std::sync::Arc;
 use anyhow::{Context, Result, anyhow, bail};
 use serde::Deserialize;
 use thalweg_broker::ListenerConfig;
-use thalweg_broker::config::Properties;
 use thalweg_broker::config::kafka_keys::{Support, support};
 use thalweg_broker::config::security::Protocol;
+use thalweg_broker::config::{Properties, keys};
 use thalweg_common::redact::messages::password_in_address;
 use thalweg_common::text::may_hold_secret;
 use thalweg_common::{file_argument, text_file, values};
@@ -206,7 +206,7 @@ impl NodeConfig {
     /// # Errors
     /// As [`NodeConfig::parsed_properties`].
     pub fn store_memory_bytes(&self) -> Result<usize> {
-        Ok(self.parsed_properties()?.size("coordinator.store.memory.bytes"))
+        Ok(self.parsed_properties()?.read(keys::COORDINATOR_STORE_MEMORY_BYTES))
     }
 
     /// Logs the settings that have no effect, `not_needed` among them.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use thalweg_broker::config::Properties;
+use thalweg_broker::config::{Properties, keys};
 use thalweg_common::password_file::password_in;
 use thalweg_common::{file_argument, values};
 use thalweg_console::{LocalSchemas, OutsideRegistry, Settings};
@@ -19,11 +19,10 @@ use crate::node::identity;
 /// # Errors
 /// A property or a setting for an outside schema registry is not valid.
 pub fn settings(config: &NodeConfig, properties: &Properties, schemas: LocalSchemas) -> Result<Settings> {
-    let text = |key| properties.text(key).unwrap_or_default().0;
-    let default_ca = if Path::new(text("ssl.keystore.location")) == identity::certificate_path(config) {
+    let default_ca = if Path::new(properties.read(keys::SSL_KEYSTORE_LOCATION)) == identity::certificate_path(config) {
         Some(identity::Files::of(config)?.provided.join("ca.pem"))
     } else {
-        Some(text("ssl.truststore.location")).filter(|path| !path.is_empty()).map(PathBuf::from)
+        Some(properties.read(keys::SSL_TRUSTSTORE_LOCATION)).filter(|path| !path.is_empty()).map(PathBuf::from)
     };
     let section = config.console.clone();
     Ok(Settings {

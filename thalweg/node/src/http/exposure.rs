@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use thalweg_broker::config::Properties;
 use thalweg_broker::config::exposure::Exposure;
 use thalweg_broker::config::security::Protocol;
+use thalweg_broker::config::{Properties, keys};
 use thalweg_node_tls::Mode;
 use thalweg_security::tls::FileStatus;
 use thalweg_world::Clock;
@@ -29,7 +29,7 @@ pub fn survey(
     let mut exposure = Exposure::default();
     if let Some(tls) = config.tls.as_ref().map(Arc::clone) {
         let (own, ca) = (identity::certificate_path(config), identity::Files::of(config)?.provided.join("ca.pem"));
-        exposure.add_certificate(own.clone(), Some(properties.millis("node.certificate.lifetime.ms")));
+        exposure.add_certificate(own.clone(), Some(properties.read(keys::NODE_CERTIFICATE_LIFETIME_MS)));
         exposure.observe(move || {
             let in_use = [(own.clone(), tls.expires_at()), (ca.clone(), tls.keys().trust.expires_at())];
             let in_use = in_use.map(|(file, expires_at)| FileStatus::InUse { file, expires_at });

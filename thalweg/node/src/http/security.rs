@@ -23,8 +23,9 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use thalweg_broker::Services;
-use thalweg_broker::config::Properties;
 use thalweg_broker::config::exposure::Exposure;
+use thalweg_broker::config::key::{Key, Text};
+use thalweg_broker::config::{Properties, keys};
 use thalweg_broker::http_gate::{HttpGate, HttpLogin, HttpRefusal};
 use thalweg_node_tls::Mode;
 use thalweg_security::Secret;
@@ -57,9 +58,9 @@ impl HttpSettings {
     /// # Errors
     /// TLS is asked for, and there is no usable certificate.
     pub fn of(config: &NodeConfig, properties: &Properties) -> Result<Option<HttpSettings>> {
-        let text = |key| properties.text(key).unwrap_or_default().0;
+        let text = |key: Key<Text>| properties.read(key);
         let path = |key| Some(text(key)).filter(|path| !path.is_empty()).map(PathBuf::from);
-        let is_required = match (text("http.security"), &config.tls) {
+        let is_required = match (text(keys::HTTP_SECURITY), &config.tls) {
             ("required", _) => Some(true),
             ("optional", _) => Some(false),
             ("auto", _) if path(KEYSTORE).is_some() => Some(true),
@@ -67,9 +68,9 @@ impl HttpSettings {
             _ => None,
         };
         let Some(is_required) = is_required else {
-            for key in [KEYSTORE, KEY, TRUSTSTORE, "http.metrics.principals"] {
+            for key in [KEYSTORE, KEY, TRUSTSTORE, keys::HTTP_METRICS_PRINCIPALS] {
                 if !text(key).is_empty() {
-                    warn!(key, "this property has no effect, because the HTTP port has no TLS");
+                    warn!(key = key.name(), "this property has no effect, because the HTTP port has no TLS");
                 }
             }
             return Ok(None);
@@ -247,9 +248,9 @@ fn basic_login(value: &HeaderValue) -> Option<HttpLogin> {
 }
 
 pub const CHALLENGE: &str = r#"Basic realm="thalweg", charset="UTF-8""#;
-pub const KEYSTORE: &str = "http.ssl.keystore.location";
-const KEY: &str = "http.ssl.key.location";
-const TRUSTSTORE: &str = "http.ssl.truststore.location";
+pub const KEYSTORE: Key<Text> = keys::HTTP_SSL_KEYSTORE_LOCATION;
+const KEY: Key<Text> = keys::HTTP_SSL_KEY_LOCATION;
+const TRUSTSTORE: Key<Text> = keys::HTTP_SSL_TRUSTSTORE_LOCATION;
 /// The record type that starts every TLS connection.
 const TLS_HANDSHAKE: u8 = 22;
 const READ_TIMEOUT: Duration = Duration::from_secs(10);

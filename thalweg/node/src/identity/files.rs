@@ -37,7 +37,7 @@ impl Files {
     /// A property is not valid.
     pub fn of(config: &NodeConfig) -> Result<Files> {
         let own = config.data_dir.join(OWN_DIR);
-        let provided = match super::text(&config.parsed_properties()?, super::DIR) {
+        let provided = match config.parsed_properties()?.read(super::DIR) {
             "" => own.clone(),
             dir => PathBuf::from(dir),
         };

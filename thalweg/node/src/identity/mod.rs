@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use thalweg_broker::config::Properties;
+use thalweg_broker::config::key::{Key, Text};
 use thalweg_broker::config::security::Protocol;
+use thalweg_broker::config::{Properties, keys};
 use thalweg_node_tls::{Mode, NodeTls};
 use thalweg_security::authority::{Authority, CA_CERTIFICATE, CA_KEY, HOSTS_MAX, LIFETIME_MAX, is_host};
 use thalweg_security::certified::{Certified, Trust};
@@ -33,13 +34,13 @@ pub fn start(config: &mut NodeConfig) -> Result<()> {
     let properties = config.parsed_properties()?;
     let files = Files::of(config)?;
     let Some(mode) = mode(&properties, files.has_ca()) else {
-        let is_given = |key: &&str| properties.text(key).is_some_and(|(_, is_given)| is_given);
-        if let Some(key) = [HOSTS, LIFETIME].into_iter().find(is_given) {
+        let hosts = properties.is_given(HOSTS).then_some(HOSTS.name());
+        if let Some(key) = hosts.or(properties.is_given(LIFETIME).then_some(LIFETIME.name())) {
             tracing::warn!(key, "this setting has no effect, because node.authentication is off");
         }
         return Ok(());
     };
-    let lifetime = properties.millis(LIFETIME);
+    let lifetime = properties.read(LIFETIME);
     ensure!(lifetime <= LIFETIME_MAX, "{LIFETIME} is at most 20 years");
     if config.has_role(Role::Broker) && config.broker.id.is_none() {
         config.broker.id = Some(broker_id(config, &files)?);
@@ -56,7 +57,7 @@ pub fn start(config: &mut NodeConfig) -> Result<()> {
 
     let mut implied = vec![format!("{MODE}={mode_name}")];
     let has_tls = |name: &str| matches!(Protocol::of(&properties, name), Protocol::Ssl | Protocol::SaslSsl);
-    if text(&properties, KEYSTORE).is_empty() && config.listeners()?.iter().any(|listener| has_tls(&listener.name)) {
+    if properties.read(KEYSTORE).is_empty() && config.listeners()?.iter().any(|listener| has_tls(&listener.name)) {
         implied.push(format!("{KEYSTORE}={}", certificate_path(config).display()));
     }
     config.set_properties(&implied)?;
@@ -69,10 +70,10 @@ pub fn start(config: &mut NodeConfig) -> Result<()> {
 
 /// `None` if node authentication is off. `has_ca`: the node has a CA certificate, or is about to get one by joining.
 pub fn mode(properties: &Properties, has_ca: bool) -> Option<Mode> {
-    match text(properties, MODE).to_ascii_lowercase().as_str() {
+    match properties.read(MODE).to_ascii_lowercase().as_str() {
         "off" => None,
         "optional" => Some(Mode::Optional),
-        "auto" if !has_ca && text(properties, DIR).is_empty() => None,
+        "auto" if !has_ca && properties.read(DIR).is_empty() => None,
         _ => Some(Mode::Required),
     }
 }
@@ -88,7 +89,7 @@ pub fn certificate_path(config: &NodeConfig) -> PathBuf {
 /// `node.tls.hosts` is malformed.
 pub fn hosts(config: &NodeConfig) -> Result<Vec<String>> {
     let properties = config.parsed_properties()?;
-    let given = text(&properties, HOSTS).split(',').map(str::trim).filter(|host| !host.is_empty());
+    let given = properties.read(HOSTS).split(',').map(str::trim).filter(|host| !host.is_empty());
     let mut found: Vec<String> = given.map(str::to_owned).collect();
     if let Some(host) = found.iter().find(|host| !is_host(host)) {
         bail!("{HOSTS}: '{host}' is not a DNS name or an IP address");
@@ -153,13 +154,9 @@ fn broker_id(config: &NodeConfig, files: &Files) -> Result<i32> {
     id.context("the node's certificate must name its broker id; give --broker-id, or join with a token")
 }
 
-fn text<'a>(properties: &'a Properties, key: &str) -> &'a str {
-    properties.text(key).unwrap_or_default().0
-}
-
-const MODE: &str = "node.authentication";
-const DIR: &str = "node.tls.dir";
-const HOSTS: &str = "node.tls.hosts";
-const LIFETIME: &str = "node.certificate.lifetime.ms";
-const KEYSTORE: &str = "ssl.keystore.location";
+const MODE: Key<Text> = keys::NODE_AUTHENTICATION;
+const DIR: Key<Text> = keys::NODE_TLS_DIR;
+const HOSTS: Key<Text> = keys::NODE_TLS_HOSTS;
+const LIFETIME: Key<Duration> = keys::NODE_CERTIFICATE_LIFETIME_MS;
+const KEYSTORE: Key<Text> = keys::SSL_KEYSTORE_LOCATION;
 const ADMIN_LIFETIME: Duration = Duration::from_secs(10 * 3_600);

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
-use thalweg_broker::config::Properties;
+use thalweg_broker::config::{Properties, keys};
 use tracing::info;
 
 use crate::node::config::cgroup;
@@ -15,7 +15,7 @@ use crate::node::config::cgroup;
 pub fn log_budget(properties: &Properties) {
     let sizes: Vec<String> = properties.buffer_sizes().map(|(name, bytes)| format!("{name}={bytes}")).collect();
     if !sizes.is_empty() {
-        let node_memory_bytes = Some(properties.size("node.memory.bytes")).filter(|bytes| *bytes > 0);
+        let node_memory_bytes = Some(properties.read(keys::NODE_MEMORY_BYTES)).filter(|bytes| *bytes > 0);
         let cgroup_limit_bytes = cgroup::memory_limit_bytes();
         info!(cgroup_limit_bytes, node_memory_bytes, "memory is limited; buffer sizes: {}", sizes.join(" "));
     }

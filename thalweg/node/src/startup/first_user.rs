@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use thalweg_broker::Broker;
+use thalweg_broker::config::key::{Key, Text};
+use thalweg_broker::config::keys;
 use thalweg_common::password_file::{outer_spaces_warning, password_in};
 use thalweg_proto::LEVEL_OF_SECURITY;
 use thalweg_security::Secret;
@@ -19,7 +21,7 @@ use crate::node::process::stdio;
 /// The file is needed and cannot be read.
 pub async fn create(broker: Option<&Broker>) -> Result<()> {
     let Some(services) = broker.map(Broker::services) else { return Ok(()) };
-    let (path, _) = services.config.properties.text(PROPERTY).unwrap_or_default();
+    let path = services.config.properties.read(PROPERTY);
     if path.is_empty() || services.has_had_users() {
         return Ok(());
     }
@@ -52,7 +54,7 @@ pub async fn create(broker: Option<&Broker>) -> Result<()> {
     Ok(())
 }
 
-const PROPERTY: &str = "security.bootstrap.password.file";
+const PROPERTY: Key<Text> = keys::SECURITY_BOOTSTRAP_PASSWORD_FILE;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The first user, and the name in the first administrator certificate.

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use futures_util::{FutureExt, TryFutureExt};
-use thalweg_broker::config::Properties;
+use thalweg_broker::config::{Properties, keys};
 use thalweg_broker::{Broker, Readiness};
 use thalweg_coordinator::Coordinator;
 use thalweg_coordinator::store::ReopeningStore;
@@ -79,7 +79,7 @@ pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(
     let properties = config.parsed_properties()?;
     memory::log_budget(&properties);
 
-    let shutdown = Shutdown::new(properties.millis("node.shutdown.timeout.ms"))?;
+    let shutdown = Shutdown::new(properties.read(keys::NODE_SHUTDOWN_TIMEOUT_MS))?;
     // Two runtimes: produce load must not starve Raft.
     let net = runtime("net", None)?;
     shutdown.listen(&net)?;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use thalweg_broker::BrokerConfig;
-use thalweg_broker::config::Properties;
+use thalweg_broker::config::key::Key;
+use thalweg_broker::config::{Properties, keys};
 use thalweg_coordinator::store::ReopeningStore;
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming};
 use thalweg_model::{NodeId, TopicId};
@@ -22,8 +23,8 @@ pub async fn start_coordinator(
     clock: Clock,
 ) -> Result<Coordinator> {
     let timing = RaftTiming::new(
-        properties.millis("coordinator.heartbeat.interval.ms"),
-        properties.millis("coordinator.election.timeout.ms"),
+        properties.read(keys::COORDINATOR_HEARTBEAT_INTERVAL_MS),
+        properties.read(keys::COORDINATOR_ELECTION_TIMEOUT_MS),
     )?;
     let (section, tls) = (&config.coordinator, config.tls.clone());
     let peers = section.parsed_peers()?;
@@ -59,32 +60,29 @@ fn reachable_at(section: &CoordinatorSection, peers: &[CoordinatorPeer]) -> Opti
 
 fn coordinator_settings(properties: &Properties) -> CoordinatorSettings {
     // The table bounds each of these; the conversions only name the type.
-    let int = |name| i32::try_from(properties.number(name)).unwrap_or(i32::MAX);
-    let unsigned = |name| u32::try_from(properties.number(name)).unwrap_or(u32::MAX);
+    let int = |key: Key<i64>| i32::try_from(properties.read(key)).unwrap_or(i32::MAX);
+    let unsigned = |key: Key<i64>| u32::try_from(properties.read(key)).unwrap_or(u32::MAX);
     CoordinatorSettings {
-        default_partitions: int("num.partitions"),
-        default_replication_factor: int("default.replication.factor"),
-        default_factor_bends: properties.text("default.replication.factor").is_some_and(|(_, is_given)| !is_given),
-        default_min_isr: int("min.insync.replicas"),
-        default_durability: properties
-            .text("log.durability")
-            .and_then(|(text, _)| text.parse().ok())
-            .unwrap_or_default(),
-        broker_lease_ms: unsigned("broker.session.timeout.ms"),
-        broker_heartbeat_interval_ms: unsigned("broker.heartbeat.interval.ms"),
-        preferred_leader_interval_ms: if properties.boolean("auto.leader.rebalance.enable") {
-            unsigned("leader.imbalance.check.interval.seconds").saturating_mul(1_000)
+        default_partitions: int(keys::NUM_PARTITIONS),
+        default_replication_factor: int(keys::DEFAULT_REPLICATION_FACTOR),
+        default_factor_bends: !properties.is_given(keys::DEFAULT_REPLICATION_FACTOR),
+        default_min_isr: int(keys::MIN_INSYNC_REPLICAS),
+        default_durability: properties.read(keys::LOG_DURABILITY).parse().unwrap_or_default(),
+        broker_lease_ms: unsigned(keys::BROKER_SESSION_TIMEOUT_MS.in_ms()),
+        broker_heartbeat_interval_ms: unsigned(keys::BROKER_HEARTBEAT_INTERVAL_MS),
+        preferred_leader_interval_ms: if properties.read(keys::AUTO_LEADER_REBALANCE_ENABLE) {
+            unsigned(keys::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS).saturating_mul(1_000)
         } else {
             u32::MAX
         },
-        group_initial_rebalance_delay_ms: unsigned("group.initial.rebalance.delay.ms"),
-        group_min_session_timeout_ms: int("group.min.session.timeout.ms"),
-        group_max_session_timeout_ms: int("group.max.session.timeout.ms"),
-        group_max_size: properties.size("group.max.size"),
-        offset_metadata_max_bytes: properties.size("offset.metadata.max.bytes"),
-        offsets_retention_ms: properties.number("offsets.retention.minutes").saturating_mul(60_000),
-        offsets_retention_check_interval_ms: unsigned("offsets.retention.check.interval.ms"),
-        coordinator_replacement_delay_ms: properties.number("coordinator.replacement.delay.ms").unsigned_abs(),
+        group_initial_rebalance_delay_ms: unsigned(keys::GROUP_INITIAL_REBALANCE_DELAY_MS),
+        group_min_session_timeout_ms: int(keys::GROUP_MIN_SESSION_TIMEOUT_MS),
+        group_max_session_timeout_ms: int(keys::GROUP_MAX_SESSION_TIMEOUT_MS),
+        group_max_size: properties.read(keys::GROUP_MAX_SIZE),
+        offset_metadata_max_bytes: properties.read(keys::OFFSET_METADATA_MAX_BYTES),
+        offsets_retention_ms: properties.read(keys::OFFSETS_RETENTION_MINUTES).saturating_mul(60_000),
+        offsets_retention_check_interval_ms: unsigned(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS.in_ms()),
+        coordinator_replacement_delay_ms: properties.read(keys::COORDINATOR_REPLACEMENT_DELAY_MS),
         ..CoordinatorSettings::default()
     }
 }

@@ -18,6 +18,7 @@ use super::failures::Item;
 use super::footers::{Footer, Role};
 use super::spool::Spool;
 use super::{Miss, TierReader};
+use crate::config::keys;
 use crate::machine::tier::chunk_admission::{Amount, ChunkAdmission, Limits, Step};
 
 pub(super) struct Chunks {
@@ -212,10 +213,10 @@ impl TierReader<'_> {
     }
 
     fn limits(self) -> Limits {
-        let bytes = self.manager.running_number(self.manager.node_id(), "remote.cache.bytes").unsigned_abs();
+        let bytes = self.manager.running_value(self.manager.node_id(), keys::REMOTE_CACHE_BYTES);
         // Each chunk holds a descriptor.
         let count = (bytes >> 20).max(DOWNLOADS_MAX).min(Budget::current().limit() / 16);
-        let memory_bytes = self.manager.config.properties.number("queued.max.request.bytes").unsigned_abs() / 2;
+        let memory_bytes = self.manager.config.properties.read(keys::QUEUED_MAX_REQUEST_BYTES) as u64 / 2;
         Limits { cache: Amount { bytes, count }, downloads: Amount { bytes: memory_bytes, count: DOWNLOADS_MAX } }
     }
 }

@@ -12,6 +12,7 @@ use thalweg_model::Timestamp;
 use thalweg_world::descriptors::{Budget, Purpose};
 use thalweg_world::disk::{DiskFile, OpenMode};
 
+use crate::config::keys;
 use crate::partition::disk::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
@@ -26,7 +27,7 @@ pub(super) struct Spool {
 
 impl Spool {
     pub fn new(manager: &ReplicaManager, partition: &Partition) -> Spool {
-        let reserve_bytes = manager.config.properties.number("log.dir.reserve.bytes").unsigned_abs();
+        let reserve_bytes = manager.config.properties.read(keys::LOG_DIR_RESERVE_BYTES);
         let dirs = manager.dirs().map(Arc::downgrade).unwrap_or_default();
         Spool { dirs, dir: partition.dir.clone(), free_bytes_min: reserve_bytes.saturating_mul(2) }
     }
