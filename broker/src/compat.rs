@@ -9,23 +9,7 @@ pub mod tiers {
     pub use crate::node::topic_metrics::*;
 }
 
-pub mod api {
-    pub use crate::api::admin::{
-        alter_configs, alter_partition_reassignments, alter_replica_log_dirs, create_partitions, create_topics,
-        delete_topics, describe_cluster, describe_configs, describe_log_dirs, describe_quorum,
-        describe_topic_partitions, elect_leaders, incremental_alter_configs, list_config_resources,
-        list_partition_reassignments, unregister_broker, update_features,
-    };
-    pub use crate::api::data::{
-        delete_records, describe_producers, fetch, init_producer_id, list_offsets, metadata, offset_for_leader_epoch,
-        produce, recompress, replica_fetch,
-    };
-    pub use crate::api::groups::{
-        delete_groups, describe_groups, find_coordinator, heartbeat, join_group, leave_group, list_groups,
-        offset_commit, offset_delete, offset_fetch, sync_group,
-    };
-    pub use crate::partition::error_map;
-}
+pub mod api;
 
 pub mod machine {
     pub use crate::machine::api::{addresses, clients, delayed_fetch as delayed, fetch_session};
@@ -40,13 +24,13 @@ pub mod machine {
 }
 
 pub mod shell {
+    pub use super::api::pending;
     pub use crate::api::state::fetch_sessions as sessions;
     pub use crate::cluster::call_batcher as batcher;
     pub use crate::cluster::group_client as group_calls;
     pub use crate::cluster::producer_ids;
     pub use crate::cluster::unreachable;
     pub use crate::network::connection;
-    pub use crate::network::in_flight as pending;
     pub use crate::network::listener;
     pub use crate::node::maintenance;
     pub use crate::node::shutdown as closing;

@@ -14,7 +14,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use thalweg_model::quota::QuotaKey;
-use thalweg_wire::{ApiKey, ExtendedApiKey};
+use thalweg_wire::Api;
 
 /// Handles to every metric. Cheap to use from any thread.
 #[derive(Debug)]
@@ -227,12 +227,8 @@ impl Metrics {
         &self.registry
     }
 
-    pub fn count_request(&self, key: ApiKey) {
-        self.count_request_of(key.code());
-    }
-
-    pub(crate) fn count_request_of(&self, api_code: i16) {
-        let slot = usize::try_from(api_code).ok().and_then(|code| self.requests.get(code));
+    pub(crate) fn count_api(&self, api: Api) {
+        let slot = usize::try_from(api.code()).ok().and_then(|code| self.requests.get(code));
         if let Some(Some(counter)) = slot {
             counter.inc();
         }
@@ -260,15 +256,13 @@ fn by_quota<M: Default>() -> Family<QuotaLabel, M> {
 }
 
 fn by_code(family: &Family<ApiLabel, Counter>) -> Vec<Option<Counter>> {
-    let served = ApiKey::ALL.iter().filter(|key| key.advertised_versions().is_some());
     let mut slots = Vec::new();
-    let extended = ExtendedApiKey::ALL.iter().map(|key| (key.code(), key.name()));
-    for (code, api) in served.map(|key| (key.code(), key.name())).chain(extended) {
-        let code = usize::try_from(code).unwrap_or(0);
+    for api in Api::ALL {
+        let code = usize::try_from(api.code()).unwrap_or(0);
         if slots.len() <= code {
             slots.resize(code + 1, None);
         }
-        slots[code] = Some(family.get_or_create(&ApiLabel { api }).clone());
+        slots[code] = Some(family.get_or_create(&ApiLabel { api: api.name() }).clone());
     }
     slots
 }

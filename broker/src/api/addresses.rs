@@ -2,7 +2,7 @@
 
 use thalweg_model::NodeId;
 
-use super::context::{ConnectionInfo, RequestContext};
+use super::request::{ConnectionInfo, RequestContext};
 use super::services::Services;
 use crate::config::Advertised;
 use crate::machine::api::addresses::Arrival;

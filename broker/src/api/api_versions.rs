@@ -4,7 +4,7 @@
 //!   down (KIP-511); see [`unsupported`].
 //! - From version 3 on the client names itself; a name or version that breaks Kafka's pattern is error 42.
 //! - In version 5 the client may name the cluster and the node that it expects; a mismatch is error 129 (KIP-1242).
-//! - The APIs of consumer groups and share groups are listed once thalweg.version allows them.
+//! - The APIs of consumer, share and streams groups are listed once thalweg.version allows them.
 //! - The APIs of missing features are listed too, and metadata.version is that of Kafka 4.4: tools tell the release by both.
 //! - Inspect, which is our own, is listed to our own client only: no other need cope with a key that it does not know.
 //! - Our own client is answered once this broker's metadata is current. Each command of the command line opens its own
@@ -16,16 +16,21 @@
 use bytes::{Bytes, BytesMut};
 use thalweg_model::ErrorCode;
 use thalweg_proto::{LEVEL_OF_ASSIGNMENT, LEVEL_OF_STREAMS_GROUPS, LEVEL_OF_TRANSACTIONS, LEVELS};
+use thalweg_wire::Api;
 use thalweg_wire::header::{self, EncodeFrameError};
 use thalweg_wire::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use thalweg_wire::{ApiKey, ExtendedApiKey};
 
-use super::context::RequestContext;
+use super::request::RequestContext;
 use super::services::Services;
+pub use crate::compat::api::api_versions::handle;
 use crate::machine::image::VERSION_FEATURE;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
+pub(crate) async fn respond(
+    services: &Services,
+    cx: &RequestContext,
+    request: ApiVersionsRequest,
+) -> ApiVersionsResponse {
     let named = is_software_name(&request.client_software_name) && is_software_name(&request.client_software_version);
     if (cx.version() >= 3 && !named) || request.cluster_id.is_some() != (request.node_id != -1) {
         return ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() };
@@ -51,12 +56,8 @@ fn at_level(mut apis: Vec<ApiVersion>, level: u32) -> Vec<ApiVersion> {
     if level < LEVEL_OF_ASSIGNMENT {
         apis.retain(|api| !ASSIGNMENT_APIS.iter().any(|key| key.code() == api.api_key));
     }
-    if level >= LEVEL_OF_STREAMS_GROUPS {
-        apis.extend(ExtendedApiKey::ALL.iter().map(|key| {
-            let (min_version, max_version) = key.versions().into_inner();
-            ApiVersion { api_key: key.code(), min_version, max_version }
-        }));
-        apis.sort_by_key(|api| api.api_key);
+    if level < LEVEL_OF_STREAMS_GROUPS {
+        apis.retain(|api| !STREAMS_APIS.iter().any(|key| key.code() == api.api_key));
     }
     apis
 }
@@ -98,7 +99,7 @@ fn with_features(response: ApiVersionsResponse, level: u32) -> ApiVersionsRespon
 pub fn unsupported(correlation_id: i32) -> Result<Bytes, EncodeFrameError> {
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
-        api_keys: served("").into_iter().filter(|api| api.api_key == ApiKey::ApiVersions.code()).collect(),
+        api_keys: served("").into_iter().filter(|api| api.api_key == Api::ApiVersions.code()).collect(),
         ..Default::default()
     };
     let mut out = BytesMut::new();
@@ -107,16 +108,15 @@ pub fn unsupported(correlation_id: i32) -> Result<Bytes, EncodeFrameError> {
 }
 
 fn served(software: &str) -> Vec<ApiVersion> {
-    let is_listed = |key: &ApiKey| super::is_served(*key) && (!key.is_private() || software == OUR_CLIENT);
-    let served = ApiKey::ALL.iter().filter(|key| is_listed(key));
-    let ranges = served.filter_map(|key| Some((key, key.advertised_versions()?)));
-    ranges
+    let listed = Api::ALL.iter().filter(|key| !key.is_private() || software == OUR_CLIENT);
+    listed
+        .map(|key| (key, key.advertised_versions()))
         .map(|(key, versions)| ApiVersion {
             api_key: key.code(),
             min_version: *versions.start(),
             max_version: match key {
                 // The client of release 0.1.0 would name topics by id even with acks 0, and not notice a recreated topic.
-                ApiKey::Produce if software == OUR_CLIENT => 12,
+                Api::Produce if software == OUR_CLIENT => 12,
                 _ => *versions.end(),
             },
         })
@@ -133,17 +133,18 @@ const FEATURES: [(&str, u32, i16); 6] = [
     ("share.version", LEVEL_OF_ASSIGNMENT, 2),
     ("streams.version", LEVEL_OF_STREAMS_GROUPS, 1),
 ];
-const ASSIGNMENT_APIS: [ApiKey; 9] = [
-    ApiKey::ConsumerGroupHeartbeat,
-    ApiKey::ConsumerGroupDescribe,
-    ApiKey::ShareGroupHeartbeat,
-    ApiKey::ShareGroupDescribe,
-    ApiKey::ShareFetch,
-    ApiKey::ShareAcknowledge,
-    ApiKey::DescribeShareGroupOffsets,
-    ApiKey::AlterShareGroupOffsets,
-    ApiKey::DeleteShareGroupOffsets,
+const ASSIGNMENT_APIS: [Api; 9] = [
+    Api::ConsumerGroupHeartbeat,
+    Api::ConsumerGroupDescribe,
+    Api::ShareGroupHeartbeat,
+    Api::ShareGroupDescribe,
+    Api::ShareFetch,
+    Api::ShareAcknowledge,
+    Api::DescribeShareGroupOffsets,
+    Api::AlterShareGroupOffsets,
+    Api::DeleteShareGroupOffsets,
 ];
+const STREAMS_APIS: [Api; 2] = [Api::StreamsGroupHeartbeat, Api::StreamsGroupDescribe];
 /// As our client names itself.
 const OUR_CLIENT: &str = "thalweg";
 
@@ -208,14 +209,14 @@ mod tests {
     #[test]
     fn old_librdkafka_finds_what_it_needs_to_compress() {
         let served = served("librdkafka");
-        let range = |key: ApiKey| served.iter().find(|api| api.api_key == key.code()).map(|api| api.min_version);
-        assert_eq!(range(ApiKey::Produce), Some(0));
-        assert_eq!(range(ApiKey::FindCoordinator), super::super::is_served(ApiKey::FindCoordinator).then_some(0));
+        let range = |key: Api| served.iter().find(|api| api.api_key == key.code()).map(|api| api.min_version);
+        assert_eq!(range(Api::Produce), Some(0));
+        assert_eq!(range(Api::FindCoordinator), Some(0));
     }
 
     #[test]
     fn our_own_api_is_listed_to_our_own_client_alone() {
-        let lists_it = |software| served(software).iter().any(|api| api.api_key == ApiKey::Inspect.code());
+        let lists_it = |software| served(software).iter().any(|api| api.api_key == Api::Inspect.code());
         assert!(lists_it("thalweg"));
         assert!(!lists_it("") && !lists_it("librdkafka") && !lists_it("apache-kafka-java"));
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use thalweg_model::NodeId;
 
-use super::context::RequestContext;
+use super::request::RequestContext;
 
 /// Fixed for the life of a connection.
 #[derive(Debug)]

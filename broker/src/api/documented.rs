@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use prometheus_client::encoding::text;
-use thalweg_wire::{ApiKey, ExtendedApiKey};
+use thalweg_wire::Api;
 
 use super::access::table::{Action, Row, TABLE};
-use super::is_served;
 use crate::config::properties::{PROPERTIES, Scope};
 use crate::metrics::Metrics;
 
@@ -33,32 +32,20 @@ fn the_table_of_apis_is_what_api_versions_lists() {
     let text = document("COMPAT.md");
     let documented: BTreeMap<i16, (String, String)> =
         rows(&text).filter_map(|row| Some((row[0].parse().ok()?, (row[1].clone(), row[2].clone())))).collect();
-    let released = ApiKey::ALL.iter().filter(|key| is_served(**key));
-    let released = released.filter_map(|key| Some((key.code(), key.name(), key.advertised_versions()?)));
-    let extended = ExtendedApiKey::ALL.iter().map(|key| (key.code(), key.name(), key.versions()));
-    let served = released.chain(extended).map(|(code, name, versions)| {
+    let served = Api::ALL.iter().map(|key| {
+        let versions = key.advertised_versions();
         let (min, max) = (versions.start(), versions.end());
         let range = if min == max { min.to_string() } else { format!("{min}-{max}") };
-        (code, (name.to_owned(), range))
+        (key.code(), (key.name().to_owned(), range))
     });
     assert_eq!(documented, served.collect());
-}
-
-#[test]
-fn every_api_that_is_to_be_served_has_a_handler() {
-    for key in ApiKey::ALL.iter().filter(|key| key.advertised_versions().is_some()) {
-        assert!(is_served(*key), "{key}");
-    }
 }
 
 /// The end-to-end tests walk the documented table, so this ties them to the one in the code.
 #[test]
 fn every_served_api_has_documented_permissions() {
-    for key in ApiKey::ALL.iter().filter(|key| is_served(**key) && !key.is_private()) {
+    for key in Api::ALL.iter().filter(|key| !key.is_private()) {
         assert!(Row::of(Action::Api(*key)).is_some(), "{key}");
-    }
-    for key in ExtendedApiKey::ALL {
-        assert!(Row::of(Action::ExtendedApi(*key)).is_some(), "{key}");
     }
     let text = document("ACLS.md");
     let mut documented = Vec::new();
@@ -68,7 +55,6 @@ fn every_served_api_has_documented_permissions() {
     let coded = TABLE.iter().map(|row| {
         let name = match row.action {
             Action::Api(key) => key.to_string(),
-            Action::ExtendedApi(key) => key.to_string(),
             Action::Inspect(question) => format!("Inspect {question}"),
             Action::Http(path) => format!("HTTP {path}"),
             Action::Schemas(verb) => format!("Schemas {verb}"),

@@ -7,7 +7,7 @@ use thalweg_wire::Message;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::context::RequestContext;
+use super::request::RequestContext;
 use super::services::Services;
 use crate::machine::api::quota::{Limit, QuotaBuckets};
 

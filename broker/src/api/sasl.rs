@@ -6,7 +6,7 @@ pub mod handshake {
     use thalweg_model::ErrorCode;
     use thalweg_wire::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 
-    use crate::api::RequestContext;
+    use crate::api::request::RequestContext;
     use crate::api::services::Services;
 
     pub async fn handle(_: &Services, _: &RequestContext, _: SaslHandshakeRequest) -> SaslHandshakeResponse {
@@ -18,7 +18,7 @@ pub mod authenticate {
     use thalweg_model::ErrorCode;
     use thalweg_wire::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
-    use crate::api::RequestContext;
+    use crate::api::request::RequestContext;
     use crate::api::services::Services;
 
     pub async fn handle(_: &Services, _: &RequestContext, _: SaslAuthenticateRequest) -> SaslAuthenticateResponse {

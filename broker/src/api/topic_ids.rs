@@ -8,22 +8,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_model::{ErrorCode, TopicId};
-use thalweg_wire::ApiKey;
+use thalweg_wire::Api;
 use thalweg_wire::messages::{OffsetCommitRequest, OffsetFetchRequest, TxnOffsetCommitRequest};
 use tokio::time::Instant;
 
 use super::access::audit::Audited;
 use super::access::guard::{self, Guarded};
-use super::context::{CloseReason, Reply, RequestContext};
+use super::request::{CloseReason, Reply, RequestContext};
 use super::services::Services;
 use super::{groups, quotas, transactions};
 use crate::machine::image::Image;
 
 pub(super) fn applies(cx: &RequestContext) -> bool {
-    matches!(
-        (cx.header.api_key, cx.version()),
-        (ApiKey::OffsetCommit | ApiKey::OffsetFetch, 10..) | (ApiKey::TxnOffsetCommit, 6..)
-    )
+    matches!((cx.header.api, cx.version()), (Api::OffsetCommit | Api::OffsetFetch, 10..) | (Api::TxnOffsetCommit, 6..))
 }
 
 pub(super) async fn answer(
@@ -53,10 +50,10 @@ pub(super) async fn answer(
             cx.encode(quotas::throttled(response, muted_until))
         }};
     }
-    match cx.header.api_key {
-        ApiKey::OffsetCommit => commit!(OffsetCommitRequest, groups::offset_commit::handle),
-        ApiKey::TxnOffsetCommit => commit!(TxnOffsetCommitRequest, transactions::txn_offset_commit::handle),
-        ApiKey::OffsetFetch => {
+    match cx.header.api {
+        Api::OffsetCommit => commit!(OffsetCommitRequest, groups::offset_commit::handle),
+        Api::TxnOffsetCommit => commit!(TxnOffsetCommitRequest, transactions::txn_offset_commit::handle),
+        Api::OffsetFetch => {
             let mut request: OffsetFetchRequest = cx.decode(body)?;
             for topic in request.groups.iter_mut().flat_map(|group| group.topics.iter_mut().flatten()) {
                 topic.name = name_of(&image, topic.topic_id);

@@ -57,7 +57,7 @@ impl PeerPool {
         request: &Q,
     ) -> CallResult<Q::Response> {
         peer.send(version, self.client_id, request).await?;
-        let (_, body) = header::decode_response_header(&peer.next().await?, Q::KEY, version)?;
+        let (_, body) = header::read_response_header(&peer.next().await?, Q::API, version)?;
         let response = Q::Response::decode(&mut Reader::new(body), version)?;
         let mut idle = self.idle();
         if idle.len() == IDLE_COUNT_MAX {

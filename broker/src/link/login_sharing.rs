@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use thalweg_model::{BrokerEpoch, ErrorCode, NodeId};
 use thalweg_node_tls::Mode;
 use thalweg_proto::v1::LinkRecord;
-use thalweg_wire::link::{KIND_LOGIN_OFFER, LoginOffer};
-use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::Question;
+use thalweg_wire::link::LoginOffer;
 use tracing::info;
 
 use super::Links;
@@ -52,7 +52,7 @@ async fn supply(links: &Links, peers: &PeerPool, link: &LinkRecord, broker: Node
     let Some(login) = links.logins.read(link).await else { return false };
     for login in [None, Some(login)] {
         let offer = LoginOffer { link_id: summary(link).id, login_version: link.login_version, login };
-        let request = InspectRequest { kind: KIND_LOGIN_OFFER, subject: json!(offer).to_string() };
+        let request = Question::LoginOffer.about(json!(offer).to_string());
         match peers.call(&links.manager, broker, 0, &request).await {
             Ok(response) if response.document == "true" => return true,
             Ok(response) if response.error_code == 0 => {}

@@ -13,9 +13,9 @@ use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_security::subject::Subject;
+use thalweg_wire::Api;
 use thalweg_wire::frame::FrameError;
-use thalweg_wire::header::{self, RequestError, RequestHeader};
-use thalweg_wire::{ApiKey, ExtendedApiKey};
+use thalweg_wire::header::{self, Header, HeaderError};
 use thalweg_world::send::{Part, Sent};
 use thiserror::Error;
 use tokio::net::TcpStream;
@@ -32,8 +32,10 @@ use super::node_login::NodeLogin;
 use super::throttle::{self, Throttle};
 use crate::api::caller::Caller;
 use crate::api::data::replica_fetch::FollowerConnection;
+use crate::api::data::{fetch, produce};
+use crate::api::request::{CloseReason, ConnectionInfo, Reply, RequestContext};
 use crate::api::services::Services;
-use crate::api::{self, CloseReason, ConnectionInfo, Reply, RequestContext};
+use crate::api::{self, dispatch};
 use crate::cluster::unreachable;
 use crate::config::keys;
 use crate::machine::api::stale_answers::StaleAnswers;
@@ -71,12 +73,9 @@ enum Ended {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
-    Request(#[from] RequestError),
+    Request(#[from] HeaderError),
     #[error(transparent)]
     Close(#[from] CloseReason),
-    /// The reason names the key's carrier.
-    #[error("{}", .1.to_string().replacen(.0.carrier().name(), .0.name(), 1))]
-    CloseExtended(ExtendedApiKey, CloseReason),
     #[error("the client took nothing of its answer for {} s", .0.as_secs())]
     Stalled(Duration),
     #[error("{0} by socket.request.max.bytes, whose default follows node.memory.bytes")]
@@ -215,11 +214,11 @@ impl Connection {
             if self.pending.is_empty()
                 && let Some(frame) = self.held.take()
             {
-                match self.pending.takes(key(&frame.bytes)) {
+                match self.pending.admits(key(&frame.bytes)) {
                     true => {
                         let mut appends = Vec::new();
                         self.begin(frame, &mut appends)?;
-                        api::produce::append(&self.services, appends).await;
+                        produce::append(&self.services, appends).await;
                     }
                     false => self.answer_alone(frame, stop).await?,
                 }
@@ -277,7 +276,7 @@ impl Connection {
         let mut appends = Vec::new();
         let taken = self.take_with(first, &mut appends);
         // Also before the connection ends because of what came behind them.
-        api::produce::append(&self.services, appends).await;
+        produce::append(&self.services, appends).await;
         taken
     }
 
@@ -304,10 +303,10 @@ impl Connection {
         self.last_active = Instant::now();
         self.services.metrics.request_bytes.inc_by(frame.bytes.len() as u64 + 4);
         let expires_at = self.session.as_ref().and_then(|session| session.expires_at);
-        if expires_at.is_some_and(|at| at <= self.last_active) && key(&frame.bytes) != Some(ApiKey::SaslHandshake) {
+        if expires_at.is_some_and(|at| at <= self.last_active) && key(&frame.bytes) != Some(Api::SaslHandshake) {
             return Err(Ended::SessionExpired);
         }
-        if self.pending.takes(key(&frame.bytes)) {
+        if self.pending.admits(key(&frame.bytes)) {
             return self.begin(frame, appends);
         }
         if self.pending.are_heartbeats() {
@@ -319,30 +318,27 @@ impl Connection {
     }
 
     fn begin(&mut self, frame: Frame, appends: &mut Vec<Append>) -> Result<(), Ended> {
-        let (header, body) = header::decode_request_header(&frame.bytes)?;
+        let (header, body) = header::read_request_header(&frame.bytes)?;
         let cx = self.context(header);
         let muted_until = self.throttle.charge_request(&self.services, &cx, frame.bytes.len());
-        if cx.header.api_key == ApiKey::Produce {
-            let mut produce = api::produce::start(&self.services, cx, &body, frame.share, appends)?;
+        if cx.header.api == Api::Produce {
+            let mut produce = produce::start(&self.services, cx, &body, frame.share, appends)?;
             produce.muted_until = muted_until;
             self.pending.push_produce(produce, self.last_active);
         } else {
-            let key = cx.header.api_key;
-            self.services.metrics.count_request(key);
+            let key = cx.header.api;
+            self.services.metrics.count_api(key);
             let services = Arc::clone(&self.services);
-            let answer = Box::pin(async move { api::answer_throttled(&services, &cx, &body, muted_until).await });
-            self.pending.push_call(key, answer, self.last_active, frame.share);
+            let answer = Box::pin(async move { dispatch::answer(&services, &cx, &body, muted_until).await });
+            self.pending.begin_call(key, answer, self.last_active, frame.share);
         }
         Ok(())
     }
 
     /// Runs a request to its end and sends the answer.
     async fn answer_alone(&mut self, frame: Frame, stop: &CancellationToken) -> Result<(), Ended> {
-        if let Some(key) = code(&frame.bytes).and_then(ExtendedApiKey::from_code) {
-            return Box::pin(self.answer_extended(key, frame)).await;
-        }
         let Frame { bytes, share } = frame;
-        let is_renewal = |session: &Session| session.mechanism.is_some() && key(&bytes) == Some(ApiKey::SaslHandshake);
+        let is_renewal = |session: &Session| session.mechanism.is_some() && key(&bytes) == Some(Api::SaslHandshake);
         if let Some(previous) = self.session.take_if(|session| is_renewal(session)) {
             let renewal = Renewal { previous: &previous, handshake: bytes };
             let is_renewed = Box::pin(self.log_in(Arc::clone(&previous.authenticator), Some(renewal), stop)).await;
@@ -350,42 +346,42 @@ impl Connection {
         }
         let upgraded = list_offsets_v0::upgrade_request(&bytes);
         let (is_upgraded, bytes) = (upgraded.is_some(), upgraded.unwrap_or(bytes));
-        let (header, body) = match header::decode_request_header(&bytes) {
+        let (header, body) = match header::read_request_header(&bytes) {
             Ok(request) => request,
-            Err(RequestError::UnsupportedVersion { api_key: ApiKey::ApiVersions, correlation_id, .. }) => {
+            Err(HeaderError::UnsupportedVersion { api: Api::ApiVersions, correlation_id, .. }) => {
                 let frame = api::api_versions::unsupported(correlation_id)
-                    .map_err(|source| CloseReason::Unwritable { api: ApiKey::ApiVersions, source })?;
+                    .map_err(|source| CloseReason::Unwritable { api: Api::ApiVersions, source })?;
                 self.send(Reply::Frame(frame)).await?;
                 return Ok(());
             }
-            Err(error @ RequestError::UnknownApi { api_key, api_version, correlation_id }) => {
+            Err(error @ HeaderError::UnknownApi { api_key, api_version, correlation_id }) => {
                 let is_logged_in = self.session.as_ref().is_some_and(|session| session.user.is_some());
                 let frame = api::switched_off::response(api_key, api_version, correlation_id, is_logged_in);
                 return self.send(Reply::Frame(frame.ok_or(error)?)).await;
             }
             Err(error) => return Err(error.into()),
         };
-        let key = header.api_key;
+        let key = header.api;
         let cx = self.context(header);
-        self.services.metrics.count_request(key);
-        if key == ApiKey::Metadata && api::state::staleness::sends_away(&self.services, &cx, &mut self.stale) {
+        self.services.metrics.count_api(key);
+        if key == Api::Metadata && api::state::staleness::sends_away(&self.services, &cx, &mut self.stale) {
             return Err(Ended::Withdrawn);
         }
         let is_fetch = throttle::is_fetch(key);
         let muted_until = if is_fetch { None } else { self.throttle.charge_request(&self.services, &cx, bytes.len()) };
-        let mut reply = if key == ApiKey::Fetch && self.throttle.defers_fetch(&self.services, &cx, &body) {
-            api::data::fetch::encode(&cx, api::data::fetch::refused(ErrorCode::None))?
+        let mut reply = if key == Api::Fetch && self.throttle.defers_fetch(&self.services, &cx, &body) {
+            fetch::encode(&cx, fetch::refused(ErrorCode::None))?
         } else {
             let (services, follower, arrived) = (Arc::clone(&self.services), &mut self.follower, Notify::new());
             let answer = async {
                 match key {
-                    ApiKey::Fetch => api::fetch::handle(&services, &cx, &body, follower, &arrived).await,
-                    _ => api::answer_throttled(&services, &cx, &body, muted_until).await,
+                    Api::Fetch => fetch::handle(&services, &cx, &body, follower, &arrived).await,
+                    _ => dispatch::answer(&services, &cx, &body, muted_until).await,
                 }
             };
             tokio::pin!(answer);
             // The client chooses how long these wait.
-            let may_park = key == ApiKey::Fetch || api::ends_with_input(key);
+            let may_park = key == Api::Fetch || dispatch::ends_with_input(key);
             let budget = self.input.budget().clone();
             loop {
                 tokio::select! {
@@ -394,7 +390,7 @@ impl Connection {
                     // Dropping the answer cancels it, with the calls that it makes.
                     ended = self.input.end_of(&self.stream, &arrived), if !self.input.has_ended() => {
                         ended?;
-                        if api::ends_with_input(key) {
+                        if dispatch::ends_with_input(key) {
                             return Err(Ended::Left);
                         }
                     }
@@ -417,22 +413,9 @@ impl Connection {
         Ok(())
     }
 
-    /// None of these requests waits for other clients, so none needs to be cancelled.
-    async fn answer_extended(&mut self, key: ExtendedApiKey, frame: Frame) -> Result<(), Ended> {
-        let (header, body) = header::decode_extended_request_header(&frame.bytes, key)?;
-        let cx = self.context(header);
-        self.services.metrics.count_request_of(key.code());
-        let muted_until = self.throttle.charge_request(&self.services, &cx, frame.bytes.len());
-        let reply = api::answer_extended(&self.services, &cx, key, &body, muted_until).await;
-        drop((frame, body));
-        self.send(reply.map_err(|reason| Ended::CloseExtended(key, reason))?).await?;
-        self.last_active = Instant::now();
-        Ok(())
-    }
-
     /// Sends the answers of all begun requests at the front that are done, in one write.
     async fn write_done(&mut self) -> Result<(), Ended> {
-        let frames = self.pending.take_done(&self.services)?;
+        let frames = self.pending.take_answers(&self.services)?;
         if !frames.is_empty() {
             self.send_frame(frames).await?;
         }
@@ -472,7 +455,7 @@ impl Connection {
         metrics.copied_bytes.inc_by(sent.copied_bytes);
     }
 
-    fn context(&self, header: RequestHeader) -> RequestContext {
+    fn context(&self, header: Header) -> RequestContext {
         RequestContext { header, connection: Arc::clone(&self.info) }
     }
 }
@@ -486,12 +469,8 @@ async fn in_time(limit: Duration, sending: impl Future<Output = io::Result<Sent>
 }
 
 /// What the frame asks for; `None` if that is not known here.
-fn key(frame: &[u8]) -> Option<ApiKey> {
-    code(frame).and_then(ApiKey::from_code)
-}
-
-fn code(frame: &[u8]) -> Option<i16> {
-    frame.first_chunk().map(|code| i16::from_be_bytes(*code))
+fn key(frame: &[u8]) -> Option<Api> {
+    frame.first_chunk().and_then(|code| Api::from_code(i16::from_be_bytes(*code)))
 }
 
 /// Bytes of records, from which on nothing more is waited for: they should still be in the processor's cache when they are written.

@@ -7,12 +7,12 @@ use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use thalweg_wire::ApiKey;
+use thalweg_wire::Api;
 use tokio::time::Instant;
 
 use crate::api::data::produce::PendingProduce;
+use crate::api::request::{CloseReason, Reply};
 use crate::api::services::Services;
-use crate::api::{CloseReason, Reply};
 use crate::transport::request_budget::BudgetShare;
 
 /// In the order of arrival, which is that of the answers. All are of one kind at a time: a commit says what became of records,
@@ -36,7 +36,7 @@ enum Work {
 
 /// An offset commit or a heartbeat.
 struct Call {
-    key: ApiKey,
+    key: Api,
     answer: Answer,
     reply: Option<Result<Reply, CloseReason>>,
     /// The memory of its frame counts until it is answered.
@@ -56,22 +56,21 @@ impl Pending {
     }
 
     /// Whether a request of this kind need not run alone and need not wait until what is under way is answered.
-    pub fn takes(&self, key: Option<ApiKey>) -> bool {
+    pub(crate) fn admits(&self, key: Option<Api>) -> bool {
         match self.requests.front().map(|request| &request.work) {
-            None => matches!(
-                key,
-                Some(ApiKey::Produce | ApiKey::OffsetCommit | ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat)
-            ),
-            Some(Work::Produce(_)) => key == Some(ApiKey::Produce),
+            None => {
+                matches!(key, Some(Api::Produce | Api::OffsetCommit | Api::Heartbeat | Api::ConsumerGroupHeartbeat))
+            }
+            Some(Work::Produce(_)) => key == Some(Api::Produce),
             // Resolving a pattern could let the next one overtake it.
-            Some(Work::Call(call)) if call.key == ApiKey::ConsumerGroupHeartbeat => false,
+            Some(Work::Call(call)) if call.key == Api::ConsumerGroupHeartbeat => false,
             Some(Work::Call(call)) => key == Some(call.key),
         }
     }
 
     /// Whether what follows waits for answers to heartbeats.
     pub fn are_heartbeats(&self) -> bool {
-        let is_heartbeat = |key| matches!(key, ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat);
+        let is_heartbeat = |key| matches!(key, Api::Heartbeat | Api::ConsumerGroupHeartbeat);
         matches!(self.requests.front(), Some(Request { work: Work::Call(call), .. }) if is_heartbeat(call.key))
     }
 
@@ -80,7 +79,7 @@ impl Pending {
     }
 
     /// Begins to work on the answer: a commit or heartbeat has its place in the order once this returns.
-    pub fn push_call(&mut self, key: ApiKey, answer: Answer, started: Instant, share: BudgetShare) {
+    pub(crate) fn begin_call(&mut self, key: Api, answer: Answer, started: Instant, share: BudgetShare) {
         let mut call = Call { key, answer, reply: None, _share: share };
         call.try_finish();
         self.requests.push_back(Request { work: Work::Call(call), started });
@@ -114,7 +113,7 @@ impl Pending {
     ///
     /// # Errors
     /// The connection must end; see [`CloseReason`].
-    pub fn take_done(&mut self, services: &Services) -> Result<Bytes, CloseReason> {
+    pub(crate) fn take_answers(&mut self, services: &Services) -> Result<Bytes, CloseReason> {
         let mut out = BytesMut::new();
         while let Some(front) = self.requests.front_mut()
             && front.work.is_done()
@@ -122,7 +121,7 @@ impl Pending {
             let Some(Request { work, started, .. }) = self.requests.pop_front() else { break };
             match work {
                 Work::Produce(produce) => {
-                    produce.finish(services, &mut out)?;
+                    produce.write_answer(services, &mut out)?;
                     crate::metrics::observe(&services.metrics.produce_seconds, started.elapsed());
                     services.produce_latency.add(started.elapsed());
                 }

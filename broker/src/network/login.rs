@@ -11,8 +11,8 @@ use thalweg_model::ErrorCode;
 use thalweg_security::oauth::TokenError;
 use thalweg_security::sasl::{SaslError, SaslMechanism, ServerExchange, ServerStep};
 use thalweg_security::{Secret, distinguished_name, scram};
-use thalweg_wire::ApiKey;
-use thalweg_wire::header::{self, RequestError};
+use thalweg_wire::Api;
+use thalweg_wire::header::{self, HeaderError};
 use thalweg_wire::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
@@ -23,8 +23,9 @@ use tracing::{debug, info, warn};
 
 use super::authenticator::{Authenticator, Users};
 use crate::api::caller::Caller;
+use crate::api::request::{CloseReason, ConnectionInfo, Reply, RequestContext};
 use crate::api::services::Services;
-use crate::api::{self, CloseReason, ConnectionInfo, Reply, RequestContext};
+use crate::api::{self, dispatch};
 use crate::transport::frame_reader::{Input, InputError};
 use crate::transport::request_budget::ByteBudget;
 use crate::transport::socket::{Socket, Source};
@@ -72,7 +73,7 @@ enum LoginError {
     #[error(transparent)]
     Close(#[from] CloseReason),
     #[error("{0} before the login; the client must be configured for SASL")]
-    Unexpected(ApiKey),
+    Unexpected(Api),
     #[error("{0}")]
     Refused(&'static str),
 }
@@ -162,14 +163,12 @@ impl<'a> Login<'a> {
     async fn serve_api_versions(&mut self) -> Result<Bytes, LoginError> {
         for _ in 0..=API_VERSIONS_MAX {
             let frame = self.next_frame().await?;
-            let reply = match header::decode_request_header(&frame) {
-                Ok((header, _)) if header.api_key == ApiKey::ApiVersions => {
-                    let (cx, body) = self.request(&frame, ApiKey::ApiVersions)?;
-                    api::answer(self.services, &cx, &body).await?
+            let reply = match header::read_request_header(&frame) {
+                Ok((header, _)) if header.api == Api::ApiVersions => {
+                    let (cx, body) = self.request(&frame, Api::ApiVersions)?;
+                    dispatch::answer(self.services, &cx, &body, None).await?
                 }
-                Err(RequestError::UnsupportedVersion {
-                    api_key: api @ ApiKey::ApiVersions, correlation_id, ..
-                }) => {
+                Err(HeaderError::UnsupportedVersion { api: api @ Api::ApiVersions, correlation_id, .. }) => {
                     let response = api::api_versions::unsupported(correlation_id);
                     Reply::Frame(response.map_err(|source| CloseReason::Unwritable { api, source })?)
                 }
@@ -181,7 +180,7 @@ impl<'a> Login<'a> {
     }
 
     async fn sasl(&mut self, handshake: &Bytes, previous: Option<&Session>) -> Result<(), LoginError> {
-        let (cx, body) = self.request(handshake, ApiKey::SaslHandshake)?;
+        let (cx, body) = self.request(handshake, Api::SaslHandshake)?;
         let mechanism = self.choose_mechanism(&cx, &body, previous).await?;
         let mut exchange = ServerExchange::new(mechanism, scram::random_nonce());
         loop {
@@ -279,7 +278,7 @@ impl<'a> Login<'a> {
         frame: &Bytes,
         mechanism: SaslMechanism,
     ) -> Result<(Option<RequestContext>, Bytes), LoginError> {
-        let (cx, body) = self.request(frame, ApiKey::SaslAuthenticate)?;
+        let (cx, body) = self.request(frame, Api::SaslAuthenticate)?;
         let token = cx.decode::<SaslAuthenticateRequest>(&body)?.auth_bytes;
         self.refusal = Some(cx.encode(SaslAuthenticateResponse {
             error_code: ErrorCode::SaslAuthenticationFailed.code(),
@@ -318,14 +317,14 @@ impl<'a> Login<'a> {
         Ok(self.send(reply).await?)
     }
 
-    fn request(&self, frame: &Bytes, expected: ApiKey) -> Result<(RequestContext, Bytes), LoginError> {
+    fn request(&self, frame: &Bytes, expected: Api) -> Result<(RequestContext, Bytes), LoginError> {
         // The decoder's error would quote bytes of what may be a password.
-        let (header, body) = header::decode_request_header(frame)
+        let (header, body) = header::read_request_header(frame)
             .map_err(|_| LoginError::Refused("a malformed or unsupported request before the login"))?;
-        if header.api_key != expected {
-            return Err(LoginError::Unexpected(header.api_key));
+        if header.api != expected {
+            return Err(LoginError::Unexpected(header.api));
         }
-        self.services.metrics.count_request(expected);
+        self.services.metrics.count_api(expected);
         Ok((RequestContext { header, connection: Arc::clone(self.info) }, body))
     }
 

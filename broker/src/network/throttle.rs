@@ -9,14 +9,15 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_model::quota::QuotaKey;
-use thalweg_wire::ApiKey;
+use thalweg_wire::Api;
 use thalweg_world::send::Part;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use crate::api::data::replica_fetch;
+use crate::api::quotas;
+use crate::api::request::{Reply, RequestContext};
 use crate::api::services::Services;
-use crate::api::{Reply, RequestContext, quotas};
 use crate::machine::api::quota::QuotaTable;
 use crate::transport::frame_reader::{Frame, Input, InputError};
 use crate::transport::socket::Socket;
@@ -49,7 +50,7 @@ struct Stopwatch {
 impl Throttle {
     /// Counts a request that is not a fetch, before it is handled. Returns the end of the mute.
     pub fn charge_request(&mut self, services: &Services, cx: &RequestContext, frame_bytes: usize) -> Option<Instant> {
-        let is_produce = cx.header.api_key == ApiKey::Produce;
+        let is_produce = cx.header.api == Api::Produce;
         self.charge(services, cx, is_produce.then_some((QuotaKey::ProducerByteRate, frame_bytes as u64)))
     }
 
@@ -74,7 +75,7 @@ impl Throttle {
         let muted_until = self.charge(services, cx, Some((QuotaKey::ConsumerByteRate, total_bytes)));
         if muted_until.is_some() {
             // The field follows the frame's size, the correlation id and the header's empty list of tags.
-            let position = 8 + usize::from(cx.header.api_key.is_flexible(cx.version()));
+            let position = 8 + usize::from(cx.header.api.is_flexible(cx.version()));
             let mut bytes = BytesMut::from(std::mem::take(head));
             bytes[position..][..4].copy_from_slice(&quotas::throttle_time_ms(muted_until).to_be_bytes());
             *head = bytes.freeze();
@@ -166,8 +167,8 @@ impl Stopwatch {
 }
 
 /// Whether the API's responses count toward `consumer_byte_rate`.
-pub(super) fn is_fetch(key: ApiKey) -> bool {
-    matches!(key, ApiKey::Fetch | ApiKey::ShareFetch)
+pub(super) fn is_fetch(key: Api) -> bool {
+    matches!(key, Api::Fetch | Api::ShareFetch)
 }
 
 fn current_table(services: &Services) -> Weak<QuotaTable> {

@@ -16,7 +16,7 @@ use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, Partiti
 use thalweg_wire::batch::{BatchHeader, verify_crc};
 use thalweg_wire::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic, PartitionData, ReplicaState};
 use thalweg_wire::messages::{FetchRequest, FetchResponse};
-use thalweg_wire::{ApiKey, DecodeError, Message, header};
+use thalweg_wire::{Api, DecodeError, Message, header};
 use thiserror::Error;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -310,7 +310,7 @@ impl ReplicaFetcher {
     /// Hands the answers to the owners of the logs.
     fn take(&mut self, frame: Bytes) -> Result<(), FetchError> {
         let Some(sent) = self.in_flight.pop_front() else { return Err(FetchError::OutOfOrder) };
-        let (correlation_id, body) = header::decode_response_header(&frame, ApiKey::Fetch, FETCH_VERSION)?;
+        let (correlation_id, body) = header::read_response_header(&frame, Api::Fetch, FETCH_VERSION)?;
         if correlation_id != sent.correlation_id {
             return Err(FetchError::OutOfOrder);
         }

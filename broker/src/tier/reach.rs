@@ -7,16 +7,13 @@ use futures_util::stream::FuturesUnordered;
 use thalweg_bucket::layout::OWNERS;
 use thalweg_bucket::{BucketError, owner};
 use thalweg_model::NodeId;
-use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::Question;
 use tokio::time::{sleep, timeout};
 use tracing::{error, info};
 
 use crate::cluster::peers::PeerPool;
 use crate::machine::tier::reach::{BucketReach, Outcome, Standing};
 use crate::partition::manager::ReplicaManager;
-
-/// The Inspect kind with which a broker asks another for [`reads_steadily`].
-pub(crate) const KIND_READS_BUCKET: i8 = 53;
 
 /// Runs until it is dropped. Without a bucket it sets no timer.
 pub(crate) async fn run(manager: &ReplicaManager) {
@@ -104,7 +101,7 @@ impl Others<'_> {
 
     /// A broker that is silent, or too old for the request, does not count.
     async fn find_reader(&self, brokers: Vec<NodeId>) -> Option<NodeId> {
-        let request = &InspectRequest { kind: KIND_READS_BUCKET, subject: String::new() };
+        let request = &Question::ReadsBucket.about("");
         let ask = |id| async move { (id, self.peers.call(self.manager, id, 0, request).await) };
         let mut calls: FuturesUnordered<_> = brokers.into_iter().map(ask).collect();
         while let Some((id, response)) = calls.next().await {

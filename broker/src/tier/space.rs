@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use thalweg_bucket::BucketError;
 use thalweg_model::{NodeId, Offset, PartitionIndex, TopicId};
 use thalweg_storage::AppendError;
-use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::Question;
 use thalweg_wire::tiering::{TieredReplica, TieredSpace};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
@@ -24,9 +24,6 @@ use crate::machine::tier::upload::retention::CopyLag;
 use crate::partition::disk::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
-
-/// The Inspect kind with which a follower asks its leader for uploads. The subject is a JSON list of [`WantedUpload`].
-pub(crate) const KIND_WANTED_UPLOADS: i8 = 54;
 
 /// A topic id in base64, a partition, and the offset below which its records are wanted in the bucket.
 pub(crate) type WantedUpload = (String, i32, i64);
@@ -127,7 +124,7 @@ async fn roll(manager: &ReplicaManager, partition: &Arc<Partition>) -> Offset {
 }
 
 async fn ask(manager: &ReplicaManager, peers: &PeerPool, leader: NodeId, wanted: Vec<WantedUpload>) {
-    let request = InspectRequest { kind: KIND_WANTED_UPLOADS, subject: serde_json::json!(wanted).to_string() };
+    let request = Question::WantedUploads.about(serde_json::json!(wanted).to_string());
     if !matches!(timeout(ASK_TIMEOUT, peers.call(manager, leader, 0, &request)).await, Ok(Ok(_))) {
         debug!(%leader, "a request for uploads was not delivered; the next one replaces it");
     }

@@ -27,9 +27,6 @@ use crate::cluster::tier::head_client;
 use crate::config::keys;
 use crate::partition::manager::ReplicaManager;
 
-/// The Inspect kind with which a leader tells a follower that the bucket lacks offsets. The subject is `[TOPIC, PARTITION]` in JSON.
-pub(crate) const KIND_LOST_OFFSETS: i8 = 55;
-
 /// Never returns. Dropping the future ends all jobs.
 pub(crate) async fn run(manager: Arc<ReplicaManager>) {
     tokio::join!(head_client::run(&manager), poll(&manager));

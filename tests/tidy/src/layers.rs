@@ -128,8 +128,8 @@ const LAYERS: &[(&str, &str, &[&str])] = &[
         "broker/src/api/",
         "crate::api::",
         &[
-            // ApiVersions lists the table of handlers, in which it has a line itself.
-            "api_versions documented is_served answer answer_extended answer_throttled ends_with_input",
+            "dispatch documented",
+            "api_versions",
             "topic_ids sasl switched_off",
             "inspect",
             "admin",
@@ -146,7 +146,7 @@ const LAYERS: &[(&str, &str, &[&str])] = &[
             "services",
             "state DenialLimit",
             "caller re2",
-            "context CloseReason ConnectionInfo Reply RequestContext",
+            "request ConnectionInfo Reply",
         ],
     ),
     (

@@ -6,7 +6,7 @@ use std::ops::ControlFlow::Continue;
 use thalweg_model::acl::ResourceType::{Cluster, Topic};
 use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
 use thalweg_model::{ErrorCode, TopicId};
-use thalweg_wire::ApiKey;
+use thalweg_wire::Api;
 use thalweg_wire::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
@@ -71,7 +71,7 @@ impl Guarded for CreateTopicsRequest {
     }
 
     fn complete(access: &Access<'_>, response: &mut Self::Response, denied: Self::Response) {
-        let configs = access.to(Action::Api(ApiKey::DescribeConfigs));
+        let configs = access.to(Action::Api(Api::DescribeConfigs));
         for topic in &mut response.topics {
             if topic.error_code == 0 && !configs.allows(Topic, &topic.name) {
                 topic.topic_config_error_code = Topic.denial().code();
@@ -112,7 +112,7 @@ fn refuse_deletion(access: &Access<'_>, name: Option<&str>, topic_id: TopicId) -
         return refuse(ErrorCode::UnknownTopicId, None, None);
     };
     let code = access.denial(Topic, resolved)?;
-    let is_visible = access.to(Action::Api(ApiKey::Metadata)).allows(Topic, resolved);
+    let is_visible = access.to(Action::Api(Api::Metadata)).allows(Topic, resolved);
     if is_visible && access.image.topic(resolved).is_none() {
         return refuse(ErrorCode::UnknownTopicOrPartition, name, None);
     }

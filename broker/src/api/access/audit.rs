@@ -21,7 +21,7 @@ macro_rules! audit {
             principal = &*$access.caller.principal,
             peer = %$access.cx.connection.peer,
             listener = %$access.cx.connection.listener.name,
-            api = %$access.api,
+            api = %$access.cx.header.api,
             $($fields)+
         )
     };

@@ -1,7 +1,7 @@
 //! Authorization of the requests of consumer groups (KIP-848). The heartbeat handler filters a pattern's matches.
 
 use thalweg_model::acl::ResourceType::{Group, Topic};
-use thalweg_wire::ApiKey;
+use thalweg_wire::Api;
 use thalweg_wire::group_rebalance::GroupPlan;
 use thalweg_wire::messages::consumer_group_describe::DescribedGroup;
 use thalweg_wire::messages::{
@@ -36,7 +36,7 @@ impl Guarded for ConsumerGroupDescribeRequest {
     }
 
     fn complete(access: &Access<'_>, response: &mut Self::Response, denied: Self::Response) {
-        let describe = access.to(Action::Api(ApiKey::Metadata));
+        let describe = access.to(Action::Api(Api::Metadata));
         for group in &mut response.groups {
             access.restrict(&mut group.authorized_operations, Group, &group.group_id);
             let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
@@ -59,7 +59,7 @@ impl Guarded for ConsumerGroupDescribeRequest {
 impl Access<'_> {
     /// Removes the moves of topics that the caller may not describe.
     pub fn filter_group_plan(&self, plan: &mut GroupPlan) {
-        let describe = self.to(Action::Api(ApiKey::Metadata));
+        let describe = self.to(Action::Api(Api::Metadata));
         plan.moves.retain(|planned| describe.allows(Topic, &planned.topic));
     }
 }

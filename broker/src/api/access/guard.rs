@@ -10,7 +10,7 @@ use thalweg_wire::messages::{
 
 use super::Access;
 use super::audit::{self, Audited};
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 /// A request type cannot have a handler without this trait.
@@ -37,7 +37,7 @@ pub fn begin<R: Guarded + Audited>(
     cx: &RequestContext,
     request: &mut R,
 ) -> ControlFlow<R::Response, Option<Box<Admitted<R>>>> {
-    let Some(access) = Access::of(services, cx).map(Access::for_request::<R>) else { return Continue(None) };
+    let Some(access) = Access::of(services, cx) else { return Continue(None) };
     let denied = request.admit(&access)?;
     // Logged first, because a client that disconnects cancels the handler but not the change.
     let changes = request.changes(&access.image);
@@ -52,7 +52,7 @@ pub fn finish<R: Guarded + Audited>(
     response: &mut R::Response,
 ) {
     let Some(admitted) = admitted else { return };
-    let Some(access) = Access::of(services, cx).map(Access::for_request::<R>) else { return };
+    let Some(access) = Access::of(services, cx) else { return };
     if admitted.is_audited {
         audit::finished(&access, &R::error_codes(response));
     }

@@ -4,34 +4,28 @@ use std::ops::ControlFlow::Break;
 
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
-use thalweg_wire::compaction::{self, CompactionRequest};
-use thalweg_wire::inspect::{GroupReport, InspectKind};
+use thalweg_wire::compaction::CompactionRequest;
+use thalweg_wire::inspect::GroupReport;
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
-use thalweg_wire::replicas::{self, ReplicaRequest};
-use thalweg_wire::{ApiKey, group_rebalance, health, history, link, tiering};
+use thalweg_wire::replicas::ReplicaRequest;
+use thalweg_wire::{Api, Question, link};
 
 use super::Access;
 use super::guard::{Admission, Guarded, whole};
 use super::table::{Action, Row};
-use crate::share::peers::KIND_OF_LEADER;
-use crate::tier::reach::KIND_READS_BUCKET;
-use crate::tier::space::KIND_WANTED_UPLOADS;
-use crate::tier::upload::KIND_LOST_OFFSETS;
 
 impl Guarded for InspectRequest {
     fn admit(&mut self, access: &Access<'_>) -> Admission<InspectResponse> {
         let refuse = |error_code, error_message| InspectResponse { error_code, error_message, ..Default::default() };
-        if matches!(
-            self.kind,
-            KIND_OF_LEADER | KIND_READS_BUCKET | KIND_WANTED_UPLOADS | KIND_LOST_OFFSETS | link::KIND_LOGIN_OFFER
-        ) {
-            return whole(access.follower_denial(), |code| refuse(code, None));
-        }
-        let Some((question, resource_type, name)) = classify(self) else {
-            let message = format!("this request of kind {} is unknown or malformed", self.kind);
-            return Break(refuse(ErrorCode::InvalidRequest.code(), Some(message)));
+        let (row, resource_type, name) = match classify(self) {
+            Some(Need::Permission { row, resource_type, name }) => (row, resource_type, name),
+            Some(Need::Broker) => return whole(access.follower_denial(), |code| refuse(code, None)),
+            None => {
+                let message = format!("this request of kind {} is unknown or malformed", self.kind);
+                return Break(refuse(ErrorCode::InvalidRequest.code(), Some(message)));
+            }
         };
-        let access = access.to(Action::Inspect(question));
+        let access = access.to(Action::Inspect(row));
         if access.operation(ResourceType::Cluster).is_some() {
             whole(access.cluster_denial(), |code| refuse(code, access.message(ResourceType::Cluster)))?;
         }
@@ -42,7 +36,7 @@ impl Guarded for InspectRequest {
 impl Access<'_> {
     /// Removes the topics that OffsetFetch would hide.
     pub fn filter_group_report(&self, report: &mut GroupReport) {
-        let offsets = self.to(Action::Api(ApiKey::OffsetFetch));
+        let offsets = self.to(Action::Api(Api::OffsetFetch));
         report.progress.retain(|progress| offsets.allows(ResourceType::Topic, &progress.topic));
         for rebalance in &mut report.rebalances {
             rebalance.moved.retain(|moved| offsets.allows(ResourceType::Topic, &moved.topic));
@@ -52,66 +46,76 @@ impl Access<'_> {
 
 /// The request as the audit log shows it, if it changes something.
 pub(super) fn change(request: &InspectRequest) -> Option<String> {
-    let (question, ..) = classify(request)?;
-    let is_change = Row::of(Action::Inspect(question))?.is_explicit || request.kind == group_rebalance::KIND_APPLY;
-    if request.kind == link::KIND_LINK_ORDER {
+    let Need::Permission { row, .. } = classify(request)? else { return None };
+    let question = Question::from_code(request.kind)?;
+    let is_change = Row::of(Action::Inspect(row))?.is_explicit || question == Question::GroupRebalance;
+    if question == Question::LinkOrder {
         // Parsing drops unknown fields, so the login has only one place.
         let mut order = serde_json::to_value(serde_json::from_str::<link::LinkOrder>(&request.subject).ok()?).ok()?;
         if let Some(login) = order.get_mut("login").filter(|login| !login.is_null()) {
             *login = "(hidden)".into();
         }
-        return Some(format!("{question} {order}"));
+        return Some(format!("{row} {order}"));
     }
-    is_change.then(|| format!("{question} {}", request.subject))
+    is_change.then(|| format!("{row} {}", request.subject))
 }
 
-/// The request's name in the permission table, and its resource.
-fn classify(request: &InspectRequest) -> Option<(&'static str, ResourceType, String)> {
-    let on_cluster = |question| (question, ResourceType::Cluster, CLUSTER_NAME.to_owned());
+/// What the caller of a question needs.
+enum Need {
+    /// It must be another broker.
+    Broker,
+    /// `row` is the question's name in the permission table.
+    Permission { row: &'static str, resource_type: ResourceType, name: String },
+}
+
+/// `None` if the question is unknown or its subject is malformed.
+fn classify(request: &InspectRequest) -> Option<Need> {
+    let on = |row, resource_type, name| Need::Permission { row, resource_type, name };
+    let on_cluster = |row| on(row, ResourceType::Cluster, CLUSTER_NAME.to_owned());
     let subject = &request.subject;
-    Some(match (InspectKind::from_code(request.kind), request.kind) {
-        (Some(InspectKind::Group), _) => ("group", ResourceType::Group, subject.clone()),
-        (Some(InspectKind::Topic), _) => ("retention", ResourceType::Topic, subject.clone()),
-        (Some(InspectKind::Node), _) => on_cluster("node"),
-        (Some(InspectKind::Placement), _) => on_cluster("placement"),
-        (Some(InspectKind::Order), _) => on_cluster("order"),
-        (Some(InspectKind::Traffic), _) => on_cluster("traffic"),
-        (None, history::KIND_THROUGHPUT | history::KIND_LAGS) => on_cluster("traffic"),
-        (None, history::KIND_LAG_HISTORY) => ("group", ResourceType::Group, subject.clone()),
-        (None, thalweg_wire::queues::INSPECT_KIND) => ("queues", ResourceType::Group, subject.clone()),
-        (None, group_rebalance::KIND_PLAN) => ("group-plan", ResourceType::Group, subject.clone()),
-        (None, group_rebalance::KIND_APPLY) => ("group-rebalance", ResourceType::Group, subject.clone()),
-        (None, health::KIND_QUORUM | health::KIND_VOTER_RACKS) => on_cluster("quorum"),
-        (None, health::KIND_BROKER | health::KIND_METADATA_LAG | thalweg_wire::clocks::INSPECT_KIND) => {
-            on_cluster("health")
-        }
-        (None, thalweg_wire::obstacles::INSPECT_KIND) => on_cluster("health"),
-        (None, health::KIND_DIAGNOSTICS) => on_cluster("diagnostics"),
-        (None, tiering::KIND_BUCKET | tiering::KIND_SPACE) => on_cluster("health"),
-        (None, tiering::KIND_TIERS) => ("tiers", ResourceType::Topic, subject.clone()),
-        (None, link::KIND_LINKS) => on_cluster("links"),
-        (None, link::KIND_LINK_ORDER) => on_cluster("link-order"),
-        (None, link::KIND_TOPIC_LINK) => ("topic-link", ResourceType::Topic, subject.clone()),
-        (None, health::KIND_DELETE_STRAY) => on_cluster("delete-stray"),
-        (None, thalweg_wire::access::INSPECT_KIND) => on_cluster("access"),
-        (None, thalweg_wire::exposure::INSPECT_KIND) => on_cluster("exposure"),
-        (None, replicas::INSPECT_KIND) => match serde_json::from_str(subject).ok()? {
+    Some(match Question::from_code(request.kind)? {
+        Question::Group => on("group", ResourceType::Group, subject.clone()),
+        Question::Topic => on("retention", ResourceType::Topic, subject.clone()),
+        Question::Node => on_cluster("node"),
+        Question::Placement => on_cluster("placement"),
+        Question::Order => on_cluster("order"),
+        Question::Traffic => on_cluster("traffic"),
+        Question::Throughput | Question::Lags => on_cluster("traffic"),
+        Question::LagHistory => on("group", ResourceType::Group, subject.clone()),
+        Question::Queues => on("queues", ResourceType::Group, subject.clone()),
+        Question::GroupPlan => on("group-plan", ResourceType::Group, subject.clone()),
+        Question::GroupRebalance => on("group-rebalance", ResourceType::Group, subject.clone()),
+        Question::Quorum | Question::VoterRacks => on_cluster("quorum"),
+        Question::BrokerHealth | Question::MetadataLag | Question::Clocks => on_cluster("health"),
+        Question::Obstacles => on_cluster("health"),
+        Question::Diagnostics => on_cluster("diagnostics"),
+        Question::BucketHealth | Question::TieredSpace => on_cluster("health"),
+        Question::Tiers => on("tiers", ResourceType::Topic, subject.clone()),
+        Question::Links => on_cluster("links"),
+        Question::LinkOrder => on_cluster("link-order"),
+        Question::TopicLink => on("topic-link", ResourceType::Topic, subject.clone()),
+        Question::DeleteStray => on_cluster("delete-stray"),
+        Question::Access => on_cluster("access"),
+        Question::Exposure => on_cluster("exposure"),
+        Question::Replicas => match serde_json::from_str(subject).ok()? {
             ReplicaRequest::AutomaticPlans => on_cluster("placement"),
             ReplicaRequest::Problems => on_cluster("problems"),
             ReplicaRequest::Extent { .. } => on_cluster("extent"),
             ReplicaRequest::Verify { topic, .. } | ReplicaRequest::Producers { topic, .. } => {
-                ("verify", ResourceType::Topic, topic)
+                on("verify", ResourceType::Topic, topic)
             }
             ReplicaRequest::Elect { .. } => on_cluster("elect"),
             ReplicaRequest::Rebuild { .. } => on_cluster("rebuild"),
-            _ => return None,
         },
-        (None, compaction::INSPECT_KIND) => match serde_json::from_str(subject).ok()? {
-            CompactionRequest::Status { topic } => ("cleaner", ResourceType::Topic, topic),
-            CompactionRequest::Digest { topic, .. } => ("digest", ResourceType::Topic, topic),
+        Question::Compaction => match serde_json::from_str(subject).ok()? {
+            CompactionRequest::Status { topic } => on("cleaner", ResourceType::Topic, topic),
+            CompactionRequest::Digest { topic, .. } => on("digest", ResourceType::Topic, topic),
             CompactionRequest::Compact { .. } => on_cluster("compact"),
-            _ => return None,
         },
-        (None, _) => return None,
+        Question::LedQueues
+        | Question::ReadsBucket
+        | Question::WantedUploads
+        | Question::LostOffsets
+        | Question::LoginOffer => Need::Broker,
     })
 }

@@ -26,11 +26,10 @@ use arc_swap::Guard;
 use thalweg_model::acl::{CLUSTER_NAME, Operation, ResourceType, WILDCARD};
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_node_tls::Mode;
-use thalweg_wire::Message;
 
 use self::table::{Action, Row};
 use super::caller::Caller;
-use super::context::RequestContext;
+use super::request::RequestContext;
 use super::services::Services;
 use crate::machine::api::authorizer::{Decision, Query};
 use crate::machine::image::Image;
@@ -43,8 +42,6 @@ pub struct Access<'a> {
     /// The newest one, so that a revocation does not wait for logs to open.
     pub image: Guard<Arc<Image>>,
     row: Option<&'static Row>,
-    /// The request's API, for the audit log.
-    api: &'static str,
 }
 
 impl<'a> Access<'a> {
@@ -56,23 +53,14 @@ impl<'a> Access<'a> {
             cx,
             caller,
             image: services.next_image(),
-            row: Row::of(Action::Api(cx.header.api_key)),
-            api: cx.header.api_key.name(),
+            row: Row::of(Action::Api(cx.header.api)),
         })
-    }
-
-    /// The header of a request with an extended key names only its carrier, so [`Access::of`] needs this correction.
-    pub fn for_request<R: Message>(self) -> Access<'a> {
-        match R::EXTENDED_KEY {
-            Some(key) => Access { row: Row::of(Action::ExtendedApi(key)), api: key.name(), ..self },
-            None => self,
-        }
     }
 
     /// The same caller's permissions for another action.
     pub fn to(&self, action: Action) -> Access<'a> {
         let (caller, image) = (Arc::clone(&self.caller), Guard::from_inner(Arc::clone(&self.image)));
-        Access { services: self.services, cx: self.cx, caller, image, row: Row::of(action), api: self.api }
+        Access { services: self.services, cx: self.cx, caller, image, row: Row::of(action) }
     }
 
     /// For filtering listings: a denial is not audited.
@@ -95,14 +83,7 @@ impl<'a> Access<'a> {
         if services.node_tls().is_none() {
             return Access::of(services, cx)?.follower_denial();
         }
-        let access = Access {
-            services,
-            cx,
-            caller: cx.caller(),
-            image: services.next_image(),
-            row: None,
-            api: cx.header.api_key.name(),
-        };
+        let access = Access { services, cx, caller: cx.caller(), image: services.next_image(), row: None };
         if access.caller.broker.is_some_and(|id| id != follower) {
             return Some(access.deny_follower(&format!("no certificate of broker {follower}")));
         }

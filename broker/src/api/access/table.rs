@@ -4,17 +4,11 @@ use thalweg_model::acl::Operation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
 };
 use thalweg_model::acl::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
-use thalweg_wire::{ApiKey, ExtendedApiKey};
-
-use self::Action::{
-    AlterBucket, AlterSuperUser, Api, AutoCreateTopic, ExtendedApi, FollowerFetch, Http, IdempotentProducer, Inspect,
-    Schemas,
-};
+use thalweg_wire::Api;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    Api(ApiKey),
-    ExtendedApi(ExtendedApiKey),
+    Api(Api),
     /// A missing topic that the broker would create for Metadata or for a streams group.
     AutoCreateTopic,
     FollowerFetch,
@@ -43,10 +37,6 @@ pub struct Row {
 }
 
 impl Row {
-    pub fn of(action: Action) -> Option<&'static Row> {
-        TABLE.iter().find(|row| row.action == action)
-    }
-
     const fn or(self, operation: Operation) -> Row {
         Row { or_cluster: Some(operation), ..self }
     }
@@ -60,118 +50,137 @@ const fn row(action: Action, needs: &'static [(ResourceType, Operation)]) -> Row
     Row { action, needs, or_cluster: None, is_explicit: false }
 }
 
-pub static TABLE: &[Row] = &[
-    row(Api(ApiKey::Produce), &[(Topic, Write), (TransactionalId, Write)]),
-    row(Api(ApiKey::Fetch), &[(Topic, Read)]),
-    row(FollowerFetch, &[(Cluster, ClusterAction)]).explicit(),
-    row(Api(ApiKey::ApiVersions), &[]),
-    row(Api(ApiKey::SaslHandshake), &[]),
-    row(Api(ApiKey::SaslAuthenticate), &[]),
-    row(Api(ApiKey::DescribeCluster), &[]),
-    row(Api(ApiKey::Metadata), &[(Topic, Describe)]),
-    row(Api(ApiKey::DescribeTopicPartitions), &[(Topic, Describe)]),
-    row(Api(ApiKey::ListOffsets), &[(Topic, Describe)]),
-    row(Api(ApiKey::OffsetForLeaderEpoch), &[(Topic, Describe)]).or(ClusterAction),
-    row(Api(ApiKey::DescribeProducers), &[(Topic, Read)]),
-    row(AutoCreateTopic, &[(Topic, Create)]).or(Create),
-    row(Api(ApiKey::CreateTopics), &[(Topic, Create)]).or(Create),
-    row(Api(ApiKey::DeleteTopics), &[(Topic, Delete)]).or(Delete),
-    row(Api(ApiKey::DeleteRecords), &[(Topic, Delete)]),
-    row(Api(ApiKey::CreatePartitions), &[(Topic, Alter)]),
-    row(Api(ApiKey::FindCoordinator), &[(Group, Describe), (TransactionalId, Describe)]),
-    row(Api(ApiKey::JoinGroup), &[(Group, Read)]),
-    row(Api(ApiKey::SyncGroup), &[(Group, Read)]),
-    row(Api(ApiKey::Heartbeat), &[(Group, Read)]),
-    row(Api(ApiKey::LeaveGroup), &[(Group, Read)]),
-    row(Api(ApiKey::ConsumerGroupHeartbeat), &[(Group, Read), (Topic, Describe)]),
-    row(ExtendedApi(ExtendedApiKey::StreamsGroupHeartbeat), &[(Group, Read), (Topic, Describe)]),
-    row(ExtendedApi(ExtendedApiKey::StreamsGroupDescribe), &[(Group, Describe), (Topic, Describe)]),
-    row(Api(ApiKey::OffsetCommit), &[(Group, Read), (Topic, Read)]),
-    row(Api(ApiKey::OffsetFetch), &[(Group, Describe), (Topic, Describe)]),
-    row(Api(ApiKey::OffsetDelete), &[(Group, Delete), (Topic, Read)]),
-    row(Api(ApiKey::DescribeGroups), &[(Group, Describe)]),
-    row(Api(ApiKey::ConsumerGroupDescribe), &[(Group, Describe)]),
-    row(Inspect("group"), &[(Group, Describe)]),
-    row(Inspect("group-plan"), &[(Group, Describe)]),
-    row(Inspect("group-rebalance"), &[(Group, AlterConfigs)]),
-    row(Api(ApiKey::ListGroups), &[(Group, Describe)]).or(Describe),
-    row(Api(ApiKey::DeleteGroups), &[(Group, Delete)]),
-    row(Api(ApiKey::ShareGroupHeartbeat), &[(Group, Read), (Topic, Describe)]),
-    row(Api(ApiKey::ShareFetch), &[(Group, Read), (Topic, Read)]),
-    row(Api(ApiKey::ShareAcknowledge), &[(Group, Read), (Topic, Read)]),
-    row(Api(ApiKey::AlterShareGroupOffsets), &[(Group, Read), (Topic, Read)]),
-    row(Api(ApiKey::DeleteShareGroupOffsets), &[(Group, Delete), (Topic, Read)]),
-    row(Api(ApiKey::ShareGroupDescribe), &[(Group, Describe), (Topic, Describe)]),
-    row(Api(ApiKey::DescribeShareGroupOffsets), &[(Group, Describe), (Topic, Describe)]),
-    row(Inspect("queues"), &[(Group, Describe)]),
-    row(IdempotentProducer, &[(Topic, Write)]).or(IdempotentWrite),
-    row(Api(ApiKey::InitProducerId), &[(TransactionalId, Write)]),
-    row(Api(ApiKey::EndTxn), &[(TransactionalId, Write)]),
-    row(Api(ApiKey::AddPartitionsToTxn), &[(TransactionalId, Write), (Topic, Write)]),
-    row(Api(ApiKey::AddOffsetsToTxn), &[(TransactionalId, Write), (Group, Read)]),
-    row(Api(ApiKey::TxnOffsetCommit), &[(TransactionalId, Write), (Group, Read), (Topic, Read)]),
-    row(Api(ApiKey::DescribeTransactions), &[(TransactionalId, Describe)]),
-    row(Api(ApiKey::ListTransactions), &[(TransactionalId, Describe)]),
-    row(Api(ApiKey::WriteTxnMarkers), &[(Cluster, Alter)]).or(ClusterAction),
-    row(
-        Api(ApiKey::DescribeConfigs),
-        &[(Topic, DescribeConfigs), (Group, DescribeConfigs), (Cluster, DescribeConfigs)],
-    ),
-    row(Api(ApiKey::AlterConfigs), &[(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)]),
-    row(Api(ApiKey::IncrementalAlterConfigs), &[(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)]),
-    row(Api(ApiKey::ListConfigResources), &[(Cluster, DescribeConfigs)]),
-    row(Api(ApiKey::DescribeClientQuotas), &[(Cluster, DescribeConfigs)]),
-    row(Api(ApiKey::AlterClientQuotas), &[(Cluster, AlterConfigs)]),
-    row(Api(ApiKey::DescribeAcls), &[(Cluster, Describe)]),
-    row(Api(ApiKey::DescribeUserScramCredentials), &[(Cluster, Describe)]),
-    row(Api(ApiKey::DescribeLogDirs), &[(Cluster, Describe)]),
-    row(Api(ApiKey::DescribeQuorum), &[(Cluster, Describe)]),
-    row(Api(ApiKey::ListPartitionReassignments), &[(Cluster, Describe)]),
-    row(Api(ApiKey::CreateAcls), &[(Cluster, Alter)]),
-    row(Api(ApiKey::DeleteAcls), &[(Cluster, Alter)]),
-    row(Api(ApiKey::AlterUserScramCredentials), &[(Cluster, Alter)]),
-    row(Api(ApiKey::AlterReplicaLogDirs), &[(Cluster, Alter)]),
-    row(Api(ApiKey::AlterPartitionReassignments), &[(Cluster, Alter)]),
-    row(Api(ApiKey::ElectLeaders), &[(Cluster, Alter)]),
-    row(Api(ApiKey::UpdateFeatures), &[(Cluster, Alter)]),
-    row(Api(ApiKey::UnregisterBroker), &[(Cluster, Alter)]),
-    row(Inspect("retention"), &[(Topic, DescribeConfigs)]),
-    row(Inspect("cleaner"), &[(Topic, Describe)]),
-    row(Inspect("tiers"), &[(Topic, Describe)]),
-    row(Inspect("topic-link"), &[(Topic, Describe)]),
-    row(Inspect("verify"), &[(Topic, Read), (Cluster, Describe)]),
-    row(Inspect("digest"), &[(Topic, Read), (Cluster, Describe)]),
-    row(Inspect("node"), &[(Cluster, Describe)]),
-    row(Inspect("placement"), &[(Cluster, Describe)]),
-    row(Inspect("traffic"), &[(Cluster, Describe)]),
-    row(Inspect("quorum"), &[(Cluster, Describe)]),
-    row(Inspect("health"), &[(Cluster, Describe)]),
-    row(Inspect("problems"), &[(Cluster, Describe)]),
-    row(Inspect("extent"), &[(Cluster, Describe)]),
-    row(Inspect("access"), &[(Cluster, Describe)]),
-    row(Inspect("exposure"), &[(Cluster, Describe)]),
-    row(Inspect("links"), &[(Cluster, Describe)]),
-    row(Inspect("diagnostics"), &[(Cluster, DescribeConfigs)]),
-    row(AlterSuperUser, &[(Cluster, Alter)]).explicit(),
-    row(AlterBucket, &[(Cluster, Alter)]).explicit(),
-    row(Inspect("order"), &[(Cluster, Alter)]).explicit(),
-    row(Inspect("elect"), &[(Cluster, Alter)]).explicit(),
-    row(Inspect("rebuild"), &[(Cluster, Alter)]).explicit(),
-    row(Inspect("compact"), &[(Cluster, Alter)]).explicit(),
-    row(Inspect("delete-stray"), &[(Cluster, Alter)]).explicit(),
-    row(Inspect("link-order"), &[(Cluster, Alter)]).explicit(),
-    row(Http("/metrics"), &[(Cluster, Describe)]),
-    row(Http("/metrics/*"), &[(Cluster, Describe)]),
-    row(Http("/health/live"), &[]),
-    row(Http("/health/ready"), &[]),
+/// Declares the rows as a list and as a match, so that an API without a row does not compile.
+macro_rules! table {
+    ($($action:ident $(($($detail:tt)+))? => [$($need:expr),*] $(.$modifier:ident($($operation:expr)?))?;)+) => {
+        pub static TABLE: &[Row] = &[
+            $(row(Action::$action $(($($detail)+))?, &[$($need),*]) $(.$modifier($($operation)?))?,)+
+        ];
+
+        impl Row {
+            pub fn of(action: Action) -> Option<&'static Row> {
+                match action {
+                    $(Action::$action $(($($detail)+))? => {
+                        const ROW: Row = row(Action::$action $(($($detail)+))?, &[$($need),*]) $(.$modifier($($operation)?))?;
+                        Some(&ROW)
+                    })+
+                    // Inspect has a row for each question instead.
+                    Action::Api(Api::Inspect) | Action::Inspect(_) | Action::Http(_) | Action::Schemas(_) => None,
+                }
+            }
+        }
+    };
+}
+
+table! {
+    Api(Api::Produce) => [(Topic, Write), (TransactionalId, Write)];
+    Api(Api::Fetch) => [(Topic, Read)];
+    FollowerFetch => [(Cluster, ClusterAction)].explicit();
+    Api(Api::ApiVersions) => [];
+    Api(Api::SaslHandshake) => [];
+    Api(Api::SaslAuthenticate) => [];
+    Api(Api::DescribeCluster) => [];
+    Api(Api::Metadata) => [(Topic, Describe)];
+    Api(Api::DescribeTopicPartitions) => [(Topic, Describe)];
+    Api(Api::ListOffsets) => [(Topic, Describe)];
+    Api(Api::OffsetForLeaderEpoch) => [(Topic, Describe)].or(ClusterAction);
+    Api(Api::DescribeProducers) => [(Topic, Read)];
+    AutoCreateTopic => [(Topic, Create)].or(Create);
+    Api(Api::CreateTopics) => [(Topic, Create)].or(Create);
+    Api(Api::DeleteTopics) => [(Topic, Delete)].or(Delete);
+    Api(Api::DeleteRecords) => [(Topic, Delete)];
+    Api(Api::CreatePartitions) => [(Topic, Alter)];
+    Api(Api::FindCoordinator) => [(Group, Describe), (TransactionalId, Describe)];
+    Api(Api::JoinGroup) => [(Group, Read)];
+    Api(Api::SyncGroup) => [(Group, Read)];
+    Api(Api::Heartbeat) => [(Group, Read)];
+    Api(Api::LeaveGroup) => [(Group, Read)];
+    Api(Api::ConsumerGroupHeartbeat) => [(Group, Read), (Topic, Describe)];
+    Api(Api::StreamsGroupHeartbeat) => [(Group, Read), (Topic, Describe)];
+    Api(Api::StreamsGroupDescribe) => [(Group, Describe), (Topic, Describe)];
+    Api(Api::OffsetCommit) => [(Group, Read), (Topic, Read)];
+    Api(Api::OffsetFetch) => [(Group, Describe), (Topic, Describe)];
+    Api(Api::OffsetDelete) => [(Group, Delete), (Topic, Read)];
+    Api(Api::DescribeGroups) => [(Group, Describe)];
+    Api(Api::ConsumerGroupDescribe) => [(Group, Describe)];
+    Inspect("group") => [(Group, Describe)];
+    Inspect("group-plan") => [(Group, Describe)];
+    Inspect("group-rebalance") => [(Group, AlterConfigs)];
+    Api(Api::ListGroups) => [(Group, Describe)].or(Describe);
+    Api(Api::DeleteGroups) => [(Group, Delete)];
+    Api(Api::ShareGroupHeartbeat) => [(Group, Read), (Topic, Describe)];
+    Api(Api::ShareFetch) => [(Group, Read), (Topic, Read)];
+    Api(Api::ShareAcknowledge) => [(Group, Read), (Topic, Read)];
+    Api(Api::AlterShareGroupOffsets) => [(Group, Read), (Topic, Read)];
+    Api(Api::DeleteShareGroupOffsets) => [(Group, Delete), (Topic, Read)];
+    Api(Api::ShareGroupDescribe) => [(Group, Describe), (Topic, Describe)];
+    Api(Api::DescribeShareGroupOffsets) => [(Group, Describe), (Topic, Describe)];
+    Inspect("queues") => [(Group, Describe)];
+    IdempotentProducer => [(Topic, Write)].or(IdempotentWrite);
+    Api(Api::InitProducerId) => [(TransactionalId, Write)];
+    Api(Api::EndTxn) => [(TransactionalId, Write)];
+    Api(Api::AddPartitionsToTxn) => [(TransactionalId, Write), (Topic, Write)];
+    Api(Api::AddOffsetsToTxn) => [(TransactionalId, Write), (Group, Read)];
+    Api(Api::TxnOffsetCommit) => [(TransactionalId, Write), (Group, Read), (Topic, Read)];
+    Api(Api::DescribeTransactions) => [(TransactionalId, Describe)];
+    Api(Api::ListTransactions) => [(TransactionalId, Describe)];
+    Api(Api::WriteTxnMarkers) => [(Cluster, Alter)].or(ClusterAction);
+    Api(Api::DescribeConfigs) => [(Topic, DescribeConfigs), (Group, DescribeConfigs), (Cluster, DescribeConfigs)];
+    Api(Api::AlterConfigs) => [(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)];
+    Api(Api::IncrementalAlterConfigs) => [(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)];
+    Api(Api::ListConfigResources) => [(Cluster, DescribeConfigs)];
+    Api(Api::DescribeClientQuotas) => [(Cluster, DescribeConfigs)];
+    Api(Api::AlterClientQuotas) => [(Cluster, AlterConfigs)];
+    Api(Api::DescribeAcls) => [(Cluster, Describe)];
+    Api(Api::DescribeUserScramCredentials) => [(Cluster, Describe)];
+    Api(Api::DescribeLogDirs) => [(Cluster, Describe)];
+    Api(Api::DescribeQuorum) => [(Cluster, Describe)];
+    Api(Api::ListPartitionReassignments) => [(Cluster, Describe)];
+    Api(Api::CreateAcls) => [(Cluster, Alter)];
+    Api(Api::DeleteAcls) => [(Cluster, Alter)];
+    Api(Api::AlterUserScramCredentials) => [(Cluster, Alter)];
+    Api(Api::AlterReplicaLogDirs) => [(Cluster, Alter)];
+    Api(Api::AlterPartitionReassignments) => [(Cluster, Alter)];
+    Api(Api::ElectLeaders) => [(Cluster, Alter)];
+    Api(Api::UpdateFeatures) => [(Cluster, Alter)];
+    Api(Api::UnregisterBroker) => [(Cluster, Alter)];
+    Inspect("retention") => [(Topic, DescribeConfigs)];
+    Inspect("cleaner") => [(Topic, Describe)];
+    Inspect("tiers") => [(Topic, Describe)];
+    Inspect("topic-link") => [(Topic, Describe)];
+    Inspect("verify") => [(Topic, Read), (Cluster, Describe)];
+    Inspect("digest") => [(Topic, Read), (Cluster, Describe)];
+    Inspect("node") => [(Cluster, Describe)];
+    Inspect("placement") => [(Cluster, Describe)];
+    Inspect("traffic") => [(Cluster, Describe)];
+    Inspect("quorum") => [(Cluster, Describe)];
+    Inspect("health") => [(Cluster, Describe)];
+    Inspect("problems") => [(Cluster, Describe)];
+    Inspect("extent") => [(Cluster, Describe)];
+    Inspect("access") => [(Cluster, Describe)];
+    Inspect("exposure") => [(Cluster, Describe)];
+    Inspect("links") => [(Cluster, Describe)];
+    Inspect("diagnostics") => [(Cluster, DescribeConfigs)];
+    AlterSuperUser => [(Cluster, Alter)].explicit();
+    AlterBucket => [(Cluster, Alter)].explicit();
+    Inspect("order") => [(Cluster, Alter)].explicit();
+    Inspect("elect") => [(Cluster, Alter)].explicit();
+    Inspect("rebuild") => [(Cluster, Alter)].explicit();
+    Inspect("compact") => [(Cluster, Alter)].explicit();
+    Inspect("delete-stray") => [(Cluster, Alter)].explicit();
+    Inspect("link-order") => [(Cluster, Alter)].explicit();
+    Http("/metrics") => [(Cluster, Describe)];
+    Http("/metrics/*") => [(Cluster, Describe)];
+    Http("/health/live") => [];
+    Http("/health/ready") => [];
     // The web console has its own login, and its Kafka requests are authorized by the rows above.
-    row(Http("/"), &[]),
-    row(Http("/assets/*"), &[]),
-    row(Http("/api/v1/*"), &[]),
-    row(Schemas("read"), &[(Topic, Describe)]),
-    row(Schemas("register"), &[(Topic, Write)]),
-    row(Schemas("delete"), &[(Topic, Delete)]),
-    row(Schemas("configure"), &[(Topic, AlterConfigs)]),
-    row(Schemas("read-registry"), &[(Cluster, Describe)]),
-    row(Schemas("configure-registry"), &[(Cluster, AlterConfigs)]),
-];
+    Http("/") => [];
+    Http("/assets/*") => [];
+    Http("/api/v1/*") => [];
+    Schemas("read") => [(Topic, Describe)];
+    Schemas("register") => [(Topic, Write)];
+    Schemas("delete") => [(Topic, Delete)];
+    Schemas("configure") => [(Topic, AlterConfigs)];
+    Schemas("read-registry") => [(Cluster, Describe)];
+    Schemas("configure-registry") => [(Cluster, AlterConfigs)];
+}

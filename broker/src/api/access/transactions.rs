@@ -4,7 +4,7 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
-use thalweg_wire::ApiKey;
+use thalweg_wire::Api;
 use thalweg_wire::messages::add_partitions_to_txn::{AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult};
 use thalweg_wire::messages::txn_offset_commit::{
     TxnOffsetCommitRequestTopic, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
@@ -142,7 +142,7 @@ impl Guarded for DescribeTransactionsRequest {
     }
 
     fn complete(access: &Access<'_>, response: &mut Self::Response, denied: Self::Response) {
-        let metadata = access.to(Action::Api(ApiKey::Metadata));
+        let metadata = access.to(Action::Api(Api::Metadata));
         for state in &mut response.transaction_states {
             state.topics.retain(|topic| metadata.allows(Topic, &topic.topic));
         }

@@ -15,7 +15,7 @@ use thalweg_wire::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse
 use super::address_quotas::{self, IP};
 use super::security_calls::call;
 use crate::api::admin_calls::Refusal;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 /// What one entry changes.

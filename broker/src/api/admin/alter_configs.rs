@@ -14,10 +14,10 @@ use thalweg_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use super::broker_loggers;
 use crate::api::admin_calls::{self, Refusal};
 use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_LOGGER, KIND_TOPIC, broker_scope, check_broker_value};
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::ignored_settings;
 use crate::api::offsets_topic;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::api::offsets_topic::READ_ONLY;
 

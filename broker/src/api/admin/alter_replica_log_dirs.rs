@@ -14,7 +14,7 @@ use thalweg_wire::messages::alter_replica_log_dirs::{
 };
 use thalweg_wire::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(

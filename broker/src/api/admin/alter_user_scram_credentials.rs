@@ -15,8 +15,8 @@ use thalweg_wire::messages::{AlterUserScramCredentialsRequest, AlterUserScramCre
 
 use super::security_calls::alter;
 use crate::api::admin_calls::Refusal;
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(

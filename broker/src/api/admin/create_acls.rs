@@ -7,8 +7,8 @@ use thalweg_wire::messages::{CreateAclsRequest, CreateAclsResponse};
 
 use super::security_calls::alter;
 use crate::api::acl_records;
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {

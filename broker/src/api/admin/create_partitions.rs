@@ -11,8 +11,8 @@ use thalweg_wire::messages::create_partitions::{CreatePartitionsTopic, CreatePar
 use thalweg_wire::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use crate::api::admin_calls::{self, Refusal};
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::api::offsets_topic;
 use crate::machine::image::Image;

@@ -15,8 +15,8 @@ use thalweg_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use super::describe_configs::topic_entries;
 use crate::api::admin_calls::{self, ANSWER_BYTES_MAX};
-use crate::api::context::RequestContext;
 use crate::api::ignored_settings::warn_of_stored;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::machine::api::offsets_topic::{self, READ_ONLY};

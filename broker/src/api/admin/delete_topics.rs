@@ -13,7 +13,7 @@ use thalweg_wire::messages::delete_topics::{DeletableTopicResult, DeleteTopicSta
 use thalweg_wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
 use crate::api::admin_calls::{self, ANSWER_BYTES_MAX};
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::machine::api::offsets_topic::{self, NAME, READ_ONLY};

@@ -8,7 +8,7 @@ use thalweg_wire::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
 use super::security_calls::require_authorizer;
 use crate::api::admin_calls::Refusal;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: DescribeAclsRequest) -> DescribeAclsResponse {

@@ -8,7 +8,7 @@ use thalweg_wire::messages::{DescribeClientQuotasRequest, DescribeClientQuotasRe
 
 use super::address_quotas::{self, IP};
 use crate::api::admin_calls::Refusal;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::config::connections::parse_address;
 

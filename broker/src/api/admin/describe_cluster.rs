@@ -8,7 +8,7 @@ use thalweg_wire::messages::describe_cluster::DescribeClusterBroker;
 use thalweg_wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::api::authorized_operations::{CLUSTER_OPERATIONS, told};
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(

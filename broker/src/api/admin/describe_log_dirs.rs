@@ -13,7 +13,7 @@ use thalweg_wire::messages::describe_log_dirs::{
 };
 use thalweg_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::partition::partitions::Partition;
 

@@ -11,7 +11,7 @@ use thalweg_wire::messages::describe_quorum::{
 use thalweg_wire::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 
 use crate::api::admin_calls;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: DescribeQuorumRequest) -> DescribeQuorumResponse {

@@ -14,7 +14,7 @@ use thalweg_wire::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartit
 
 use crate::api::access::Access;
 use crate::api::authorized_operations::TOPIC_OPERATIONS;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::image::{Image, PartitionImage, TopicImage};
 

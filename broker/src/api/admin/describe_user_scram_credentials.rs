@@ -8,7 +8,7 @@ use thalweg_model::ErrorCode;
 use thalweg_wire::messages::describe_user_scram_credentials::{CredentialInfo, DescribeUserScramCredentialsResult};
 use thalweg_wire::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
 
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(

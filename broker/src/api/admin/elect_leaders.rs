@@ -9,8 +9,8 @@ use thalweg_wire::messages::elect_leaders::{PartitionResult, ReplicaElectionResu
 use thalweg_wire::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
 use crate::api::admin_calls;
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::{by_topic, code_and_message};
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {

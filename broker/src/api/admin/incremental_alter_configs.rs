@@ -16,7 +16,7 @@ use v1::config_change::Op;
 use super::alter_configs::alter;
 use crate::api::admin_calls::Refusal;
 use crate::api::config_resource::{KIND_BROKER, broker_list, broker_scope, check_broker_value};
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::config::Properties;
 use crate::machine::image::{ConfigScope, Image};

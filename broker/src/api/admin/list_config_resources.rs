@@ -11,7 +11,7 @@ use thalweg_wire::messages::list_config_resources::ConfigResource;
 use thalweg_wire::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_LOGGER, KIND_TOPIC};
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::image::Image;
 

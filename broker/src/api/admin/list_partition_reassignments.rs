@@ -8,7 +8,7 @@ use thalweg_model::NodeId;
 use thalweg_wire::messages::list_partition_reassignments::{OngoingPartitionReassignment, OngoingTopicReassignment};
 use thalweg_wire::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::image::{Image, TopicImage};
 

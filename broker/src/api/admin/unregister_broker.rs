@@ -8,7 +8,7 @@ use thalweg_wire::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use v1::operate_request::Kind;
 
 use crate::api::admin_calls;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(

@@ -8,7 +8,7 @@ use thalweg_wire::messages::update_features::{FeatureUpdateKey, UpdatableFeature
 use thalweg_wire::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use crate::api::admin_calls::{self, Refusal};
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::image::VERSION_FEATURE;
 

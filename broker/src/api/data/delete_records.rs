@@ -19,7 +19,7 @@ use thalweg_wire::messages::delete_records::{
 use thalweg_wire::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use tokio::time::Instant;
 
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::partition::partitions::Partition;
 use crate::partition::trim::raise_log_start;

@@ -7,7 +7,7 @@ use thalweg_storage::ProducerInfo;
 use thalweg_wire::messages::describe_producers::{PartitionResponse, ProducerState, TopicResponse};
 use thalweg_wire::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName};
-use thalweg_wire::ApiKey;
+use thalweg_wire::Api;
 use thalweg_wire::fetch_response::{
     self, FetchAnswer, FetchAnswerPartition, FetchAnswerTopic, RecordSlice, encode_fetch_response,
 };
@@ -35,7 +35,7 @@ use tokio::time::Instant;
 
 use super::replica_fetch::{self, FollowerConnection};
 use crate::api::access::Access;
-use crate::api::context::{CloseReason, Reply, RequestContext};
+use crate::api::request::{CloseReason, Reply, RequestContext};
 use crate::api::services::Services;
 use crate::api::{offsets_topic, quotas};
 use crate::config::keys;
@@ -347,7 +347,7 @@ fn partition(leaders: &mut Leaders<'_>, wanted: &Wanted, read: PartitionRead) ->
 
 pub(crate) fn encode(cx: &RequestContext, answer: FetchAnswer<FileSlice>) -> Result<Reply, CloseReason> {
     let parts = encode_fetch_response(answer, cx.version(), cx.header.correlation_id)
-        .map_err(|source| CloseReason::Unwritable { api: ApiKey::Fetch, source: EncodeFrameError::Body(source) })?;
+        .map_err(|source| CloseReason::Unwritable { api: Api::Fetch, source: EncodeFrameError::Body(source) })?;
     let parts = parts.into_iter().map(|part| match part {
         fetch_response::Part::Bytes(bytes) => Part::Bytes(bytes),
         fetch_response::Part::Records(slice) => Part::File(slice.source),

@@ -8,7 +8,7 @@ use thalweg_model::{ErrorCode, ProducerEpoch, ProducerId};
 use thalweg_proto::{LEVEL_OF_OWN_PRODUCER_IDS, v1};
 use thalweg_wire::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::api::transactions::errors::{for_version, next_producer};
 use crate::cluster::txn_client;
@@ -22,7 +22,7 @@ pub async fn handle(
     let (producer_id, producer_epoch) = match init(services, &request).await {
         Ok(producer) => producer,
         Err(error) => {
-            let error = for_version(cx.header.api_key, cx.version(), error);
+            let error = for_version(cx.header.api, cx.version(), error);
             return InitProducerIdResponse { error_code: error.code(), producer_epoch: -1, ..Default::default() };
         }
     };

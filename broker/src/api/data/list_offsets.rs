@@ -22,8 +22,8 @@ use thalweg_wire::messages::list_offsets::{
 use thalweg_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use tokio::time::Instant;
 
-use crate::api::context::RequestContext;
 use crate::api::offsets_topic;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::api::offsets_topic::NAME;
 use crate::partition::partitions::Partition;

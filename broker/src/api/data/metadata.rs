@@ -23,7 +23,7 @@ use tracing::warn;
 use crate::api::access::{Access, audit};
 use crate::api::admin_calls::ANSWER_BYTES_MAX;
 use crate::api::authorized_operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told};
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::cluster::unreachable;

@@ -14,7 +14,7 @@ use thalweg_wire::messages::offset_for_leader_epoch::{
 use thalweg_wire::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use tokio::time::Instant;
 
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::partition::partitions::Partition;
 use crate::partition::tier::read::{LOOKUP_TIMEOUT, TierReader, client_id};

@@ -21,7 +21,7 @@ use thalweg_model::topic_config::TimestampType;
 use thalweg_model::{
     ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicConfig, TopicId,
 };
-use thalweg_wire::ApiKey;
+use thalweg_wire::Api;
 use thalweg_wire::batch::{self, BatchError, BatchHeader};
 use thalweg_wire::compression::Compression;
 use thalweg_wire::error::ToErrorCode;
@@ -36,9 +36,9 @@ use tokio::time::Instant;
 
 use super::recompress::{recompress_at, wanted_codec};
 use crate::api::access::Access;
-use crate::api::context::{CloseReason, RequestContext};
 use crate::api::offsets_topic;
 use crate::api::quotas;
+use crate::api::request::{CloseReason, RequestContext};
 use crate::api::services::Services;
 use crate::api::transactions::verification;
 use crate::machine::api::offsets_topic::READ_ONLY;
@@ -83,7 +83,7 @@ pub fn start(
     memory: BudgetShare,
     appends: &mut Vec<Append>,
 ) -> Result<PendingProduce, CloseReason> {
-    services.metrics.count_request(ApiKey::Produce);
+    services.metrics.count_api(Api::Produce);
     let request: ProduceRequest = cx.decode(body)?;
     let required = match request.acks {
         0 => Some(RequiredAcks::None),
@@ -228,7 +228,7 @@ impl PendingProduce {
     ///
     /// # Errors
     /// acks 0 and a partition failed: the only way to tell the client is to close.
-    pub fn finish(self, services: &Services, out: &mut BytesMut) -> Result<(), CloseReason> {
+    pub(crate) fn write_answer(self, services: &Services, out: &mut BytesMut) -> Result<(), CloseReason> {
         let outcomes = self.acks.take(ErrorCode::RequestTimedOut);
         if self.required == Some(RequiredAcks::None) {
             return match outcomes.iter().find(|outcome| outcome.error.is_error()) {
@@ -240,7 +240,7 @@ impl PendingProduce {
         }
         let response = quotas::throttled(respond(services, &self.cx, self.topics, outcomes), self.muted_until);
         header::encode_response(out, self.cx.version(), self.cx.header.correlation_id, &response)
-            .map_err(|source| CloseReason::Unwritable { api: ApiKey::Produce, source })
+            .map_err(|source| CloseReason::Unwritable { api: Api::Produce, source })
     }
 }
 

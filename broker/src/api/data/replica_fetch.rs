@@ -24,7 +24,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::fetch;
-use crate::api::context::{CloseReason, Reply, RequestContext};
+use crate::api::request::{CloseReason, Reply, RequestContext};
 use crate::api::services::Services;
 use crate::config::keys;
 use crate::machine::replication::follower::{EpochEnd, FetchPosition};

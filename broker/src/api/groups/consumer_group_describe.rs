@@ -11,8 +11,8 @@ use thalweg_wire::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribe
 
 use super::consumer_group_heartbeat::check_level;
 use crate::api::authorized_operations::{GROUP_OPERATIONS, told};
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::image::Image;
 

@@ -14,8 +14,8 @@ use thalweg_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbe
 
 use crate::api::access::Access;
 use crate::api::admin_calls::Refusal;
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::api::state::patterns::Catalog;
 use crate::config::groups::check_protocol_is_on;

@@ -6,8 +6,8 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::delete_groups::DeletableGroupResult;
 use thalweg_wire::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(services: &Services, _: &RequestContext, mut request: DeleteGroupsRequest) -> DeleteGroupsResponse {

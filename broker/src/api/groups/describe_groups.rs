@@ -10,8 +10,8 @@ use thalweg_wire::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
 use super::mentions::Mentions;
 use crate::api::authorized_operations::{GROUP_OPERATIONS, told};
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(

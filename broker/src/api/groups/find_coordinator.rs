@@ -11,8 +11,8 @@ use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::messages::find_coordinator::Coordinator;
 use thalweg_wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::front_of;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::txn_client;
 use crate::machine::image::Image;

@@ -3,7 +3,7 @@
 use thalweg_proto::v1;
 use thalweg_wire::messages::{HeartbeatRequest, HeartbeatResponse};
 
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 

@@ -10,7 +10,7 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::join_group::JoinGroupResponseMember;
 use thalweg_wire::messages::{JoinGroupRequest, JoinGroupResponse};
 
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 

@@ -8,7 +8,7 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::leave_group::MemberResponse;
 use thalweg_wire::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 

@@ -8,8 +8,8 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::list_groups::ListedGroup;
 use thalweg_wire::messages::{ListGroupsRequest, ListGroupsResponse};
 
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::front_of;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 

@@ -12,7 +12,7 @@ use thalweg_wire::messages::offset_commit::{
 };
 use thalweg_wire::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::machine::image::Image;

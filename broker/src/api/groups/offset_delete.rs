@@ -8,8 +8,8 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::offset_delete::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use thalweg_wire::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::by_topic;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::machine::image::Image;

@@ -16,8 +16,8 @@ use thalweg_wire::messages::offset_fetch::{
 use thalweg_wire::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
 use super::mentions::Mentions;
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::by_topic;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 

@@ -13,8 +13,8 @@ use thalweg_wire::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeRe
 use super::streams_group_heartbeat::{check_level, endpoint, task_ids};
 use super::streams_topology;
 use crate::api::authorized_operations::{GROUP_OPERATIONS, told};
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(

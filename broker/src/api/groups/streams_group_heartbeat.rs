@@ -18,9 +18,9 @@ use super::consumer_group_heartbeat::WAITING_INTERVAL_MS;
 use super::streams_topology;
 use crate::api::access::{Access, audit};
 use crate::api::admin_calls::{self, Refusal};
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::ignored_settings::warn_of_stored;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::config::group_keys;
 use crate::config::groups::check_protocol_is_on;
@@ -202,7 +202,7 @@ async fn create_topics(
         cause: format!("{cause:.1000}"),
     };
     let mut outcome = Ok(());
-    if let Some(access) = Access::of(services, cx).map(Access::for_request::<StreamsGroupHeartbeatRequest>) {
+    if let Some(access) = Access::of(services, cx) {
         topics.retain(|topic| {
             let is_allowed = access.may_create(&topic.name);
             if !is_allowed && outcome.is_ok() {

@@ -7,7 +7,7 @@ use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_wire::messages::{SyncGroupRequest, SyncGroupResponse};
 
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 

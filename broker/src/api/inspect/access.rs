@@ -5,7 +5,7 @@ use thalweg_model::acl::{CLUSTER_NAME, Operation, ResourceType};
 use thalweg_wire::access::{AccessReport, AccessRequest};
 
 use crate::api::access::table::TABLE;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::api::authorizer::Query;
 

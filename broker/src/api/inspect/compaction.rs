@@ -23,7 +23,6 @@ pub(crate) async fn handle(services: &Services, subject: &str) -> Result<Value, 
             let digest = digest::poll(services.replica_manager(), &partition, id, Offset(from)..Offset(to));
             Ok(json!(digest.transpose().map_err(|error| (ErrorCode::KafkaStorageError, error))?))
         }
-        _ => Err((ErrorCode::InvalidRequest, "this broker does not support the request".to_owned())),
     }
 }
 

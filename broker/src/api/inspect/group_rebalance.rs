@@ -2,23 +2,21 @@
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
-use thalweg_wire::group_rebalance::{GroupPlan, KIND_PLAN, MemberLoad, PlannedMove};
-use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::group_rebalance::{GroupPlan, MemberLoad, PlannedMove};
 
 use crate::api::access::Access;
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::groups::consumer_group_heartbeat::check_level;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub(super) async fn handle(
     services: &Services,
     cx: &RequestContext,
-    request: InspectRequest,
+    request: v1::RebalanceConsumersRequest,
 ) -> Result<GroupPlan, (ErrorCode, Option<String>)> {
     check_level(services).map_err(|(code, message)| (code, Some(message)))?;
-    let forwarded = v1::RebalanceConsumersRequest { group_id: request.subject, dry_run: request.kind == KIND_PLAN };
-    let response = services.consumers.rebalance(forwarded).await.map_err(|code| (code, None))?;
+    let response = services.consumers.rebalance(request).await.map_err(|code| (code, None))?;
     if let (code, Some(message)) = code_and_message(response.error.as_ref()) {
         return Err((code, Some(message)));
     }

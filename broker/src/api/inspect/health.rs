@@ -9,7 +9,7 @@ use thalweg_wire::obstacles::Obstacles;
 use tracing::info;
 
 use crate::api::admin_calls::{self, Refusal};
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::quorum_probe;
 use crate::config::keys;

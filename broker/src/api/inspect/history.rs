@@ -1,27 +1,23 @@
-//! Inspect: throughput and group lag over time.
+//! Inspect: group lag, now and over time.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
-use thalweg_wire::ApiKey;
-use thalweg_wire::history::{KIND_LAGS, KIND_THROUGHPUT};
-use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::Api;
 use tokio::time::timeout;
 
 use crate::api::access::Access;
 use crate::api::access::table::Action;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::api::history::GroupTopic;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: &InspectRequest) -> Result<Value, ErrorCode> {
+/// The lag of `group` by time, or without one the current lag of each group.
+pub async fn lag(services: &Services, cx: &RequestContext, group: Option<&str>) -> Result<Value, ErrorCode> {
     let shared = &services.history;
-    if request.kind == KIND_THROUGHPUT {
-        return Ok(json!(shared.lock().throughput()));
-    }
-    let age_max = if request.kind == KIND_LAGS { CURRENT_AGE_MAX } else { HISTORY_AGE_MAX };
+    let age_max = if group.is_none() { CURRENT_AGE_MAX } else { HISTORY_AGE_MAX };
     let mut measured_at = shared.lag_measured_at.subscribe();
     let is_stale = measured_at.borrow_and_update().is_none_or(|at| at.elapsed() > age_max);
     if is_stale {
@@ -30,16 +26,16 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: &InspectR
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
     }
-    let access = Access::of(services, cx).map(|access| access.to(Action::Api(ApiKey::OffsetFetch)));
+    let access = Access::of(services, cx).map(|access| access.to(Action::Api(Api::OffsetFetch)));
     let is_allowed = |key: &GroupTopic| {
         access.as_ref().is_none_or(|access| {
             access.allows(ResourceType::Group, &key.group) && access.allows(ResourceType::Topic, &key.topic)
         })
     };
     let history = shared.lock();
-    Ok(match request.kind {
-        KIND_LAGS => json!(history.lags(is_allowed)),
-        _ => json!(history.lag_history(|key| key.group == request.subject && is_allowed(key))),
+    Ok(match group {
+        None => json!(history.lags(is_allowed)),
+        Some(group) => json!(history.lag_history(|key| key.group == group && is_allowed(key))),
     })
 }
 

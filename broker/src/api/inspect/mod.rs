@@ -15,116 +15,34 @@ mod placement;
 mod replicas;
 mod tier;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use thalweg_model::{ErrorCode, Timestamp};
 use thalweg_proto::v1;
 use thalweg_storage::retention::{DeleteReason, KeepReason, SegmentAge, Verdict};
 use thalweg_storage::{LogConfig, LogError};
-use thalweg_wire::group_rebalance::{KIND_APPLY, KIND_PLAN};
-use thalweg_wire::health::{
-    KIND_BROKER, KIND_DELETE_STRAY, KIND_DIAGNOSTICS, KIND_METADATA_LAG, KIND_QUORUM, KIND_VOTER_RACKS,
-};
-use thalweg_wire::history::{KIND_LAG_HISTORY, KIND_LAGS, KIND_THROUGHPUT};
+use thalweg_wire::Question;
 use thalweg_wire::inspect::{
-    CauseReport, GroupReport, InspectKind, MemberReport, MoveReport, PartitionReport, PartitionTraffic, ProgressReport,
+    CauseReport, GroupReport, MemberReport, MoveReport, PartitionReport, PartitionTraffic, ProgressReport,
     RebalanceReport, SegmentReport, TopicReport, TrafficReport,
 };
-use thalweg_wire::link::{KIND_LINK_ORDER, KIND_LINKS, KIND_LOGIN_OFFER, KIND_TOPIC_LINK};
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
-use thalweg_wire::tiering::{KIND_BUCKET, KIND_SPACE, KIND_TIERS};
 
 use self::local_retention::LocalRetention;
 use crate::api::access::Access;
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::api::shares::reports;
+pub use crate::compat::api::inspect::handle;
 use crate::link;
 use crate::partition::partitions::Partition;
 use crate::partition::tier::report::{self, TierSurvey};
 use crate::partition::writer::PartitionWriter;
-use crate::share::peers::KIND_OF_LEADER;
-use crate::tier::reach::{self, KIND_READS_BUCKET};
-use crate::tier::space::KIND_WANTED_UPLOADS;
-use crate::tier::upload::KIND_LOST_OFFSETS;
+use crate::tier::reach;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRequest) -> InspectResponse {
-    let answer = match InspectKind::from_code(request.kind) {
-        Some(InspectKind::Group) => group(services, request.subject).await.map(|mut report| {
-            if let Some(access) = Access::of(services, cx) {
-                access.filter_group_report(&mut report);
-            }
-            json!(report)
-        }),
-        Some(InspectKind::Topic) => topic(services, &request.subject).await.map(|report| json!(report)),
-        Some(InspectKind::Placement) => Ok(json!(placement::report(services))),
-        Some(InspectKind::Order) => placement::carry_out(services, &request.subject)
-            .await
-            .map(|()| json!({}))
-            .map_err(|(code, message)| (code, Some(message))),
-        None if request.kind == thalweg_wire::replicas::INSPECT_KIND => {
-            replicas::handle(services, &request.subject).await.map_err(|(code, message)| (code, Some(message)))
-        }
-        None if request.kind == thalweg_wire::compaction::INSPECT_KIND => {
-            compaction::handle(services, &request.subject).await.map_err(|(code, message)| (code, Some(message)))
-        }
-        None if request.kind == thalweg_wire::access::INSPECT_KIND => {
-            access::explain(services, cx, &request.subject).ok_or((ErrorCode::InvalidRequest, None))
-        }
-        None if request.kind == thalweg_wire::exposure::INSPECT_KIND => {
-            let report = services.exposure.get().map(|exposure| json!(exposure.report(services.clock.wall())));
-            report.ok_or((ErrorCode::InvalidRequest, None))
-        }
-        None if matches!(request.kind, thalweg_wire::queues::INSPECT_KIND | KIND_OF_LEADER) => {
-            let reports = reports::inspect(services, cx, &request).await;
-            reports.map(|reports| json!(reports)).map_err(|(code, message)| (code, Some(message)))
-        }
-        None if matches!(request.kind, KIND_PLAN | KIND_APPLY) => {
-            group_rebalance::handle(services, cx, request).await.map(|plan| json!(plan))
-        }
-        Some(InspectKind::Traffic) => Ok(json!(traffic(services))),
-        None if matches!(request.kind, KIND_THROUGHPUT | KIND_LAG_HISTORY | KIND_LAGS) => {
-            history::handle(services, cx, &request).await.map_err(|code| (code, None))
-        }
-        Some(InspectKind::Node) => Ok(json!(node::report(services, cx).await)),
-        None if request.kind == thalweg_wire::clocks::INSPECT_KIND => {
-            services.clock_report().map(|report| json!(report)).ok_or((ErrorCode::InvalidRequest, None))
-        }
-        None if request.kind == KIND_QUORUM => Ok(json!(health::quorum(services).await)),
-        None if request.kind == KIND_VOTER_RACKS => {
-            let voters = Box::pin(health::voter_racks(services)).await;
-            voters.map(|voters| json!(voters)).map_err(|(code, message)| (code, Some(message)))
-        }
-        None if request.kind == KIND_BROKER => Ok(json!(health::broker(services).await)),
-        None if request.kind == thalweg_wire::obstacles::INSPECT_KIND => Ok(json!(health::obstacles(services, cx))),
-        None if request.kind == KIND_METADATA_LAG => Ok(json!(services.metadata_lag())),
-        None if request.kind == KIND_DIAGNOSTICS => match services.diagnostics.get() {
-            Some(source) => Ok(json!(source().await)),
-            None => Err((ErrorCode::InvalidRequest, None)),
-        },
-        None if request.kind == KIND_BUCKET => Ok(json!(TierSurvey::of(services).health)),
-        None if request.kind == KIND_TIERS => Ok(json!(report::of_topic(services, &request.subject))),
-        None if request.kind == KIND_SPACE => tier::measure(services).await,
-        None if request.kind == KIND_WANTED_UPLOADS => tier::want_uploads(services, &request.subject),
-        None if request.kind == KIND_LOST_OFFSETS => tier::note_loss(services, &request.subject),
-        None if request.kind == KIND_READS_BUCKET => Ok(json!(Box::pin(reach::reads_steadily(services)).await)),
-        None if request.kind == KIND_LINKS => {
-            Ok(json!(link::report::of_links(&services.links, &request.subject).await))
-        }
-        None if request.kind == KIND_TOPIC_LINK => {
-            Ok(json!(link::report::of_topic(&services.image(), &request.subject)))
-        }
-        None if request.kind == KIND_LOGIN_OFFER => {
-            let taken = Box::pin(link::login_sharing::take_offer(&services.links, &request.subject)).await;
-            taken.map_err(|(code, message)| (code, Some(message)))
-        }
-        None if request.kind == KIND_LINK_ORDER => Box::pin(link::orders::carry_out(&services.links, &request.subject))
-            .await
-            .map_err(|(code, message)| (code, Some(message))),
-        None if request.kind == KIND_DELETE_STRAY => health::delete_stray(services, request.subject)
-            .await
-            .map(|()| json!({}))
-            .map_err(|(code, message)| (code, Some(message))),
+pub(crate) async fn respond(services: &Services, cx: &RequestContext, request: InspectRequest) -> InspectResponse {
+    let answer = match Question::from_code(request.kind) {
+        Some(question) => answer(services, cx, question, request.subject).await,
         None => Err((ErrorCode::InvalidRequest, Some(format!("nothing is known of kind {}", request.kind)))),
     };
     match answer {
@@ -133,6 +51,76 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
             InspectResponse { error_code: code.code(), error_message, ..InspectResponse::default() }
         }
     }
+}
+
+async fn answer(
+    services: &Services,
+    cx: &RequestContext,
+    question: Question,
+    subject: String,
+) -> Result<Value, Refused> {
+    match question {
+        Question::Group => group(services, subject).await.map(|mut report| {
+            if let Some(access) = Access::of(services, cx) {
+                access.filter_group_report(&mut report);
+            }
+            json!(report)
+        }),
+        Question::Topic => topic(services, &subject).await.map(|report| json!(report)),
+        Question::Placement => Ok(json!(placement::report(services))),
+        Question::Order => placement::carry_out(services, &subject).await.map(|()| json!({})).map_err(explained),
+        Question::Replicas => replicas::handle(services, &subject).await.map_err(explained),
+        Question::Compaction => compaction::handle(services, &subject).await.map_err(explained),
+        Question::Access => access::explain(services, cx, &subject).ok_or((ErrorCode::InvalidRequest, None)),
+        Question::Exposure => {
+            let report = services.exposure.get().map(|exposure| json!(exposure.report(services.clock.wall())));
+            report.ok_or((ErrorCode::InvalidRequest, None))
+        }
+        Question::Queues => Ok(json!(reports::visible(services, cx, &subject).await.map_err(explained)?)),
+        Question::LedQueues => Ok(json!(reports::led(services, &subject).await.map_err(explained)?)),
+        Question::GroupPlan | Question::GroupRebalance => {
+            let request = v1::RebalanceConsumersRequest { group_id: subject, dry_run: question == Question::GroupPlan };
+            group_rebalance::handle(services, cx, request).await.map(|plan| json!(plan))
+        }
+        Question::Traffic => Ok(json!(traffic(services))),
+        Question::Throughput => Ok(json!(services.history.lock().throughput())),
+        Question::LagHistory => history::lag(services, cx, Some(&subject)).await.map_err(|code| (code, None)),
+        Question::Lags => history::lag(services, cx, None).await.map_err(|code| (code, None)),
+        Question::Node => Ok(json!(node::report(services, cx).await)),
+        Question::Clocks => {
+            services.clock_report().map(|report| json!(report)).ok_or((ErrorCode::InvalidRequest, None))
+        }
+        Question::Quorum => Ok(json!(health::quorum(services).await)),
+        Question::VoterRacks => {
+            let voters = Box::pin(health::voter_racks(services)).await;
+            voters.map(|voters| json!(voters)).map_err(explained)
+        }
+        Question::BrokerHealth => Ok(json!(health::broker(services).await)),
+        Question::Obstacles => Ok(json!(health::obstacles(services, cx))),
+        Question::MetadataLag => Ok(json!(services.metadata_lag())),
+        Question::Diagnostics => match services.diagnostics.get() {
+            Some(source) => Ok(json!(source().await)),
+            None => Err((ErrorCode::InvalidRequest, None)),
+        },
+        Question::BucketHealth => Ok(json!(TierSurvey::of(services).health)),
+        Question::Tiers => Ok(json!(report::of_topic(services, &subject))),
+        Question::TieredSpace => tier::measure(services).await,
+        Question::WantedUploads => tier::want_uploads(services, &subject),
+        Question::LostOffsets => tier::note_loss(services, &subject),
+        Question::ReadsBucket => Ok(json!(Box::pin(reach::reads_steadily(services)).await)),
+        Question::Links => Ok(json!(link::report::of_links(&services.links, &subject).await)),
+        Question::TopicLink => Ok(json!(link::report::of_topic(&services.image(), &subject))),
+        Question::LoginOffer => {
+            let taken = Box::pin(link::login_sharing::take_offer(&services.links, &subject)).await;
+            taken.map_err(explained)
+        }
+        Question::LinkOrder => Box::pin(link::orders::carry_out(&services.links, &subject)).await.map_err(explained),
+        Question::DeleteStray => health::delete_stray(services, subject).await.map(|()| json!({})).map_err(explained),
+    }
+}
+
+fn explained((code, message): (ErrorCode, String)) -> Refused {
+    (code, Some(message))
 }
 
 fn traffic(services: &Services) -> TrafficReport {

@@ -8,7 +8,7 @@ use thalweg_wire::inspect::{
     AdvertisedReport, ArrivalReport, BrokerReport, DirReport, EndpointReport, ListenerReport, NodeReport, ToldReport,
 };
 
-use crate::api::context::{ConnectionInfo, RequestContext};
+use crate::api::request::{ConnectionInfo, RequestContext};
 use crate::api::services::Services;
 use crate::config::{Advertised, ListenerConfig};
 use crate::machine::image::{BrokerImage, Image};

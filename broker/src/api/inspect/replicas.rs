@@ -45,7 +45,6 @@ pub(crate) async fn handle(services: &Services, subject: &str) -> Result<Value, 
         ReplicaRequest::Rebuild { topic, partition } => {
             rebuild(services, &tp(&topic, partition)?).await.map(|()| Value::Null)?
         }
-        _ => return Err(invalid("this broker does not support the request".to_owned())),
     })
 }
 

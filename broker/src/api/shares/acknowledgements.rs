@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::{GROUP_ID_BYTES_MAX, MEMBER_ID_BYTES_MAX};
 use crate::api::access::Access;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{self, Failure, failure};
 use crate::config::group_keys;

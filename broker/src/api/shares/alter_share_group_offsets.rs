@@ -7,8 +7,8 @@ use thalweg_wire::messages::alter_share_group_offsets::{
 };
 use thalweg_wire::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client;
 

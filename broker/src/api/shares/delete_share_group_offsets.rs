@@ -5,8 +5,8 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::delete_share_group_offsets::DeleteShareGroupOffsetsResponseTopic;
 use thalweg_wire::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client;
 

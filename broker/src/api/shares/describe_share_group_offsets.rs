@@ -13,7 +13,7 @@ use thalweg_wire::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGrou
 use thalweg_wire::queues::QueueReport;
 
 use super::reports;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::Failure;
 use crate::machine::image::Image;

@@ -6,38 +6,34 @@ use futures_util::future::join_all;
 use thalweg_model::acl::ResourceType;
 use thalweg_model::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use thalweg_proto::v1;
-use thalweg_wire::ApiKey;
-use thalweg_wire::messages::InspectRequest;
 use thalweg_wire::queues::QueueReport;
+use thalweg_wire::{Api, Question};
 use tokio::time::Instant;
 
 use super::topic_id;
 use crate::api::access::Access;
 use crate::api::access::table::Action;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{self, Failure};
 use crate::machine::share::partition::SharePartition;
 use crate::partition::fetch::unread::{FirstUnread, first_unread};
 use crate::partition::tier::read::{TierReader, UNREAD_TIMEOUT, client_id};
 use crate::share::log_reader::readable_end;
-use crate::share::peers::KIND_OF_LEADER;
 use crate::share::queues::led_partition;
 use crate::share::{queue, store};
 
-/// Serves both Inspect kinds.
-pub async fn inspect(
-    services: &Services,
-    cx: &RequestContext,
-    request: &InspectRequest,
-) -> Result<Vec<QueueReport>, Failure> {
-    if request.kind == KIND_OF_LEADER {
-        let reports = local_reports(services, &request.subject).await?.into_iter();
-        return Ok(reports.filter_map(|(report, is_complete)| is_complete.then_some(report)).collect());
-    }
-    let mut reports = gather(services, &request.subject).await?;
+/// The group's partitions that this broker leads.
+pub async fn led(services: &Services, group: &str) -> Result<Vec<QueueReport>, Failure> {
+    let reports = local_reports(services, group).await?.into_iter();
+    Ok(reports.filter_map(|(report, is_complete)| is_complete.then_some(report)).collect())
+}
+
+/// As [`gather`], without the topics that the caller may not describe.
+pub async fn visible(services: &Services, cx: &RequestContext, group: &str) -> Result<Vec<QueueReport>, Failure> {
+    let mut reports = gather(services, group).await?;
     if let Some(access) = Access::of(services, cx) {
-        let access = access.to(Action::Api(ApiKey::DescribeShareGroupOffsets));
+        let access = access.to(Action::Api(Api::DescribeShareGroupOffsets));
         reports.retain(|report| access.allows(ResourceType::Topic, &report.topic));
     }
     Ok(reports)
@@ -66,7 +62,7 @@ pub async fn gather(services: &Services, group: &str) -> Result<Vec<QueueReport>
 }
 
 async fn ask(services: &Services, leader: NodeId, group: &str) -> Option<Vec<QueueReport>> {
-    let request = InspectRequest { kind: KIND_OF_LEADER, subject: group.to_owned() };
+    let request = Question::LedQueues.about(group);
     let response = services.queues.peers.call(services, leader, 0, &request).await.ok()?;
     serde_json::from_str(&response.document).ok()
 }

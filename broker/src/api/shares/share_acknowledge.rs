@@ -5,7 +5,7 @@ use thalweg_wire::messages::share_acknowledge::{PartitionData, ShareAcknowledgeT
 use thalweg_wire::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 
 use super::acknowledgements::{Exchange, check_acknowledged};
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{Failure, failure};
 use crate::machine::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH};

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::acknowledgements::{Exchange, SESSION_PARTITIONS_MAX, WRITE_TIMEOUT, check_acknowledged};
 use super::acquisition::{self, Budget, Delivery};
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::api::{offsets_topic, quotas};
 use crate::cluster::share_client::Failure;

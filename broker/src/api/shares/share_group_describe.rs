@@ -8,7 +8,7 @@ use thalweg_wire::messages::{ShareGroupDescribeRequest, ShareGroupDescribeRespon
 
 use super::topic_id;
 use crate::api::authorized_operations::{GROUP_OPERATIONS, told};
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{self, Failure};
 

@@ -7,7 +7,7 @@ use thalweg_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResp
 
 use super::acknowledgements::check_ids;
 use super::topic_id;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{self, Failure};
 use crate::config::groups::check_shares_are_on;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::api::context::ConnectionInfo;
+use crate::api::request::ConnectionInfo;
 use crate::config::ListenerConfig;
 
 /// Counts open connections by listener, where from and where to. No larger than there are connections.

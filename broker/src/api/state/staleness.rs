@@ -5,11 +5,11 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_wire::health::{KIND_METADATA_LAG, MetadataLag};
+use thalweg_wire::health::MetadataLag;
 use thalweg_wire::messages::MetadataRequest;
-use thalweg_wire::{ApiKey, obstacles};
+use thalweg_wire::{Api, Question};
 
-use crate::api::context::{RequestContext, inspect_kind};
+use crate::api::request::{RequestContext, question_of};
 use crate::cluster::context::ClusterContext;
 use crate::machine::api::stale_answers::StaleAnswers;
 use crate::machine::node::feed_lag::{FeedLag, FeedState};
@@ -53,12 +53,12 @@ impl SharedFeedLag {
 /// Fetch are refused for lack of a lease.
 pub(crate) fn refuses(cx: &RequestContext, body: &Bytes) -> bool {
     let names_no_topic = |request: MetadataRequest| request.topics.is_none_or(|topics| topics.is_empty());
-    !match cx.header.api_key {
-        ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => true,
-        ApiKey::Metadata => {
+    !match cx.header.api {
+        Api::ApiVersions | Api::SaslHandshake | Api::SaslAuthenticate => true,
+        Api::Metadata => {
             cx.header.client_id.as_deref() == Some(OWN_CLIENT_ID) && cx.decode(body).is_ok_and(names_no_topic)
         }
-        ApiKey::Inspect => matches!(inspect_kind(body), Some(KIND_METADATA_LAG | obstacles::INSPECT_KIND)),
+        Api::Inspect => matches!(question_of(body), Some(Question::MetadataLag | Question::Obstacles)),
         _ => false,
     }
 }

@@ -4,7 +4,7 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use super::errors::for_version;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::cluster::txn_client;
@@ -23,8 +23,5 @@ pub async fn handle(
         Ok(response) => kafka_code(response.error.as_ref()),
         Err(code) => code,
     };
-    AddOffsetsToTxnResponse {
-        error_code: for_version(cx.header.api_key, cx.version(), code).code(),
-        ..Default::default()
-    }
+    AddOffsetsToTxnResponse { error_code: for_version(cx.header.api, cx.version(), code).code(), ..Default::default() }
 }

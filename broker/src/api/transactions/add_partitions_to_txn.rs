@@ -16,7 +16,7 @@ use thalweg_wire::messages::add_partitions_to_txn::{
 use thalweg_wire::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use super::errors::{check, for_version};
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::txn_client;
 use crate::machine::image::Image;
@@ -60,7 +60,7 @@ async fn answer(
             (Some(_), Ok(_)) if transaction.verify_only => ErrorCode::TransactionAbortable,
             _ => ErrorCode::UnknownTopicOrPartition,
         };
-        let partition_error_code = for_version(cx.header.api_key, cx.version(), code).code();
+        let partition_error_code = for_version(cx.header.api, cx.version(), code).code();
         AddPartitionsToTxnPartitionResult { partition_index, partition_error_code }
     };
     let topics = transaction.topics.into_iter().map(|topic| AddPartitionsToTxnTopicResult {

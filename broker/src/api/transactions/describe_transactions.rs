@@ -8,7 +8,7 @@ use thalweg_wire::messages::describe_transactions::{TopicData, TransactionState}
 use thalweg_wire::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
 use super::errors::check;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::txn_client;
 

@@ -2,17 +2,17 @@
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
-use thalweg_wire::ApiKey;
+use thalweg_wire::Api;
 
 use crate::cluster::rpc::kafka_code;
 
 /// Replaces `PRODUCER_FENCED` (KIP-588) and `TRANSACTION_ABORTABLE` (KIP-890) in versions that do not have them.
-pub fn for_version(api: ApiKey, version: i16, code: ErrorCode) -> ErrorCode {
+pub fn for_version(api: Api, version: i16, code: ErrorCode) -> ErrorCode {
     let (fenced_from, abortable_from) = match api {
-        ApiKey::Produce => (i16::MAX, 11),
-        ApiKey::TxnOffsetCommit => (i16::MAX, 4),
-        ApiKey::InitProducerId => (4, 5),
-        ApiKey::AddPartitionsToTxn => (2, 5),
+        Api::Produce => (i16::MAX, 11),
+        Api::TxnOffsetCommit => (i16::MAX, 4),
+        Api::InitProducerId => (4, 5),
+        Api::AddPartitionsToTxn => (2, 5),
         _ => (2, 4),
     };
     match code {

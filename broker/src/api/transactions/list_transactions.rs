@@ -9,9 +9,9 @@ use thalweg_wire::messages::list_transactions::TransactionState;
 use thalweg_wire::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use thalweg_wire::re2::Alphabet;
 
-use crate::api::context::RequestContext;
 use crate::api::group_gateway::front_of;
 use crate::api::re2;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::txn_client;
 

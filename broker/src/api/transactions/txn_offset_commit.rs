@@ -11,7 +11,7 @@ use thalweg_wire::messages::txn_offset_commit::{
 use thalweg_wire::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::errors::for_version;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::cluster::txn_client;
@@ -51,7 +51,7 @@ pub async fn handle(
             }
             // Older clients do not retry 51 in this API.
             ErrorCode::ConcurrentTransactions if cx.version() < 5 => ErrorCode::CoordinatorNotAvailable,
-            code => for_version(cx.header.api_key, cx.version(), code),
+            code => for_version(cx.header.api, cx.version(), code),
         };
         partition.error_code = code.code();
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
-use thalweg_wire::ApiKey;
+use thalweg_wire::Api;
 
 use super::errors::for_version;
 use crate::api::group_gateway::code_and_message;
@@ -109,7 +109,7 @@ impl Call {
                 (ErrorCode::NotEnoughReplicas, format!("the transaction cannot be verified now: {message}"))
             }
             ErrorCode::UnsupportedVersion => (ErrorCode::InvalidTxnState, txn_client::NOT_ENABLED.to_owned()),
-            code => (for_version(ApiKey::Produce, self.first.produce_version, code), message),
+            code => (for_version(Api::Produce, self.first.produce_version, code), message),
         };
         AppendOutcome::failed_because(code, message)
     }

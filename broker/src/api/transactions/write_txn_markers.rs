@@ -15,7 +15,7 @@ use thalweg_wire::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::errors::check;
-use crate::api::context::RequestContext;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::txn_client;
 use crate::partition::partitions::Partition;

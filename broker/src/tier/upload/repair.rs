@@ -7,10 +7,9 @@ use std::time::Duration;
 use thalweg_bucket::copies;
 use thalweg_bucket::survey::Survey;
 use thalweg_model::Offset;
-use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::Question;
 use tokio::time::timeout;
 
-use super::KIND_LOST_OFFSETS;
 use super::term::{Failure, Term, registration};
 use crate::machine::tier::upload::Repaired;
 use crate::tier::secure::Securing;
@@ -47,7 +46,7 @@ async fn tell_followers(term: &Term) {
         registration(&manager.image(), partition, node).map_or_else(Vec::new, |one| one.replicas.to_vec());
     followers.retain(|id| *id != node);
     let subject = serde_json::json!([partition.topic.as_str(), partition.index.0]).to_string();
-    let request = InspectRequest { kind: KIND_LOST_OFFSETS, subject };
+    let request = Question::LostOffsets.about(subject);
     for follower in followers {
         // The next repair tells them again.
         let _ = timeout(TELL_TIMEOUT, term.slots.peers.call(manager, follower, 0, &request)).await;

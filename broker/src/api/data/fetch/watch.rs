@@ -4,8 +4,8 @@ use thalweg_model::ErrorCode;
 use tokio::time::Instant;
 
 use super::Deadline;
-use crate::api::context::RequestContext;
 use crate::api::offsets_topic;
+use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::api::state::session_watch::SessionWatch;
 use crate::machine::api::fetch_session::{FetchPlan, SessionRequest};

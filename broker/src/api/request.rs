@@ -6,9 +6,8 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use thalweg_model::limits::STRING_BYTES_MAX;
 use thalweg_wire::codec::Reader;
-use thalweg_wire::header::{EncodeFrameError, RequestHeader};
-use thalweg_wire::inspect::InspectKind;
-use thalweg_wire::{ApiKey, DecodeError, Message, compaction, header, link};
+use thalweg_wire::header::{EncodeFrameError, Header};
+use thalweg_wire::{Api, DecodeError, Message, Question, header};
 use thalweg_world::send::Part;
 use thiserror::Error;
 
@@ -17,7 +16,7 @@ use crate::config::ListenerConfig;
 /// One request.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
-    pub header: RequestHeader,
+    pub header: Header,
     pub connection: Arc<ConnectionInfo>,
 }
 
@@ -45,11 +44,11 @@ pub enum Reply {
 #[derive(Debug, Error)]
 pub enum CloseReason {
     #[error("request body of {api} version {version}: {source}")]
-    Malformed { api: ApiKey, version: i16, source: DecodeError },
+    Malformed { api: Api, version: i16, source: DecodeError },
     #[error("{api} is not served here")]
-    NotServed { api: ApiKey },
+    NotServed { api: Api },
     #[error("the answer to {api} cannot be written: {source}")]
-    Unwritable { api: ApiKey, source: EncodeFrameError },
+    Unwritable { api: Api, source: EncodeFrameError },
     /// acks=0 has no other way to tell (as Kafka does).
     #[error("a produce request with acks=0 failed: {reason}")]
     Unacknowledged { reason: String },
@@ -73,10 +72,10 @@ impl RequestContext {
     pub(crate) fn decode<M: Message>(&self, body: &Bytes) -> Result<M, CloseReason> {
         let mut reader = Reader::with_memory_limit(body.clone(), decoded_bytes_max(body.len()))
             .with_flattened_limit(FLATTENED_BYTES_MAX)
-            .with_string_limit(string_bytes_max(M::KEY, body))
+            .with_string_limit(string_bytes_max(M::API, body))
             .with_lossy_strings();
         M::decode(&mut reader, self.version()).map_err(|source| CloseReason::Malformed {
-            api: self.header.api_key,
+            api: self.header.api,
             version: self.version(),
             source,
         })
@@ -86,21 +85,24 @@ impl RequestContext {
         response.shorten_fields();
         let mut out = BytesMut::new();
         header::encode_response(&mut out, self.version(), self.header.correlation_id, &response)
-            .map_err(|source| CloseReason::Unwritable { api: self.header.api_key, source })?;
+            .map_err(|source| CloseReason::Unwritable { api: self.header.api, source })?;
         Ok(Reply::Frame(out.freeze()))
     }
 }
 
-/// The kind of an Inspect request, which is the first byte of its body.
-pub(super) fn inspect_kind(body: &[u8]) -> Option<i8> {
-    body.first().map(|kind| i8::from_be_bytes([*kind]))
+/// The question of an Inspect request, whose code is the first byte of its body.
+pub(super) fn question_of(body: &[u8]) -> Option<Question> {
+    body.first().and_then(|code| Question::from_code(i8::from_be_bytes([*code])))
 }
 
 /// Some documents of Inspect list partitions, topics or certificates. That of compaction is parsed before the caller is authorized.
-fn string_bytes_max(key: ApiKey, body: &[u8]) -> usize {
-    match inspect_kind(body).filter(|_| key == ApiKey::Inspect) {
-        Some(kind) if InspectKind::from_code(kind) == Some(InspectKind::Order) => 64 << 20,
-        Some(compaction::INSPECT_KIND | link::KIND_LINK_ORDER | link::KIND_LOGIN_OFFER) => 4 << 20,
+fn string_bytes_max(key: Api, body: &[u8]) -> usize {
+    if key != Api::Inspect {
+        return STRING_BYTES_MAX;
+    }
+    match question_of(body) {
+        Some(Question::Order) => 64 << 20,
+        Some(Question::Compaction | Question::LinkOrder | Question::LoginOffer) => 4 << 20,
         Some(_) | None => STRING_BYTES_MAX,
     }
 }
