@@ -4,6 +4,8 @@ mod clocks;
 mod codec;
 mod consumer;
 #[doc(hidden)]
+pub mod dismissal;
+#[doc(hidden)]
 pub mod extension;
 pub mod headers;
 mod link;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use thalweg_model::{NodeId, TopicId};
 use thalweg_node_tls::NodeTls;
+use thalweg_proto::dismissal::Dismissal;
 use thalweg_world::Clock;
 use thalweg_world::disk::{Disk, WatchedDisk};
 use tokio::sync::watch;
@@ -124,6 +125,12 @@ impl Broker {
 
     pub fn ready(&self) -> watch::Receiver<Readiness> {
         self.ready.clone()
+    }
+
+    /// The refusal that has made this broker fail, if it is one to act on.
+    #[doc(hidden)]
+    pub fn dismissal(&self) -> Option<Dismissal> {
+        self.life.dismissal.get().copied()
     }
 
     pub fn metrics(&self) -> Arc<Metrics> {

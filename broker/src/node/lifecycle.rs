@@ -4,10 +4,11 @@ mod feed_watch;
 mod registration;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use thalweg_model::{BrokerEpoch, ErrorCode, NodeId};
+use thalweg_proto::dismissal::Dismissal;
 use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
 use thalweg_storage::Registration;
@@ -56,6 +57,8 @@ pub struct BrokerLifecycle {
     /// Everything that runs until `stop`: while it does, the directories are in use.
     pub tasks: TaskTracker,
     lease: Mutex<Lease>,
+    /// Set before the failure that it causes.
+    pub(super) dismissal: OnceLock<Dismissal>,
 }
 
 impl BrokerLifecycle {
@@ -64,7 +67,14 @@ impl BrokerLifecycle {
         ready: watch::Sender<Readiness>,
         stop: CancellationToken,
     ) -> Arc<BrokerLifecycle> {
-        Arc::new(BrokerLifecycle { services, ready, stop, tasks: TaskTracker::new(), lease: Mutex::default() })
+        Arc::new(BrokerLifecycle {
+            services,
+            ready,
+            stop,
+            tasks: TaskTracker::new(),
+            lease: Mutex::default(),
+            dismissal: OnceLock::new(),
+        })
     }
 
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {

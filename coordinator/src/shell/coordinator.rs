@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use thalweg_model::TopicId;
 use thalweg_node_tls::NodeTls;
+use thalweg_proto::dismissal::Dismissal;
 use thalweg_world::Clock;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -320,6 +321,12 @@ impl Coordinator {
             reason = self.me.failed() => reason,
             reason = self.raft_failed() => reason,
         }
+    }
+
+    /// The refusal that has made this node fail, if it is one to act on.
+    #[doc(hidden)]
+    pub fn dismissal(&self) -> Option<Dismissal> {
+        self.me.dismissal.get().copied()
     }
 
     /// Whether the node has failed because the cluster has moved on from its store. It can rejoin with an empty store.

@@ -1,6 +1,7 @@
 //! Registers the broker with the coordinators.
 
 use thalweg_model::{BrokerEpoch, ErrorCode, NodeId};
+use thalweg_proto::dismissal::Dismissal;
 use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
 use tracing::{info, warn};
@@ -103,8 +104,13 @@ impl BrokerLifecycle {
         }
     }
 
+    /// Decodes a final refusal of the coordinators.
+    ///
     /// Names the log directories, which hold the refused identity. The reason may quote a damaged file, so it is escaped.
     pub(super) fn refused(&self, reason: &str) -> BrokerError {
+        if let Some(dismissal) = Dismissal::decode(reason) {
+            self.dismissal.get_or_init(|| dismissal);
+        }
         let escaped = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
         let reason: String = reason.chars().map(escaped).collect();
         let dirs: Vec<String> = self.services.config.log_dirs.iter().map(|dir| dir.display().to_string()).collect();

@@ -32,6 +32,7 @@ use crate::shell::raft::identity::{Identity, Referral};
 use crate::shell::raft::network::Network;
 use crate::shell::raft::proposer::Raft;
 use crate::shell::raft::types::CoordinatorNode;
+use thalweg_proto::dismissal::Dismissal;
 use view::{Answers, Known, Step, View, drop_strangers, known, who_knows};
 
 pub use peer::{CoordinatorPeer, peer_list};
@@ -123,7 +124,7 @@ impl Formation {
             if self.is_settled() {
                 // Whoever took it out may only have had no use for it: then it stands by.
                 if let Some(addresses) = self.left_out(&answers)
-                    && let Err(reason) = self.offer(&addresses, removed(self.me.node_id)).await
+                    && let Err(reason) = self.offer(&addresses).await
                 {
                     return reason;
                 }
@@ -252,13 +253,15 @@ impl Formation {
         self.raft.server_metrics().borrow_watched().membership_config.membership().nodes().next().is_some()
     }
 
-    /// Says where this node can be had; `Err` if the cluster does not want it. `before` is the reason where the cluster knows
-    /// no spare ones.
-    async fn offer(&self, addresses: &[String], before: String) -> Result<(), String> {
+    /// Offers this node as a spare; `Err` if the cluster does not want it. A cluster without spares has removed it.
+    async fn offer(&self, addresses: &[String]) -> Result<(), String> {
         match self.ask_to_stand_by(addresses).await {
             Ok(Some(offered)) => offered,
             Ok(None) => Ok(()),
-            Err(TooOld) => Err(before),
+            Err(TooOld) => {
+                self.me.dismissal.get_or_init(|| Dismissal::CoordinatorRemoved(self.me.node_id));
+                Err(removed(self.me.node_id))
+            }
         }
     }
 
@@ -297,7 +300,7 @@ impl Formation {
     fn judged(&self, refused: KafkaError) -> Result<(), String> {
         // Another cluster's refusal is not final: it may have taken the address since this node asked who is there.
         if refused.code == i32::from(ErrorCode::InvalidVoterKey.code()) {
-            return Err(refused.message);
+            return Err(self.me.refused(refused.message));
         }
         if refused.code != 0 {
             warn!(reason = refused.message, "not a coordinator of the cluster yet");

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use thalweg_model::TopicId;
+use thalweg_proto::dismissal::Dismissal;
 use thalweg_proto::v1::RaftParties;
 use tokio::sync::watch;
 
@@ -33,6 +34,8 @@ pub struct Identity {
     lives: Mutex<BTreeMap<Bytes, u64>>,
     store: Arc<dyn KvStore>,
     failure: watch::Sender<Option<String>>,
+    /// Set before the failure that it causes.
+    pub(crate) dismissal: OnceLock<Dismissal>,
     pub(crate) positions: Arc<Positions>,
     voting: Mutex<Voting>,
     is_outdated: AtomicBool,
@@ -149,6 +152,7 @@ impl Identity {
             lives,
             store,
             failure: watch::Sender::new(None),
+            dismissal: OnceLock::new(),
             positions: Arc::default(),
             voting: Mutex::new(Voting::Suspended),
             is_outdated: AtomicBool::new(false),
@@ -294,6 +298,14 @@ impl Identity {
 
     pub(crate) fn is_outdated(&self) -> bool {
         self.is_outdated.load(Ordering::SeqCst)
+    }
+
+    /// Decodes another coordinator's final refusal, and returns it as the reason to fail with.
+    pub(crate) fn refused(&self, message: String) -> String {
+        if let Some(dismissal) = Dismissal::decode(&message) {
+            self.dismissal.get_or_init(|| dismissal);
+        }
+        message
     }
 
     /// The node cannot go on, for this reason.

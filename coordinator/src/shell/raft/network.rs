@@ -174,7 +174,7 @@ impl Network {
     fn note_refusal(&self, address: &str, status: &Status) {
         let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
         if status.metadata().contains_key(REVOKED_KEY) {
-            self.me.fail(status.message().to_owned());
+            self.me.fail(self.me.refused(status.message().to_owned()));
         } else if thalweg_node_tls::is_refusal(status) && shared.unauthenticated.insert(address.to_owned()) {
             warn!(
                 address,

@@ -13,6 +13,7 @@ use thalweg_coordinator::{Coordinator, CoordinatorPeer};
 use thalweg_coordinator_rocks::RocksStore;
 use thalweg_model::TopicId;
 use thalweg_node_tls::NodeTls;
+use thalweg_proto::dismissal::Dismissal;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::raft_client::RaftClient;
 use thalweg_proto::v1::{CreateTopicsRequest, IdentifyRequest, IdentifyResponse};
@@ -151,7 +152,12 @@ pub async fn record_members(dir: CoordinatorDir, coordinator: &Coordinator) -> I
 }
 
 /// Whether a restart repairs `failure`. Marks an outdated store, so that the restart replaces it.
-pub fn needs_restart(config: &NodeConfig, coordinator: Option<&Coordinator>, failure: &Error) -> bool {
+pub fn needs_restart(
+    config: &NodeConfig,
+    coordinator: Option<&Coordinator>,
+    failure: &Error,
+    dismissal: Option<Dismissal>,
+) -> bool {
     let (dir, reason) = (CoordinatorDir::new(&config.data_dir), failure.to_string());
     if coordinator.is_some_and(Coordinator::is_outdated) {
         return dir
@@ -160,7 +166,7 @@ pub fn needs_restart(config: &NodeConfig, coordinator: Option<&Coordinator>, fai
             .is_ok();
     }
     let is_damaged = coordinator.is_some() && RocksStore::has_reported_damage(&dir.store_path());
-    is_damaged || reason.contains(thalweg_proto::RESTART_AFTER_RECOVERY)
+    is_damaged || dismissal == Some(Dismissal::Recovered)
 }
 
 /// Runs the program again in this process, with the same arguments. Returns only if that fails.

@@ -6,6 +6,7 @@ mod rejoin;
 mod roles;
 mod shortage;
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use thalweg_broker::config::{Properties, keys};
 use thalweg_broker::{Broker, Readiness};
 use thalweg_coordinator::Coordinator;
 use thalweg_coordinator::store::ReopeningStore;
+use thalweg_proto::dismissal::Dismissal;
 use thalweg_world::Clock;
 use thalweg_world::descriptors::Budget;
 use tokio::runtime::{self, Runtime};
@@ -100,9 +102,10 @@ pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(
     shutdown.reached(Stage::BrokerStopped);
     // A restart skips the shutdown of the coordinator, which may hang on a failed store. To the store it is a crash.
     let outcome = outcome.map_err(|error| {
+        let dismissal = error.downcast_ref::<RoleFailure>().and_then(|failure| failure.dismissal);
         let restarts = recall::store(&config, coordinator.as_ref(), &error)
-            || rejoin::note_removal(&config, &error)
-            || rebuild::needs_restart(&config, coordinator.as_ref(), &error);
+            || dismissal.is_some_and(|dismissal| rejoin::note_removal(&config, dismissal))
+            || rebuild::needs_restart(&config, coordinator.as_ref(), &error, dismissal);
         if restarts && shutdown.signalled().now_or_never().is_none() { rebuild::restart(error) } else { error }
     });
     if let (Some(runtime), Some(coordinator)) = (&coordination, coordinator) {
@@ -237,13 +240,14 @@ async fn serve(
         node.broker.as_ref().map(|broker| Arc::clone(broker.services())),
         coordinator
     ));
+    let broker = node.broker.as_ref();
     let outcome = tokio::select! {
         biased;
         () = shutdown.signalled() => Ok(()),
         () = &mut parent_gone => Ok(()),
         failed = coordinator_failed(config, coordinator) => Err(failed),
         never = &mut clocks => match never {},
-        ready = until_ready(readiness.clone()).and_then(|()| first_user::create(node.broker.as_ref())) => match ready {
+        ready = until_ready(broker, readiness.clone()).and_then(|()| first_user::create(broker)) => match ready {
             Err(error) => Err(error),
             Ok(()) => {
                 let log_dirs = log_dirs(config).into_iter().filter(|_| node.broker.is_some());
@@ -255,7 +259,7 @@ async fn serve(
                     biased;
                     () = shutdown.signalled() => Ok(()),
                     () = &mut parent_gone => Ok(()),
-                    failed = until_failed(readiness) => Err(failed),
+                    failed = until_failed(broker, readiness) => Err(failed),
                     never = &mut clocks => match never {},
                     failed = coordinator_failed(config, coordinator) => Err(failed),
                 }
@@ -272,21 +276,25 @@ async fn serve(
     outcome
 }
 
-async fn until_ready(mut readiness: watch::Receiver<Readiness>) -> Result<()> {
+async fn until_ready(broker: Option<&Broker>, mut readiness: watch::Receiver<Readiness>) -> Result<()> {
     let settled = readiness.wait_for(|now| now.is_ready() || matches!(now, Readiness::Failed(_))).await;
     match settled.as_deref() {
-        Ok(Readiness::Failed(reason)) => bail!("{reason}"),
+        Ok(Readiness::Failed(reason)) => Err(broker_failure(broker, reason)),
         Ok(_) => Ok(()),
         Err(_) => bail!("the broker ended while it was starting"),
     }
 }
 
-async fn until_failed(mut readiness: watch::Receiver<Readiness>) -> anyhow::Error {
+async fn until_failed(broker: Option<&Broker>, mut readiness: watch::Receiver<Readiness>) -> anyhow::Error {
     match readiness.wait_for(|now| matches!(now, Readiness::Failed(_))).await.as_deref() {
-        Ok(Readiness::Failed(reason)) => anyhow::anyhow!("{reason}"),
+        Ok(Readiness::Failed(reason)) => broker_failure(broker, reason),
         // The broker's end without a failure is an ordered stop, which a signal began.
         _ => std::future::pending().await,
     }
+}
+
+fn broker_failure(broker: Option<&Broker>, reason: &str) -> anyhow::Error {
+    anyhow::Error::msg(RoleFailure { message: reason.to_owned(), dismissal: broker.and_then(Broker::dismissal) })
 }
 
 /// Keeps the list of members on disk until the coordinator fails or is recalled. Never returns without the role.
@@ -294,9 +302,25 @@ async fn coordinator_failed(config: &NodeConfig, coordinator: Option<&Coordinato
     let Some(coordinator) = coordinator else { return std::future::pending().await };
     tokio::select! {
         biased;
-        reason = coordinator.failed() => anyhow::anyhow!("the coordinator has failed: {reason}"),
+        reason = coordinator.failed() => {
+            let message = format!("the coordinator has failed: {reason}");
+            anyhow::Error::msg(RoleFailure { message, dismissal: coordinator.dismissal() })
+        }
         recalled = recall::confirmed(config, coordinator) => anyhow::Error::msg(recalled),
         never = rebuild::record_members(CoordinatorDir::new(&config.data_dir), coordinator) => match never {},
+    }
+}
+
+/// Why the broker or the coordinator cannot go on.
+#[derive(Debug)]
+struct RoleFailure {
+    message: String,
+    dismissal: Option<Dismissal>,
+}
+
+impl fmt::Display for RoleFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
     }
 }
 

@@ -10,11 +10,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Result};
 use axum::Router;
 use futures_util::future::{BoxFuture, join_all};
 use thalweg_broker::topic_metrics::MetricsDetail;
-use thalweg_coordinator::registry::refusals;
+use thalweg_proto::dismissal::Dismissal;
 use thalweg_world::Clock;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -26,9 +26,9 @@ use crate::node::data_dir::coordinator::CoordinatorDir;
 use crate::node::recovery::rebuild;
 use crate::node::{http, identity};
 
-/// Stores `failure` for the next start if it reports this node's removal, and returns whether it did.
-pub fn note_removal(config: &NodeConfig, failure: &Error) -> bool {
-    let Some(refused) = refused_part(config, &format!("{failure:#}")) else { return false };
+/// Stores `dismissal` for the next start if it reports this node's removal, and returns whether it did.
+pub fn note_removal(config: &NodeConfig, dismissal: Dismissal) -> bool {
+    let Some(refused) = refused_part(config, dismissal) else { return false };
     let stored = InstanceFile::load(&config.data_dir)
         .and_then(|file| InstanceFile { removed: Some(refused), ..file }.store(&config.data_dir));
     stored.inspect_err(|cause| error!("{cause:#}")).is_ok()
@@ -142,23 +142,21 @@ async fn is_listed(config: &NodeConfig) -> bool {
     peers.is_empty() || memberships.flat_map(|known| known.nodes).any(|node| node.id == config.coordinator.number())
 }
 
-fn refused_part(config: &NodeConfig, reason: &str) -> Option<Refused> {
+fn refused_part(config: &NodeConfig, dismissal: Dismissal) -> Option<Refused> {
     config.instance.as_ref().filter(|_| config.joined.is_none())?;
     // Without other peers, an empty coordinator would found a second cluster.
     let has_others =
         |own: &u64| config.coordinator.parsed_peers().is_ok_and(|all| all.iter().any(|peer| peer.id != *own));
-    recognize(reason, config.coordinator.id.filter(has_others), config.broker.id)
+    recognize(dismissal, config.coordinator.id.filter(has_others), config.broker.id)
 }
 
-fn recognize(reason: &str, coordinator_id: Option<u64>, broker_id: Option<i32>) -> Option<Refused> {
-    if coordinator_id.is_some_and(|id| reason.contains(&refusals::coordinator_removed(id))) {
-        return Some(Refused::Coordinator);
+fn recognize(dismissal: Dismissal, coordinator_id: Option<u64>, broker_id: Option<i32>) -> Option<Refused> {
+    match dismissal {
+        Dismissal::CoordinatorRemoved(id) => (coordinator_id == Some(id)).then_some(Refused::Coordinator),
+        Dismissal::BrokerRemoved(id) => (broker_id == Some(id)).then_some(Refused::Broker),
+        Dismissal::BrokerCertificateRevoked(id) => (broker_id == Some(id)).then_some(Refused::Certificate),
+        Dismissal::Recovered => None,
     }
-    let id = broker_id?;
-    if reason.contains(&refusals::broker_removed(id)) {
-        return Some(Refused::Broker);
-    }
-    reason.contains(&refusals::broker_certificate_revoked(id)).then_some(Refused::Certificate)
 }
 
 fn move_aside(dir: &Path) -> io::Result<()> {
@@ -189,8 +187,9 @@ mod tests {
             ("broker 12 was in this cluster, and is not any more: it was removed", Refused::Broker),
             ("the certificate of broker 12 is revoked. If the broker was removed", Refused::Certificate),
         ] {
-            assert_eq!(recognize(reason, Some(13), Some(12)), Some(expected), "{reason}");
-            assert_eq!(recognize(reason, Some(3), Some(1)), None, "{reason}");
+            let dismissal = Dismissal::decode(reason).unwrap();
+            assert_eq!(recognize(dismissal, Some(13), Some(12)), Some(expected), "{reason}");
+            assert_eq!(recognize(dismissal, Some(3), Some(1)), None, "{reason}");
         }
     }
 }
