@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use thalweg_model::{ErrorCode, Offset};
 
+use crate::cause::NO_ANSWER;
+
 /// Cheap to clone: every record of a batch gets the error of its batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
@@ -14,7 +16,7 @@ pub enum ClientError {
     #[error("connection to {address} failed: {cause}")]
     Disconnected { address: String, cause: String },
     /// No answer within the time. The request may or may not have been carried out.
-    #[error("{what} to {address} got no answer within {} ms (request_timeout)", after.as_millis())]
+    #[error("{what} to {address} {} within {} ms (request_timeout)", NO_ANSWER, after.as_millis())]
     TimedOut { what: &'static str, address: String, after: Duration },
     /// The broker does not offer a version of the API that this client speaks.
     #[error(

@@ -75,6 +75,8 @@ mod security;
 mod share;
 
 pub mod admin;
+#[doc(hidden)]
+pub mod cause;
 pub mod consumer;
 #[doc(hidden)]
 pub mod link;

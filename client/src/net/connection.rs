@@ -24,6 +24,7 @@ use tracing::debug;
 use self::writer::Writer;
 use super::stream::{self, ReadHalf, SocketHandle};
 use super::versions::OfferedVersions;
+use crate::cause::{CLOSED_BY_BROKER, NOTHING_LISTENS};
 use crate::error::{ClientError, Result};
 use crate::security::Security;
 
@@ -427,8 +428,8 @@ fn malformed(what: &'static str, address: &str, detail: impl Into<String>) -> Cl
 
 fn describe_io(error: &std::io::Error) -> String {
     match error.kind() {
-        std::io::ErrorKind::ConnectionRefused => "connection refused, nothing listens there".to_owned(),
-        std::io::ErrorKind::UnexpectedEof => "closed by the broker".to_owned(),
+        std::io::ErrorKind::ConnectionRefused => NOTHING_LISTENS.to_owned(),
+        std::io::ErrorKind::UnexpectedEof => CLOSED_BY_BROKER.to_owned(),
         _ => error.to_string(),
     }
 }

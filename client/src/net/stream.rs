@@ -13,6 +13,8 @@ use tokio::net::tcp::OwnedWriteHalf;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
+use crate::cause::HANDSHAKE_FAILED;
+
 pub(super) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
 pub(super) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 
@@ -39,7 +41,7 @@ pub(super) async fn connect(
     // Boxed, because every caller's future would carry the session.
     let stream = Box::pin(tls.connect(name, tokio::io::join(read, write))).await;
     let (read, write) =
-        tokio::io::split(stream.map_err(|error| io::Error::other(format!("TLS handshake failed: {error}")))?);
+        tokio::io::split(stream.map_err(|error| io::Error::other(format!("{HANDSHAKE_FAILED}: {error}")))?);
     Ok((Box::new(read), Box::new(write), socket))
 }
 

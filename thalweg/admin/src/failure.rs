@@ -3,6 +3,7 @@
 use std::io;
 
 use thalweg_client::ClientError;
+use thalweg_client::cause::{CertificateFault, ConnectionFault};
 use thalweg_common::text::{last_argument, printable};
 use thalweg_common::tls_error::without_type_names;
 use thalweg_model::ErrorCode;
@@ -39,26 +40,29 @@ impl Failure {
     }
 
     /// Nobody answers at `addresses`. `tried` says for how long, and who named them.
-    pub fn unreachable(addresses: &str, cause: &str, tried: &str) -> Failure {
-        let remedy = if cause.contains("nothing listens") {
-            "start a node with `thalweg dev`, or name another with -b"
-        } else if cause.contains("lookup") {
-            "check the name's spelling, or use an IP address"
-        } else if cause.contains("got no answer") {
-            "check that the machine is up and that no firewall blocks this port"
-        } else if cause.contains("CaUsedAsEndEntity") {
-            "the broker presents a CA's certificate; give it one with basicConstraints=CA:FALSE"
-        } else if cause.contains("not valid for name") {
-            "use one of these names, or restart that node with --set node.tls.hosts=NAME if the cluster issues its certificate"
-        } else if cause.contains("invalid peer certificate") {
-            "name the brokers' CA with --tls-ca, and use a host name that their certificate lists"
-        } else if cause.contains("fatal alert") {
-            "give a client certificate that the broker trusts with --tls-cert and --tls-key; its log has the cause"
-        } else if cause.contains("TLS handshake") {
-            "check that this listener uses TLS"
-        } else {
-            "check that it is a Kafka listener, not one for HTTP or gRPC; a TLS listener needs --tls or --tls-ca, \
-             or a profile: see `thalweg profile create --help`"
+    pub fn unreachable(addresses: &str, cause: &str, fault: Option<ConnectionFault>, tried: &str) -> Failure {
+        let remedy = match fault {
+            Some(ConnectionFault::NothingListens) => "start a node with `thalweg dev`, or name another with -b",
+            Some(ConnectionFault::UnknownHost) => "check the name's spelling, or use an IP address",
+            Some(ConnectionFault::NoAnswer) => "check that the machine is up and that no firewall blocks this port",
+            Some(ConnectionFault::Certificate(CertificateFault::OfAuthority)) => {
+                "the broker presents a CA's certificate; give it one with basicConstraints=CA:FALSE"
+            }
+            Some(ConnectionFault::Certificate(CertificateFault::OtherName)) => {
+                "use one of these names, or restart that node with --set node.tls.hosts=NAME if the cluster \
+                 issues its certificate"
+            }
+            Some(ConnectionFault::Certificate(CertificateFault::Untrusted)) => {
+                "name the brokers' CA with --tls-ca, and use a host name that their certificate lists"
+            }
+            Some(ConnectionFault::TlsAlert) => {
+                "give a client certificate that the broker trusts with --tls-cert and --tls-key; its log has the cause"
+            }
+            Some(ConnectionFault::Handshake) => "check that this listener uses TLS",
+            Some(ConnectionFault::ClosedByBroker) | None => {
+                "check that it is a Kafka listener, not one for HTTP or gRPC; a TLS listener needs --tls or --tls-ca, \
+                 or a profile: see `thalweg profile create --help`"
+            }
         };
         let cause = without_type_names(cause);
         Failure {
@@ -101,7 +105,9 @@ impl Failure {
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Failure {
         let failure = match &error {
-            ClientError::Unreachable { addresses, cause } => Failure::unreachable(addresses, cause, "tried once"),
+            ClientError::Unreachable { addresses, cause } => {
+                Failure::unreachable(addresses, cause, error.connection_fault(), "tried once")
+            }
             ClientError::UnknownTopic { topic } => Failure::not_found(format!(
                 "topic {topic} does not exist; create it with `thalweg topic create {}`, or see `thalweg topic list`",
                 last_argument(topic)
@@ -157,7 +163,7 @@ impl From<RegistryError> for Failure {
             RegistryError::Refused { code: 404 | 405, .. } => {
                 Failure::no_cluster(format!("{text}; check that the URL is that of a schema registry"))
             }
-            RegistryError::Unreachable(_) if text.contains("UnknownIssuer") => Failure::no_cluster(format!(
+            _ if error.has_unknown_issuer() => Failure::no_cluster(format!(
                 "{text}; name its CA with --schema-registry-ca (or --from-ca for an import's source), or add \
                  --schema-registry-cluster-login if it is the cluster's own registry"
             )),
@@ -187,7 +193,15 @@ impl From<serde_json::Error> for Failure {
 
 /// Whether the broker refused the login or denied the operation.
 pub fn is_denial(code: ErrorCode) -> bool {
-    code == ErrorCode::SaslAuthenticationFailed || code.name().ends_with("AUTHORIZATION_FAILED")
+    matches!(
+        code,
+        ErrorCode::SaslAuthenticationFailed
+            | ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::GroupAuthorizationFailed
+            | ErrorCode::ClusterAuthorizationFailed
+            | ErrorCode::TransactionalIdAuthorizationFailed
+            | ErrorCode::DelegationTokenAuthorizationFailed
+    )
 }
 
 const REGISTRY_MESSAGE_CHARS_MAX: usize = 20_000;

@@ -9,6 +9,7 @@ use anyhow::Context;
 use axum::http::StatusCode;
 use thalweg_broker::config::security::{Protocol, authenticates};
 use thalweg_broker::{Advertised, Broker, Services};
+use thalweg_client::cause::ConnectionFault;
 use thalweg_client::{Client, ClientConfig, ClientError, ErrorCode, SaslMechanism, ScramMechanism, Security};
 use thalweg_coordinator::Coordinator;
 use thalweg_proto::v1::Endpoint;
@@ -206,7 +207,9 @@ impl Upstream {
         let remedy = match self.own() {
             _ if error.code().is_some() => return error.into(),
             None => USE_BROKER,
-            Some(_) if error.to_string().contains("certificate") => "start the node with --console-ca FILE",
+            Some(_) if matches!(error.connection_fault(), Some(ConnectionFault::Certificate(_))) => {
+                "start the node with --console-ca FILE"
+            }
             Some(_) => "see /health/ready and the node's log",
         };
         ApiError::unavailable(format!("{error}; {remedy}"))

@@ -20,6 +20,14 @@ impl Error {
         matches!(self, Error::Refused { code: 40401..=40499, .. })
     }
 
+    /// The server's certificate comes from a CA that is not trusted.
+    #[doc(hidden)]
+    pub fn has_unknown_issuer(&self) -> bool {
+        // The released variant holds only a text, so rustls supplies its own words to compare with.
+        let cause = rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer).to_string();
+        matches!(self, Error::Unreachable(text) if text.contains(&cause))
+    }
+
     /// The schema is unknown, invalid or not permitted. After any other error, the registry cannot be used at all.
     pub fn concerns_one_schema(&self) -> bool {
         self.is_not_found() || matches!(self, Error::Invalid(_) | Error::Refused { status: 403, .. })

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use serde::Serialize;
 use thalweg_client::admin::report::{ArrivalReport, EndpointReport, NodeReport};
-use thalweg_client::{Client, ClientConfig, Security};
+use thalweg_client::cause::ConnectionFault;
+use thalweg_client::{Client, ClientConfig, ClientError, Security};
 use thalweg_model::NodeId;
 
 use crate::failure::Failure;
@@ -47,15 +48,19 @@ async fn try_all(
     asked.sort();
     asked.dedup();
     let asked = asked.into_iter().map(|(node, address)| async move {
-        let tried = match other_listener(report, &address) {
-            // Its protocol is not known here, and the credentials were not given for it.
-            Some(listener) => match try_one(node, &address, cluster_id, Security::default()).await {
-                Attempt::Fails(why) if why.contains("closed by the broker") || why.contains("reset") => Attempt::Fails(format!(
-                    "the port is open and refuses PLAINTEXT; if {listener} is secured, check it with -b {address} and its credentials"
-                )),
-                tried => tried,
-            },
-            None => try_one(node, &address, cluster_id, security.clone()).await,
+        let other = other_listener(report, &address);
+        // The protocol of another listener is not known here, and the credentials were not given for it.
+        let security = if other.is_some() { Security::default() } else { security.clone() };
+        let tried = match (try_one(node, &address, cluster_id, security).await, other) {
+            (Ok(tried), _) => tried,
+            (Err(error), Some(listener)) if error.connection_fault() == Some(ConnectionFault::ClosedByBroker) => {
+                Attempt::Fails(format!(
+                    "the port is open and refuses PLAINTEXT; if {listener} is secured, check it with -b {address} and \
+                     its credentials"
+                ))
+            }
+            (Err(ClientError::Unreachable { cause, .. }), _) => Attempt::Fails(cause),
+            (Err(error), _) => Attempt::Fails(error.to_string()),
         };
         ((node, address), tried)
     });
@@ -70,26 +75,27 @@ fn other_listener<'a>(report: &'a NodeReport, address: &str) -> Option<&'a str> 
     (!is_told && endpoint.listener != report.asker.listener).then_some(endpoint.listener.as_str())
 }
 
-async fn try_one(node: i32, address: &str, cluster_id: Option<&str>, security: Security) -> Attempt {
+async fn try_one(
+    node: i32,
+    address: &str,
+    cluster_id: Option<&str>,
+    security: Security,
+) -> Result<Attempt, ClientError> {
     let mut config = ClientConfig::new(address).request_timeout(TRY_TIMEOUT);
     config.connect_timeout = TRY_TIMEOUT;
     let started = Instant::now();
-    let client = match Client::connect_secure(config, security).await {
-        Ok(client) => client,
-        Err(thalweg_client::ClientError::Unreachable { cause, .. }) => return Attempt::Fails(cause.to_string()),
-        Err(error) => return Attempt::Fails(error.to_string()),
-    };
+    let client = Client::connect_secure(config, security).await?;
     let ms = started.elapsed().as_millis();
     let metadata = client.metadata();
     if metadata.cluster_id.as_deref() != cluster_id {
         let id = metadata.cluster_id.as_deref().unwrap_or("without an id");
-        return Attempt::Other(format!("a broker of another cluster answers there ({id})"));
+        return Ok(Attempt::Other(format!("a broker of another cluster answers there ({id})")));
     }
     // Whoever answers names itself the controller, if it is live.
-    match metadata.controller {
+    Ok(match metadata.controller {
         Some(NodeId(answered)) if answered != node => Attempt::Other(format!("broker {answered} answers there")),
         Some(_) | None => Attempt::Works { ms },
-    }
+    })
 }
 
 impl Reachability {

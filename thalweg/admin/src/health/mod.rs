@@ -42,6 +42,8 @@ pub struct Check {
     pub is_unknown: bool,
     /// The fault alone leaves the cluster healthy.
     is_tolerated: bool,
+    /// The fault is that no coordinator leads.
+    is_lost_quorum: bool,
     /// The brokers that the fault keeps from working.
     explains: BTreeSet<NodeId>,
     /// The fault is to be expected while these brokers do not work.
@@ -145,7 +147,7 @@ impl Examination {
     }
 
     pub fn has_lost_quorum(&self) -> bool {
-        self.checks.iter().any(quorum::is_lost)
+        self.checks.iter().any(|check| check.is_lost_quorum)
     }
 
     fn append(&mut self, other: Examination) {

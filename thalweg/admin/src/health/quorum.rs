@@ -90,15 +90,11 @@ fn broker_beside(voter: &MemberHealth, brokers: &[BrokerReport], survey: &Survey
     down.filter(is_beside).map(|broker| NodeId(broker.node_id)).find(|id| !survey.reports.contains_key(id))
 }
 
-pub fn is_lost(check: &Check) -> bool {
-    check.name == HAS_QUORUM && check.fault.as_ref().is_some_and(|fault| fault.problem.starts_with(NO_QUORUM))
-}
-
 fn no_quorum(report: &QuorumReport) -> Check {
     let running: Vec<&str> = running(report).map(|voter| voter.address.as_str()).collect();
     let check = |detail: String, remedy: String| {
         let problem = format!("{NO_QUORUM}: {detail}");
-        Check::new(HAS_QUORUM, detail).failing(problem, remedy)
+        Check { is_lost_quorum: true, ..Check::new(HAS_QUORUM, detail).failing(problem, remedy) }
     };
     if running.is_empty() {
         let tried =

@@ -8,6 +8,7 @@ mod tests;
 
 use futures_util::future::join_all;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use thalweg_client::cause::Refusal;
 use thalweg_client::{Client, ClientError};
 use thalweg_common::text::printable;
 use thalweg_model::{ErrorCode, NodeId};
@@ -44,12 +45,9 @@ fn refusal(error: ClientError) -> Failure {
     match &error {
         ClientError::Broker { code, detail: Some(detail), .. } if !is_denial(*code) => match code {
             ErrorCode::ResourceNotFound | ErrorCode::UnknownTopicOrPartition => Failure::not_found(printable(detail)),
-            // Earlier releases name the kind of request that they do not know.
-            ErrorCode::InvalidRequest if detail.contains(&format!("kind {}", thalweg_wire::link::KIND_LINK_ORDER)) => {
-                Failure::failed(
-                    "this broker is too old for links: upgrade every node, then run `thalweg cluster upgrade finalize`",
-                )
-            }
+            _ if error.refusal() == Some(Refusal::NoLinks) => Failure::failed(
+                "this broker is too old for links: upgrade every node, then run `thalweg cluster upgrade finalize`",
+            ),
             _ => Failure::failed(printable(detail)),
         },
         _ => error.into(),

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use clap::{ArgGroup, Args, ValueEnum};
 use thalweg_admin::failure::Failure;
+use thalweg_client::cause::Refusal;
 use thalweg_client::{Acks, Client, ClientError, Delivery, Header, Producer, ProducerConfig, ProducerRecord};
 use thalweg_common::file_argument;
 use thalweg_common::format::grouped;
@@ -14,6 +15,7 @@ use thalweg_common::text::{last_argument, unescape};
 use thalweg_model::ErrorCode;
 use tokio::sync::mpsc;
 
+use super::denial;
 use super::input::encoding::{Encoder, EncodingOptions};
 use super::input::lines::LineSplitter;
 use super::input::saved::{self, SavedReader};
@@ -295,9 +297,7 @@ impl Produce {
             _ => {}
         }
         match error.code()? {
-            ErrorCode::InvalidRecord
-                if ["without a key", "without key"].iter().any(|text| error.to_string().contains(text)) =>
-            {
+            _ if error.refusal() == Some(Refusal::MissingKey) => {
                 let remedy = match self.key_delimiter {
                     _ if self.reads_saved() => "use a topic with cleanup.policy=delete",
                     Some(_) => "every line needs a key before the delimiter of -K",
@@ -335,8 +335,9 @@ impl Produce {
         if let Some((place, error)) = tally.first_error {
             note(&format!("the first record without an acknowledgement: {place}"));
             let failed = grouped(tally.failed_count);
-            let cause = self.explain(&error).unwrap_or_else(|| Failure::from(error).message().to_owned());
-            return Err(Failure::failed(format!("{failed} record(s) not acknowledged: {cause}")));
+            let cause = self.explain(&error).unwrap_or_else(|| Failure::from(error.clone()).message().to_owned());
+            let failure = Failure::failed(format!("{failed} record(s) not acknowledged: {cause}"));
+            return Err(denial::with_code_of(&error, failure));
         }
         match sent {
             Ok(()) => Ok(()),

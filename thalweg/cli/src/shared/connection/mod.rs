@@ -87,11 +87,12 @@ impl Connection {
         config.connect_timeout = config.connect_timeout.min(timeout);
         let started = Instant::now();
         match Client::connect_secure(config, self.security(&target)?).await {
-            Err(ClientError::Unreachable { addresses, cause }) => {
+            Err(ref error @ ClientError::Unreachable { ref addresses, ref cause }) => {
                 let tried = started.elapsed().as_secs_f64();
                 Err(Failure::unreachable(
-                    &addresses,
-                    &cause,
+                    addresses,
+                    cause,
+                    error.connection_fault(),
                     &format!("tried for {tried:.1} s{}", target.source.said()),
                 ))
             }
