@@ -25,8 +25,11 @@ enum Field {
     TokenError,
     Throttle,
     Time,
-    /// A string, bytes or an array, from a version on. Holds also the size of its length in the versions that are not flexible.
-    Empty(i16, usize),
+    /// A string, bytes or an array. `length_bytes` is the size of its length in the versions that are not flexible.
+    Empty {
+        version_min: i16,
+        length_bytes: usize,
+    },
     /// Of less than 127 bytes, and only in flexible versions.
     Message(&'static str),
 }
@@ -55,9 +58,9 @@ pub(crate) fn response(key: i16, version: i16, correlation_id: i32, is_logged_in
             TokenError => body.put_i16(ErrorCode::DelegationTokenRequestNotAllowed.code()),
             Throttle => body.put_i32(0),
             Time => body.put_i64(-1),
-            Empty(from, _) if version < from => {}
-            Empty(..) if is_flexible => body.put_u8(1),
-            Empty(_, length_bytes) => body.put_bytes(0, length_bytes),
+            Empty { version_min, .. } if version < version_min => {}
+            Empty { .. } if is_flexible => body.put_u8(1),
+            Empty { length_bytes, .. } => body.put_bytes(0, length_bytes),
             Message(text) => {
                 body.put_u8(u8::try_from(text.len() + 1).ok()?);
                 body.put_slice(text.as_bytes());
@@ -72,8 +75,9 @@ const fn api(key: i16, versions: RangeInclusive<i16>, flexible_from: i16, respon
     Api { key, versions, flexible_from, response }
 }
 
-const STRING: Field = Empty(0, 2);
-const ARRAY: Field = Empty(0, 4);
+const STRING: Field = Empty { version_min: 0, length_bytes: 2 };
+const STRING_FROM_V3: Field = Empty { version_min: 3, length_bytes: 2 };
+const ARRAY: Field = Empty { version_min: 0, length_bytes: 4 };
 const UNSUPPORTED: Field = Error(ErrorCode::UnsupportedVersion);
 const NO_VOTERS: &[Field] = &[
     Throttle,
@@ -84,7 +88,7 @@ const NO_VOTERS: &[Field] = &[
 #[rustfmt::skip]
 const APIS: &[Api] = &[
     // Create, renew, expire and describe delegation tokens.
-    api(38, 1..=3, 2, &[TokenError, STRING, STRING, Empty(3, 2), Empty(3, 2), Time, Time, Time, STRING, ARRAY, Throttle]),
+    api(38, 1..=3, 2, &[TokenError, STRING, STRING, STRING_FROM_V3, STRING_FROM_V3, Time, Time, Time, STRING, ARRAY, Throttle]),
     api(39, 1..=2, 2, &[TokenError, Time, Throttle]),
     api(40, 1..=2, 2, &[TokenError, Time, Throttle]),
     api(41, 1..=3, 2, &[TokenError, ARRAY, Throttle]),

@@ -59,7 +59,7 @@ enum Step<'a> {
 enum Mismatch<'a> {
     Type,
     Name(&'a Name),
-    Size(usize, usize),
+    Size { own_size: usize, written_size: usize },
     Symbols(&'a Enum, &'a Enum),
     Branch,
     NoDefault(&'a RecordField),
@@ -172,7 +172,7 @@ impl<'a> Comparison<'a> {
             (Node::Map(own), Node::Map(written)) => conditions.pairs.push((Step::MapValue, (*own, *written))),
             (Node::Record(own), Node::Record(written)) => self.fields(own, written, &mut conditions),
             (Node::Fixed(own), Node::Fixed(written)) if own.size != written.size => {
-                conditions.mismatches.push(Mismatch::Size(own.size, written.size));
+                conditions.mismatches.push(Mismatch::Size { own_size: own.size, written_size: written.size });
             }
             (Node::Enum(own), Node::Enum(written)) if !own.has_default => {
                 self.steps += written.symbols.len();
@@ -244,7 +244,7 @@ impl<'a> Mismatch<'a> {
                 "NAME_MISMATCH",
                 format!("the reader has {own} and the writer has {written}; give the reader the alias {}", alias(name)),
             ),
-            Mismatch::Size(own_size, written_size) => (
+            Mismatch::Size { own_size, written_size } => (
                 "FIXED_SIZE_MISMATCH",
                 format!("the reader's {own} has {own_size} bytes and the writer's has {written_size}; keep the size"),
             ),

@@ -124,8 +124,8 @@ impl<'a> Writer<'a, '_> {
             Item::Double(value) => self.plain(not_finite(value)),
             Item::String(value) => self.plain(value),
             Item::Bytes(value) => self.plain(BASE64_STANDARD.encode(value)),
-            Item::Enum(index, 0) if self.model.is_null(Kind::Enum(index)) => self.plain(()),
-            Item::Enum(index, number) => match self.model.enums[index].symbols.get(&number) {
+            Item::Enum { index, number: 0 } if self.model.is_null(Kind::Enum(index)) => self.plain(()),
+            Item::Enum { index, number } => match self.model.enums[index].symbols.get(&number) {
                 Some(symbol) => self.plain(symbol),
                 None => self.plain(number),
             },
@@ -137,7 +137,7 @@ impl<'a> Writer<'a, '_> {
     fn dynamic(&mut self, message: &Message, fields: &Fields<'a>) -> Outcome<()> {
         for field in &message.fields {
             match fields.content(field)? {
-                Content::Absent | Content::One(Item::Enum(..)) => {}
+                Content::Absent | Content::One(Item::Enum { .. }) => {}
                 Content::One(Item::Double(number)) if !number.is_finite() => {
                     return Err(Fault::new(format!("JSON has no number {}", not_finite(number))));
                 }

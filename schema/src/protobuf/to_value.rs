@@ -83,7 +83,7 @@ fn scalar<'a>(item: Item<'a>, symbol_of: impl Fn(usize, i32) -> Cow<'a, str>) ->
         Item::Double(value) => Value::Double(value),
         Item::String(value) => Value::String(value.into()),
         Item::Bytes(value) => Value::Bytes(value.into()),
-        Item::Enum(index, number) => Value::String(symbol_of(index, number)),
+        Item::Enum { index, number } => Value::String(symbol_of(index, number)),
         Item::Message(..) => Value::Null,
     }
 }

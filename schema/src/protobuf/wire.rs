@@ -101,8 +101,11 @@ pub(super) enum Item<'a> {
     Double(f64),
     String(&'a str),
     Bytes(&'a [u8]),
-    /// The enum and the number.
-    Enum(usize, i32),
+    /// `index` names the enum in the model.
+    Enum {
+        index: usize,
+        number: i32,
+    },
     /// A message that occurs several times is the merger of its parts.
     Message(usize, Vec<&'a [u8]>),
 }
@@ -126,7 +129,7 @@ impl<'a> Item<'a> {
                 Item::String(str::from_utf8(bytes).map_err(|_| Fault::new("the string is not UTF-8"))?)
             }
             (Kind::Bytes, Raw::Bytes(bytes)) => Item::Bytes(bytes),
-            (Kind::Enum(index), Raw::Varint(number)) => Item::Enum(index, number as i32),
+            (Kind::Enum(index), Raw::Varint(number)) => Item::Enum { index, number: number as i32 },
             (Kind::Message(index), Raw::Bytes(bytes)) | (Kind::Group(index), Raw::Group(bytes)) => {
                 Item::Message(index, vec![bytes])
             }
@@ -144,7 +147,7 @@ impl<'a> Item<'a> {
             Kind::Double => Item::Double(0.0),
             Kind::String => Item::String(""),
             Kind::Bytes => Item::Bytes(&[]),
-            Kind::Enum(index) => Item::Enum(index, model.enums[index].default),
+            Kind::Enum(index) => Item::Enum { index, number: model.enums[index].default },
             Kind::Message(index) | Kind::Group(index) => Item::Message(index, Vec::new()),
         }
     }
@@ -253,7 +256,7 @@ impl<'a> Fields<'a> {
                 Item::Bool(key) => key.to_string().into(),
                 Item::Small(key) | Item::Int(key) => key.to_string().into(),
                 Item::UInt(key) => key.to_string().into(),
-                Item::Float(_) | Item::Double(_) | Item::Bytes(_) | Item::Enum(..) | Item::Message(..) => {
+                Item::Float(_) | Item::Double(_) | Item::Bytes(_) | Item::Enum { .. } | Item::Message(..) => {
                     return Err(Fault::new("the map has an invalid key type"));
                 }
             };

@@ -104,12 +104,12 @@ impl Copier {
                 source.fetch(broker, reads, may_wait).map(move |answers| Event::Fetched(broker, answers)).boxed()
             }
             Effect::Inspect(ticket) => local.inspect(ticket).map(move |tail| Event::Inspected(ticket, tail)).boxed(),
-            Effect::Append(ticket, response, write) => {
+            Effect::Append { ticket, response, write } => {
                 let appended = local.commit(ticket, move |writer| writer.append_linked(ticket.epoch, &write));
-                appended.map(move |outcome| Event::Appended(ticket, response, outcome)).boxed()
+                appended.map(move |outcome| Event::Appended { ticket, response, outcome }).boxed()
             }
-            Effect::Compare(ticket, response, batch) => {
-                local.compare(ticket, batch).map(move |agrees| Event::Compared(ticket, response, agrees)).boxed()
+            Effect::Compare { ticket, response, batch } => {
+                local.compare(ticket, batch).map(move |agrees| Event::Compared { ticket, response, agrees }).boxed()
             }
             Effect::Trim(ticket, to) => local.trim(ticket, to).map(move |start| Event::Trimmed(ticket, start)).boxed(),
             Effect::Clear(ticket) => {

@@ -90,10 +90,18 @@ pub enum Effect {
     },
     /// Wait until the log's end is committed, and describe it.
     Inspect(Ticket),
-    /// Append, and wait for the commit. The number goes into the event.
-    Append(Ticket, u64, Write),
-    /// Compare this batch with the log's last one by [`batches::agree`]. The number goes into the event.
-    Compare(Ticket, u64, Bytes),
+    /// Append, and wait for the commit. `response` goes into the event.
+    Append {
+        ticket: Ticket,
+        response: u64,
+        write: Write,
+    },
+    /// Compare this batch with the log's last one by [`batches::agree`]. `response` goes into the event.
+    Compare {
+        ticket: Ticket,
+        response: u64,
+        batch: Bytes,
+    },
     /// Raise the log start.
     Trim(Ticket, Offset),
     /// Append the markers of K6, and wait for the commit.
@@ -107,9 +115,17 @@ pub enum Event {
     /// In the order of the reads; `None` where the source said nothing. After an error the connection is gone.
     Fetched(NodeId, Result<Vec<Option<Answer>>, String>),
     Inspected(Ticket, Result<Tail, LocalError>),
-    /// With the number of open transactions.
-    Appended(Ticket, u64, Result<u64, LocalError>),
-    Compared(Ticket, u64, Result<bool, LocalError>),
+    /// `outcome` has the number of open transactions.
+    Appended {
+        ticket: Ticket,
+        response: u64,
+        outcome: Result<u64, LocalError>,
+    },
+    Compared {
+        ticket: Ticket,
+        response: u64,
+        agrees: Result<bool, LocalError>,
+    },
     /// With the new start.
     Trimmed(Ticket, Option<Offset>),
     /// With the end of the source's records.
@@ -271,11 +287,11 @@ impl LinkCopy {
             Event::LookedUp(topics) => self.looked_up(now, &topics),
             Event::Fetched(broker, answers) => self.fetched(now, broker, answers),
             Event::Inspected(ticket, tail) => self.update(ticket, |copy, out| copy.inspected(now, tail, out)),
-            Event::Appended(ticket, response, outcome) => {
+            Event::Appended { ticket, response, outcome } => {
                 self.release(response);
                 self.update(ticket, |copy, out| copy.appended(now, outcome, out));
             }
-            Event::Compared(ticket, response, agrees) => {
+            Event::Compared { ticket, response, agrees } => {
                 self.release(response);
                 self.update(ticket, |copy, out| copy.compared(now, agrees, out));
             }
@@ -409,7 +425,7 @@ impl LinkCopy {
             }
         }
         self.lanes.entry(broker).or_default().is_due |= is_due;
-        let uses = |effect: &&Effect| matches!(effect, Effect::Append(..) | Effect::Compare(..));
+        let uses = |effect: &&Effect| matches!(effect, Effect::Append { .. } | Effect::Compare { .. });
         let user_count = self.out.effects[effect_count..].iter().filter(uses).count();
         if user_count > 0 {
             self.held.insert(response, Held { broker, since: now, bytes, user_count });

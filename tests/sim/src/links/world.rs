@@ -227,12 +227,12 @@ impl World {
         let mut at = self.now_ms + self.rng.between(0, self.delay_ms_max);
         let running = match effect {
             Effect::Inspect(ticket)
-            | Effect::Append(ticket, ..)
-            | Effect::Compare(ticket, ..)
+            | Effect::Append { ticket, .. }
+            | Effect::Compare { ticket, .. }
             | Effect::Trim(ticket, _)
             | Effect::Clear(ticket) => {
                 let index = place(ticket);
-                if matches!(effect, Effect::Append(..)) && self.stuck.contains(&index) {
+                if matches!(effect, Effect::Append { .. }) && self.stuck.contains(&index) {
                     at = u64::MAX;
                 }
                 let event = self.on_log(index, effect);
@@ -263,7 +263,7 @@ impl World {
                     fault.map(|()| Tail { start, records_from, end, last, open_transaction_count: 0 }),
                 )
             }
-            Effect::Append(ticket, response, write) if write.from == end && fault.is_ok() => {
+            Effect::Append { ticket, response, write } if write.from == end && fault.is_ok() => {
                 let fillers = batches::fillers(write.from..write.fill_to, Timestamp::NONE);
                 let copied = Batches::new(&write.batches).map(|batch| write.batches.slice_ref(batch.unwrap().1));
                 for batch in fillers.map(|filler| Bytes::copy_from_slice(&filler)).chain(copied) {
@@ -272,14 +272,16 @@ impl World {
                     assert!(header(&batch).last_offset().since(local.end()) <= i64::from(i32::MAX));
                     local.batches.push(batch);
                 }
-                Event::Appended(ticket, response, Ok(0))
+                Event::Appended { ticket, response, outcome: Ok(0) }
             }
-            Effect::Append(ticket, response, _) => {
-                Event::Appended(ticket, response, Err(LocalError::Passing("refused".to_owned())))
+            Effect::Append { ticket, response, .. } => {
+                Event::Appended { ticket, response, outcome: Err(LocalError::Passing("refused".to_owned())) }
             }
-            Effect::Compare(ticket, response, batch) => {
-                Event::Compared(ticket, response, fault.map(|()| batches::agree(local.batches.last().unwrap(), &batch)))
-            }
+            Effect::Compare { ticket, response, batch } => Event::Compared {
+                ticket,
+                response,
+                agrees: fault.map(|()| batches::agree(local.batches.last().unwrap(), &batch)),
+            },
             Effect::Trim(ticket, to) => {
                 assert!(to <= local.committed);
                 local.start = if fault.is_ok() { to.max(start) } else { start };
@@ -294,7 +296,7 @@ impl World {
         let is_faulty = self.is_faulty();
         match running {
             Running::Local(event, index, end) => {
-                if matches!(event, Event::Appended(.., Ok(_)) | Event::Inspected(_, Ok(_))) {
+                if matches!(event, Event::Appended { outcome: Ok(_), .. } | Event::Inspected(_, Ok(_))) {
                     self.locals[index].committed = self.locals[index].committed.max(end);
                 }
                 event

@@ -79,10 +79,10 @@ impl PartitionCopy {
             Ok(Step::Moved) => {}
             Ok(Step::Wait) if !is_checked || reading.cursor.silence.is_some() => {}
             Ok(Step::Wait) => self.took(arrival, end),
-            Ok(Step::Compare(batch)) => out.effects.push(Effect::Compare(ticket, arrival.response, batch)),
+            Ok(Step::Compare(batch)) => out.effects.push(Effect::Compare { ticket, response: arrival.response, batch }),
             Ok(Step::Append(write)) => {
                 self.copied_bytes += write.batches.len() as u64;
-                out.effects.push(Effect::Append(ticket, arrival.response, write));
+                out.effects.push(Effect::Append { ticket, response: arrival.response, write });
                 self.took(arrival, end);
             }
             Err(Trouble::Passing(error)) => self.source_failed(now, error),
