@@ -6,15 +6,22 @@
 use std::error::Error;
 
 use crate::BucketError;
+use crate::counters::Kind;
 use crate::environment::Environment;
 
-/// `request` names what was asked, as in `PUT owner/1`.
-pub(crate) fn classify(request: &str, key: &str, cause: &object_store::Error, secrets: &Environment) -> BucketError {
+/// `request` names what was asked, as in `PUT owner/1`. `kind` is `None` for a request to a token service.
+pub(crate) fn classify(
+    kind: Option<&Kind>,
+    request: &str,
+    key: &str,
+    cause: &object_store::Error,
+    secrets: &Environment,
+) -> BucketError {
     let whole = secrets.redact(&cause.to_string());
     let short = || BucketError::Corrupt { key: key.to_owned(), detail: TOO_SHORT };
     // A 404 of a token service, or one for a write or a listing, says nothing about the object.
-    let is_missing = matches!(cause, object_store::Error::NotFound { .. })
-        && (request.starts_with("GET") || request.starts_with("DELETE"));
+    let is_missing =
+        matches!(cause, object_store::Error::NotFound { .. }) && kind.is_some_and(|kind| kind.needs_object);
     let Some((status, body)) = response(&whole) else {
         let root = std::iter::successors(Some(cause as &dyn Error), |&error| error.source()).last();
         let root = one_line(&secrets.redact(&root.map(ToString::to_string).unwrap_or_default()));

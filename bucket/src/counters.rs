@@ -26,6 +26,8 @@ pub fn counters() -> [Counter; 4] {
 
 pub(crate) struct Kind {
     pub name: &'static str,
+    /// The request is for a stored object, so "not found" means that this object is missing.
+    pub needs_object: bool,
     requests: AtomicU64,
     errors: AtomicU64,
     bytes: AtomicU64,
@@ -33,7 +35,13 @@ pub(crate) struct Kind {
 
 impl Kind {
     const fn new(name: &'static str) -> Kind {
-        Kind { name, requests: AtomicU64::new(0), errors: AtomicU64::new(0), bytes: AtomicU64::new(0) }
+        Kind {
+            name,
+            needs_object: false,
+            requests: AtomicU64::new(0),
+            errors: AtomicU64::new(0),
+            bytes: AtomicU64::new(0),
+        }
     }
 
     pub fn count_request(&self) {
@@ -50,6 +58,6 @@ impl Kind {
 }
 
 pub(crate) static PUT: Kind = Kind::new("put");
-pub(crate) static GET: Kind = Kind::new("get");
+pub(crate) static GET: Kind = Kind { needs_object: true, ..Kind::new("get") };
 pub(crate) static LIST: Kind = Kind::new("list");
-pub(crate) static DELETE: Kind = Kind::new("delete");
+pub(crate) static DELETE: Kind = Kind { needs_object: true, ..Kind::new("delete") };

@@ -230,7 +230,7 @@ impl Bucket {
                 while let Some(result) = timeout(bucket.timeout, results.next()).await? {
                     let Err(cause) = result else { continue };
                     if !matches!(
-                        cause::classify("DELETE", "", &cause, &client.environment),
+                        cause::classify(Some(&DELETE), "DELETE", "", &cause, &client.environment),
                         BucketError::Missing { .. }
                     ) {
                         return Err(cause.into());
@@ -328,9 +328,11 @@ impl Bucket {
             kind.count_error();
             let request = format!("{} {key}", kind.name.to_uppercase());
             match failure {
-                Failure::Store(cause) => cause::classify(request.trim_end(), key, &cause, &self.client.environment),
+                Failure::Store(cause) => {
+                    cause::classify(Some(kind), request.trim_end(), key, &cause, &self.client.environment)
+                }
                 Failure::Login(cause) => {
-                    cause::classify("cannot get credentials", key, &cause, &self.client.environment)
+                    cause::classify(None, "cannot get credentials", key, &cause, &self.client.environment)
                 }
                 Failure::Corrupt(detail) => BucketError::Corrupt { key: key.to_owned(), detail },
                 Failure::Directory(_) | Failure::Late(_) | Failure::Other(_) => {
