@@ -14,7 +14,7 @@ use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, Direction, IteratorMode,
     Options, ReadOptions, SnapshotWithThreadMode, WriteBatch,
 };
-use thalweg_coordinator::store::{Batch, KvStore, Op, Snapshots, Space, View, Visit, create_dir_durable};
+use thalweg_coordinator::store::{Batch, FileFault, KvStore, Op, Snapshots, Space, View, Visit, create_dir_durable};
 
 use mark::{Mark, Position};
 pub use verify::salvage;
@@ -258,21 +258,16 @@ fn space_options(cache: &Cache, write_buffer_bytes: usize) -> Options {
 }
 
 fn io_error(cause: &rocksdb::Error) -> io::Error {
-    let kind = match cause.kind() {
-        rocksdb::ErrorKind::Corruption => io::ErrorKind::InvalidData,
-        _ if cause.as_ref().contains("No such file or directory") => io::ErrorKind::InvalidData,
-        rocksdb::ErrorKind::NotFound => io::ErrorKind::NotFound,
-        rocksdb::ErrorKind::Busy => io::ErrorKind::ResourceBusy,
-        _ => io::ErrorKind::Other,
-    };
     let text = cause.to_string();
-    // RocksDB reports a table that it cannot open as corruption, whatever the reason.
-    if NOT_DAMAGE.iter().any(|reason| text.contains(reason)) {
-        return io::Error::other(text);
-    }
-    if text.contains("LOCK") {
-        return io::Error::new(io::ErrorKind::ResourceBusy, IN_USE);
-    }
+    let kind = match (FileFault::of(&text), cause.kind()) {
+        (Some(FileFault::Locked), _) => return io::Error::new(io::ErrorKind::ResourceBusy, IN_USE),
+        // RocksDB reports a table that it cannot open as corruption, whatever the reason.
+        (Some(FileFault::Inaccessible), _) => io::ErrorKind::Other,
+        (Some(FileFault::Missing), _) | (None, rocksdb::ErrorKind::Corruption) => io::ErrorKind::InvalidData,
+        (None, rocksdb::ErrorKind::NotFound) => io::ErrorKind::NotFound,
+        (None, rocksdb::ErrorKind::Busy) => io::ErrorKind::ResourceBusy,
+        (None, _) => io::ErrorKind::Other,
+    };
     io::Error::new(kind, text)
 }
 
@@ -280,6 +275,4 @@ const MEMORY_BYTES_DEFAULT: usize = 64 << 20;
 /// RocksDB starts a new `LOG` file at this size, and keeps the previous one.
 const INFO_LOG_BYTES_MAX: usize = 1 << 20;
 const DAMAGE_NOTE: &str = "damaged";
-const NOT_DAMAGE: [&str; 5] =
-    ["quota exceeded", "Too many open files", "Permission denied", "No space left", "Cannot allocate memory"];
 const IN_USE: &str = "another process has the coordinator's store open; stop it, or give this one another directory";

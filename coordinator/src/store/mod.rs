@@ -2,13 +2,17 @@
 
 mod mem;
 mod reopening;
+mod rocks_error;
 mod snapshots;
 
 use std::io;
 
 pub use mem::MemStore;
+pub use reopening::ReopeningStore;
 pub(crate) use reopening::retry_blocking;
-pub use reopening::{ReopeningStore, shortage_of};
+#[doc(hidden)]
+pub use rocks_error::FileFault;
+pub use rocks_error::shortage_of;
 pub use snapshots::{SnapshotFile, Snapshots};
 /// For stores in directories of their own.
 pub use thalweg_world::disk::create_dir_durable;

@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use self_cell::self_cell;
-use thalweg_world::Shortage;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use super::rocks_error::{follows_earlier_error, shortage_of};
 use super::{Batch, KvStore, Snapshots, Space, View, Visit};
 
 /// A [`KvStore`] whose calls block during a shortage.
@@ -70,7 +70,7 @@ impl ReopeningStore {
             let Err(error) = change(&*store) else { return Ok(()) };
             let found = match error.to_string() {
                 text if shortage_of(&error).is_some() => Condition::Interrupted(text),
-                text if text.contains("has previous error") => Condition::Unexplained,
+                _ if follows_earlier_error(&error) => Condition::Unexplained,
                 text => Condition::Failed(text),
             };
             let is_final = matches!(found, Condition::Failed(_));
@@ -208,21 +208,6 @@ impl View for OwnedView {
 
     fn last(&self, space: Space) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
         self.borrow_dependent().last(space)
-    }
-}
-
-/// As [`Shortage::of`], also for errors of RocksDB, which have only a text.
-pub fn shortage_of(error: &io::Error) -> Option<Shortage> {
-    let text = error.to_string();
-    let has_any = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
-    if has_any(&["While fsync", "While fdatasync", "While sync_file_range"]) {
-        None
-    } else if has_any(&["No space left on device", "quota exceeded", "Quota exceeded"]) {
-        Some(Shortage::Space)
-    } else if has_any(&["Too many open files", "No file descriptors available"]) {
-        Some(Shortage::Descriptors)
-    } else {
-        Shortage::of(error)
     }
 }
 
