@@ -2,8 +2,10 @@
 //!
 //! Prints each breach as `path:line: what` and exits 1 if there is any.
 
+mod compat;
 mod debug_output;
 mod layers;
+mod names;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,18 +18,22 @@ fn main() -> Result<ExitCode> {
     let root = PathBuf::from(std::env::args_os().nth(1).context("usage: thalweg-tidy REPOSITORY")?);
     let mut breaches = Vec::new();
     check_arrows(&root, &mut breaches)?;
-    let mut files = Vec::new();
+    let mut sources = Vec::new();
     for (krate, _) in ARROWS {
+        let crate_name = crate_name(&root.join(krate))?;
+        let mut files = Vec::new();
         rust_files(&root.join(krate).join("src"), &mut files)?;
+        files.sort();
+        for path in &files {
+            let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
+            let name = path.strip_prefix(&root).unwrap_or(path).display().to_string();
+            check_file(&name, &text, &mut breaches);
+            layers::check(&name, &text, &mut breaches);
+            debug_output::check(&name, &text, &mut breaches);
+            sources.push(compat::Source { crate_name: crate_name.clone(), name, text });
+        }
     }
-    files.sort();
-    for path in &files {
-        let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
-        let name = path.strip_prefix(&root).unwrap_or(path).display().to_string();
-        check_file(&name, &text, &mut breaches);
-        layers::check(&name, &text, &mut breaches);
-        debug_output::check(&name, &text, &mut breaches);
-    }
+    compat::check(&sources, &mut breaches);
     for breach in &breaches {
         #[expect(clippy::print_stdout, reason = "a command's output")]
         {
@@ -170,6 +176,12 @@ fn check_file(name: &str, text: &str, breaches: &mut Vec<String>) {
 
 fn is_test(name: &str) -> bool {
     name.ends_with("tests.rs") || name.ends_with("_test.rs") || name.contains("/tests/")
+}
+
+fn crate_name(folder: &Path) -> Result<String> {
+    let manifest = fs::read_to_string(folder.join("Cargo.toml")).with_context(|| folder.display().to_string())?;
+    let name = manifest.lines().find_map(|line| line.strip_prefix("name = ")).context("a package has no name")?;
+    Ok(name.trim_matches('"').replace('-', "_"))
 }
 
 fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
