@@ -21,6 +21,8 @@ mod tier;
 mod transport;
 
 pub use api::services::Services;
+#[doc(hidden)]
+pub use cluster::coordinator_client::CoordinatorClient;
 pub use cluster::endpoints::{Interface, interfaces};
 pub use cluster::quorum_probe;
 #[doc(hidden)]

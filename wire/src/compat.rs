@@ -4,9 +4,11 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use bytes::{Bytes, BytesMut};
+use thalweg_model::ErrorCode;
 use thiserror::Error;
 
 use crate::codec::{DecodeError, FieldSpec, Reader};
+use crate::error::ToErrorCode;
 use crate::header::{self, Header, HeaderError};
 use crate::messages::{self, MessageSpec, TranscodeError};
 use crate::{Api, Question};
@@ -218,6 +220,15 @@ pub enum RequestError {
     UnsupportedVersion { api_key: ApiKey, api_version: i16, correlation_id: i32 },
     #[error("request header: {0}")]
     Malformed(#[from] DecodeError),
+}
+
+impl ToErrorCode for RequestError {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            RequestError::UnknownApi { .. } | RequestError::Malformed(_) => ErrorCode::InvalidRequest,
+            RequestError::UnsupportedVersion { .. } => ErrorCode::UnsupportedVersion,
+        }
+    }
 }
 
 /// Reads the header of a request for the broker; the body that follows comes back unread, as a slice of `frame`.

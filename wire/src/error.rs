@@ -5,7 +5,6 @@ use thalweg_model::ErrorCode;
 use crate::batch::BatchError;
 use crate::codec::{DecodeError, EncodeError};
 use crate::compression::CompressionError;
-use crate::header::RequestError;
 
 /// What a client is told. Kafka 4.4 was watched for each.
 pub trait ToErrorCode {
@@ -57,15 +56,6 @@ impl ToErrorCode for EncodeError {
     fn error_code(&self) -> ErrorCode {
         match self {
             EncodeError::UnsupportedVersion { .. } | EncodeError::TooLong { .. } => ErrorCode::UnknownServerError,
-        }
-    }
-}
-
-impl ToErrorCode for RequestError {
-    fn error_code(&self) -> ErrorCode {
-        match self {
-            RequestError::UnknownApi { .. } | RequestError::Malformed(_) => ErrorCode::InvalidRequest,
-            RequestError::UnsupportedVersion { .. } => ErrorCode::UnsupportedVersion,
         }
     }
 }

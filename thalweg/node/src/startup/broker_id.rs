@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use thalweg_broker::shell::coordinators::CoordinatorClient;
+use thalweg_broker::CoordinatorClient;
 use thalweg_broker::{BrokerConfig, ListenerConfig};
 use thalweg_model::NodeId;
 use thalweg_proto::v1::record::Kind;

@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 
 use thalweg_broker::Services;
 use thalweg_broker::api::{SchemaAccess, SchemaOperation};
+use thalweg_coordinator::Shared;
 use thalweg_coordinator::registry::features;
-use thalweg_coordinator::shell::state_machine::Shared;
 use thalweg_schema_registry::{Access, Caller, Operation, Unrestricted};
 
 use super::authorizer::LiveBrokers;
