@@ -12,7 +12,7 @@ class StreamsMember:
     """Its one subtopology reads `topic` into a store, whose changelog the cluster creates. Strings and lists are shorter than 127."""
 
     def __init__(self, group: str, topic: str) -> None:
-        self.group, self.topic, self.changelog = group, topic, f"{group}-changelog"
+        self.group, self.topic, self.changelog = group, topic, f"{topic}-changelog"
         self.epoch = 0
         # Of its active tasks.
         self.partitions: list[int] = []

@@ -11,6 +11,7 @@ from harness import nodes
 from streams import StreamsMember
 
 LINKED, LINKED_GROUP, SUBJECT = ("linked", 0), "linked-readers", "orders-value"
+STREAMS_INPUT = "orders"
 DAY_MS = 86_400_000
 
 
@@ -18,14 +19,14 @@ class Services:
     def __init__(self, checks: Checks) -> None:
         self.checks, self.cluster = checks, checks.cluster
         self.source = nodes.DevNode(self.cluster.directory).start()
-        self.member = StreamsMember("counts", "orders")
-        self.tasks = [index for topic, index in checks.load.logs if topic == self.member.topic]
+        self.members: list[StreamsMember] = []
+        self.tasks = [index for topic, index in checks.load.logs if topic == STREAMS_INPUT]
         self.registries = {node: nodes.free_address() for node in NODES}
         self.linked_lines: list[str] = []
         self.schemas: dict[int, dict] = {}
 
     def create(self) -> None:
-        cluster, member = self.cluster, self.member
+        cluster = self.cluster
         self.source.wait()
         cluster.stop(*NODES)
         for node, address in self.registries.items():
@@ -36,20 +37,29 @@ class Services:
         self._at_source(f"topic create {LINKED[0]} -p 1")
         cluster.operate(f"link create old --from {self.source.address} --topics {LINKED[0]}")
         cluster.operate(f"cluster config set group.streams.max.session.timeout.ms {DAY_MS}")
-        cluster.operate(f"group alter {member.group} --set streams.session.timeout.ms={DAY_MS}")
-        cluster.wait("assignment", lambda: [] if cluster.ask_any(member.heartbeat) == self.tasks else ["the member lacks tasks"])
-        self.checks.other_partitions |= {LINKED, *((member.changelog, index) for index in self.tasks)}
+        self.checks.other_partitions.add(LINKED)
+        self._add_streams_group()
 
     def exercise(self, node: int) -> None:
+        """Changes each of them, so that every version and level stores their records and reads those of the others."""
         self._copy_through_link()
         self._register_schema(node)
-        # The member never joins again, so a coordinator that has forgotten it refuses this.
-        tasks = self.cluster.retry("streams heartbeat", lambda: self.cluster.ask_any(self.member.heartbeat))
-        if tasks != self.tasks:
-            raise Broken(f"the streams member has the tasks {tasks}, not {self.tasks}")
+        # A member never joins again, so a coordinator that has forgotten it refuses this.
+        for member in self.members:
+            tasks = self.cluster.retry("streams heartbeat", partial(self.cluster.ask_any, member.heartbeat))
+            if tasks != self.tasks:
+                raise Broken(f"the member of {member.group} has the tasks {tasks}, not {self.tasks}")
+        self._add_streams_group()
 
     def close(self) -> None:
         self.source.kill()
+
+    def _add_streams_group(self) -> None:
+        cluster, member = self.cluster, StreamsMember(f"counts-{len(self.members)}", STREAMS_INPUT)
+        cluster.operate(f"group alter {member.group} --set streams.session.timeout.ms={DAY_MS}")
+        cluster.wait("assignment", lambda: [] if cluster.ask_any(member.heartbeat) == self.tasks else ["the member lacks tasks"])
+        self.checks.other_partitions |= {(member.changelog, index) for index in self.tasks}
+        self.members.append(member)
 
     def _copy_through_link(self) -> None:
         cluster, lines = self.cluster, self.linked_lines
@@ -65,6 +75,9 @@ class Services:
             return [] if copied == lines else [f"the copy has {copied}, not {lines}"]
 
         cluster.wait("link", problems)
+        # Afterwards, because resuming could revive a link that the change of version has stopped.
+        cluster.operate("link pause old")
+        cluster.operate("link resume old")
 
     def _register_schema(self, node: int) -> None:
         """Adds a version through `node`, and reads all versions through every node."""
