@@ -30,7 +30,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     ]
     .map(|name| format!("proto/thalweg/v1/{name}.proto"));
     println!("cargo:rerun-if-changed=proto");
-    let descriptors = protox::compile(&files, ["proto"])?;
+    let descriptors =
+        protox::compile(files.iter().map(String::as_str).chain(["proto/thalweg/metadata.proto"]), ["proto"])?;
     let with_secrets =
         [".thalweg.v1.ScramCredentialRecord", ".thalweg.v1.DecoyKeyRecord", ".thalweg.v1.FetchCaKeyResponse"];
     tonic_prost_build::configure()
@@ -44,6 +45,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .type_attribute(".thalweg.v1.CommandExtension", "#[doc(hidden)]")
         .type_attribute(".thalweg.v1.RecordExtension", "#[doc(hidden)]")
         .boxed(".thalweg.v1.CommandExtension.kind.change_link")
+        .boxed(".thalweg.metadata.Command.kind.change_link")
         .boxed(".thalweg.v1.LinkChange.kind.update")
         .bytes(".")
         .btree_map(".")

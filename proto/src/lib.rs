@@ -2,18 +2,22 @@
 
 mod clocks;
 mod codec;
+mod compat;
 mod consumer;
 #[doc(hidden)]
 pub mod dismissal;
-#[doc(hidden)]
-pub mod extension;
 pub mod headers;
 mod link;
+#[doc(hidden)]
+pub mod metadata;
 mod quota;
 mod security;
 
 use std::fmt;
 use std::ops::RangeInclusive;
+
+#[doc(hidden)]
+pub use crate::compat::extension;
 
 /// Generated from `proto/thalweg/v1`.
 pub mod v1 {

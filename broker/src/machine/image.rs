@@ -6,6 +6,7 @@
 
 mod builder;
 mod codecs;
+mod compat;
 pub(crate) mod edits;
 mod links;
 mod security;

@@ -8,7 +8,7 @@ mod moves;
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{MonoTime, NodeId, TopicId};
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{AlterReassignmentsRequest, DiskReport, Reassignment, StartPlan};
 
 use self::moves::Round;

@@ -5,7 +5,7 @@
 //! partition stays registered, and can return with its disk.
 
 use thalweg_model::NodeId;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{AlterReassignmentsRequest, BrokerRecord, MarkBroker, Reassignment, UnregisterBroker};
 
 use crate::registry::state::State;
@@ -111,11 +111,12 @@ const BEGUN_AT_ONCE_MAX: usize = 256;
 #[cfg(test)]
 mod tests {
     use thalweg_model::TopicId;
-    use thalweg_proto::v1::{Endpoint, Record, TopicRecord, record};
+    use thalweg_proto::metadata::{Record, record};
+    use thalweg_proto::v1::{Endpoint, TopicRecord};
 
     use super::*;
     use crate::registry::election::Partition;
-    use crate::registry::state::{id_bytes, partition_record};
+    use crate::registry::state::{id_bytes, record_of_partition};
 
     const TOPIC: TopicId = TopicId([1; 16]);
 
@@ -141,10 +142,10 @@ mod tests {
         let mut state = State::default();
         let topic = TopicRecord { name: "t".into(), topic_id: id_bytes(TOPIC), ..TopicRecord::default() };
         for kind in brokers.iter().cloned().map(record::Kind::Broker).chain([record::Kind::Topic(topic)]) {
-            state.replay(&Record { kind: Some(kind) }).unwrap();
+            state.replay_record(&Record { kind: Some(kind) }).unwrap();
         }
         for (index, partition) in (0..).zip(partitions) {
-            state.replay(&partition_record(TOPIC, index, partition)).unwrap();
+            state.replay_record(&record_of_partition(TOPIC, index, partition)).unwrap();
         }
         next_steps(&state)
     }

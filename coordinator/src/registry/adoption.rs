@@ -10,20 +10,22 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId, TopicName};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     AcceptedLossRecord, AdoptLogs, BrokerLevels, BrokerRecord, BrokerRemoved, Catalog, ConfigRecord, FeatureRecord,
-    Levels, LogReport, PartitionRecord, RaiseLevel, Record, RecoveryRecord, RegisterBrokerRequest, TopicPartitions,
+    Levels, LogReport, PartitionRecord, RaiseLevel, RecoveryRecord, RegisterBrokerRequest, TopicPartitions,
     TopicRecord, TopicRef,
 };
 
 use super::context::Context;
 use super::election::Partition;
+use super::outcome::Outcome;
 use super::recovery::registries::Registry;
 use super::recovery::{must_report, unled};
 use super::state::{State, id_bytes, topic_id};
-use super::{Outcome, error, features, tiering, topics};
+use super::{error, features, tiering, topics};
 
 /// The (leader epoch, log end offset) of each broker's log of one partition.
 type Copies = BTreeMap<NodeId, (i32, i64)>;
@@ -193,7 +195,7 @@ impl Draft<'_> {
     /// Skips a malformed record from a broker, which would otherwise stop every coordinator.
     fn put(&mut self, kind: Kind) {
         let record = Record { kind: Some(kind) };
-        if self.state.replay(&record).is_ok() {
+        if self.state.replay_record(&record).is_ok() {
             self.records.push(record);
         }
     }
@@ -287,7 +289,8 @@ impl Draft<'_> {
 
     /// No broker follows the feed during a pending recovery, so this deletes no log.
     fn remove_topic(&mut self, name: &str) {
-        let (_, records) = topics::delete(&self.state, &[TopicRef { name: name.to_owned(), ..TopicRef::default() }]);
+        let (_, records) =
+            topics::delete_topics(&self.state, &[TopicRef { name: name.to_owned(), ..TopicRef::default() }]);
         records.into_iter().filter_map(|record| record.kind).for_each(|kind| self.put(kind));
     }
 

@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use thalweg_model::{ErrorCode, NodeId, TopicId, mutant};
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{BrokerRecord, LogDir, Record, RegisterBrokerRequest, RegisterBrokerResponse};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{BrokerRecord, LogDir, RegisterBrokerRequest, RegisterBrokerResponse};
 
+pub use super::compat::brokers::{begin_shutdown, fence, register, unfence};
 use super::context::Context;
 use super::election::{Partition, Rules, without};
-use super::state::{State, partition_record, topic_id};
-use super::{Outcome, durability, error, features, min_isr, ok, refusals, replicas, tokens};
+use super::outcome::Outcome;
+use super::state::{State, record_of_partition, topic_id};
+use super::{durability, error, features, min_isr, ok, refusals, replicas, tokens};
 
 /// What a registration says about the records that the broker held before. From the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +42,11 @@ impl Losses {
 }
 
 /// A new life of a broker, fenced; what its disks may have lost is settled in the same entry (B2, B3).
-pub fn register(state: &State, context: &Context, request: &RegisterBrokerRequest) -> (Outcome, Vec<Record>) {
+pub(crate) fn register_broker(
+    state: &State,
+    context: &Context,
+    request: &RegisterBrokerRequest,
+) -> (Outcome, Vec<Record>) {
     // Nodes of an earlier version do not see what came with a later level, and all have to come to the same.
     let level = state.feature_level(features::VERSION);
     let plain = (level < 2).then(|| without_level_2(request));
@@ -156,7 +163,7 @@ fn unaware(
 }
 
 /// The lease of this life ran out: it leaves every ISR and leads nothing (B5). Always safe.
-pub fn fence(state: &State, context: &Context, id: NodeId, epoch: i64) -> (Outcome, Vec<Record>) {
+pub(crate) fn fence_broker(state: &State, context: &Context, id: NodeId, epoch: i64) -> (Outcome, Vec<Record>) {
     let Some(stored) = current(state, id, epoch) else { return (Outcome::Done, Vec::new()) };
     if stored.fenced {
         return (Outcome::Done, Vec::new());
@@ -167,7 +174,7 @@ pub fn fence(state: &State, context: &Context, id: NodeId, epoch: i64) -> (Outco
 }
 
 /// The broker has recovered its logs and knows its registration: it may lead again.
-pub fn unfence(state: &State, context: &Context, id: NodeId, epoch: i64) -> (Outcome, Vec<Record>) {
+pub(crate) fn unfence_broker(state: &State, context: &Context, id: NodeId, epoch: i64) -> (Outcome, Vec<Record>) {
     let Some(stored) = current(state, id, epoch) else { return (Outcome::Done, Vec::new()) };
     if !stored.fenced || stored.shutting_down {
         return (Outcome::Done, Vec::new());
@@ -185,7 +192,12 @@ pub fn unfence(state: &State, context: &Context, id: NodeId, epoch: i64) -> (Out
 /// A controlled stop: leadership moves away; ISRs that can spare the broker let it go (REPLICATION 3.4).
 ///
 /// Where nobody else in sync could lead it leads on: a follower that comes in by then takes over.
-pub fn begin_shutdown(state: &State, context: &Context, id: NodeId, epoch: i64) -> (Outcome, Vec<Record>) {
+pub(crate) fn begin_broker_shutdown(
+    state: &State,
+    context: &Context,
+    id: NodeId,
+    epoch: i64,
+) -> (Outcome, Vec<Record>) {
     let Some(stored) = current(state, id, epoch) else { return (Outcome::Done, Vec::new()) };
     if stored.shutting_down {
         return (Outcome::Done, Vec::new());
@@ -257,7 +269,7 @@ fn take_out(state: &State, context: &Context, id: NodeId, losses: &Losses) -> Ve
 
 pub(super) fn changed(topic: TopicId, index: i32, before: &Partition, after: Option<Partition>) -> Option<Record> {
     let after = after?;
-    (after != *before).then(|| partition_record(topic, index, &after))
+    (after != *before).then(|| record_of_partition(topic, index, &after))
 }
 
 fn without_level_2(request: &RegisterBrokerRequest) -> RegisterBrokerRequest {

@@ -5,18 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_model::limits::{CHANGES_MAX, STRING_BYTES_MAX};
 use thalweg_model::topic_config::{ConfigType, edited_list, key};
 use thalweg_model::{Durability, ErrorCode};
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::metadata::{Record, record};
 use thalweg_proto::v1::config_change::Op;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::{
-    AlterConfigs, AlteredConfig, ConfigChange, ConfigRecord, ConfigResource, KafkaError, Record, record,
-};
+use thalweg_proto::v1::{AlterConfigs, AlteredConfig, ConfigChange, ConfigRecord, ConfigResource, KafkaError};
 
+pub use super::compat::configs::{alter, missing_common};
 use super::context::Context;
 use super::durability::{self, DURABILITY};
 use super::min_isr::{self, MIN_ISR};
+use super::outcome::Outcome;
 use super::state::State;
-use super::{Outcome, error, features, limits, ok, tiering, topic_values};
+use super::{error, features, limits, ok, tiering, topic_values};
 
 /// What is set on a topic; `None` if nothing is.
 pub fn of_topic<'a>(state: &'a State, name: &str) -> Option<&'a BTreeMap<String, String>> {
@@ -37,12 +38,18 @@ pub struct Changed<'a> {
 }
 
 impl<'a> Changed<'a> {
-    pub fn new(state: &'a State, configs: &'a [Record]) -> Changed<'a> {
+    pub(crate) fn by(state: &'a State, records: &'a [Record]) -> Changed<'a> {
+        let configs = records.iter().filter_map(|record| match &record.kind {
+            Some(record::Kind::Config(config)) => Some(config),
+            _ => None,
+        });
+        Changed::by_configs(state, configs)
+    }
+
+    pub(super) fn by_configs(state: &'a State, configs: impl Iterator<Item = &'a ConfigRecord>) -> Changed<'a> {
         let mut values = BTreeMap::new();
-        for record in configs {
-            if let Some(record::Kind::Config(config)) = &record.kind {
-                values.insert((config.resource, config.name.as_str(), config.key.as_str()), config.value.as_ref());
-            }
+        for config in configs {
+            values.insert((config.resource, config.name.as_str(), config.key.as_str()), config.value.as_ref());
         }
         Changed { state, values }
     }
@@ -63,15 +70,19 @@ impl<'a> Changed<'a> {
 /// Changes configurations, each resource on its own: all changes of one are made, or none.
 ///
 /// Values of topics are checked here; those of brokers and groups by the broker that took the request, which knows its keys.
-pub fn alter(state: &State, context: &Context, resources: &[ConfigResource]) -> (Vec<AlteredConfig>, Vec<Record>) {
+pub(crate) fn alter_configs(
+    state: &State,
+    context: &Context,
+    resources: &[ConfigResource],
+) -> (Vec<AlteredConfig>, Vec<Record>) {
     let mut results = Vec::with_capacity(resources.len());
     let mut records = Vec::new();
     for (resource, result) in alter_each(state, resources) {
         results.push(altered(resource, result.map(|changes| records.extend(changes))));
     }
     let consequences = [
-        min_isr::consequences(state, context, &records),
-        durability::consequences(state, context, &records),
+        min_isr::config_consequences(state, context, &records),
+        durability::config_consequences(state, context, &records),
         tiering::ownership::consequences(state, &records),
     ];
     records.extend(consequences.into_iter().flatten());
@@ -239,7 +250,7 @@ fn is_count(text: &str) -> bool {
 
 /// The change that gives the registries what all nodes must go by alike and what they have no value of yet. From the leader's
 /// file this once; then it is a matter of the registries, where it is the same for everybody.
-pub fn missing_common(state: &State, min_isr: i32, durability: Durability) -> Option<Kind> {
+pub(crate) fn set_missing_common(state: &State, min_isr: i32, durability: Durability) -> Option<Kind> {
     let set = state.config(Resource::Broker, "");
     let is_missing = |key: &str| set.is_none_or(|set| !set.contains_key(key));
     let set = |key: &str, value: String| ConfigChange { key: key.to_owned(), op: Op::Set as i32, value: Some(value) };

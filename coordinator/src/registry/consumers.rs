@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 
 use thalweg_model::{ErrorCode, mutant};
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{
     ChangeConsumerGroup, CommitOffset, ConsumerGroupRecord, ConsumerMember, ConsumerMemberRecord, ConsumerSubscription,
-    ConsumerSubscriptionRecord, FetchGroupOffsets, GroupCommit, GroupRecord, KafkaError, Record,
+    ConsumerSubscriptionRecord, FetchGroupOffsets, GroupCommit, GroupRecord, KafkaError,
 };
 
 use super::context::Context;
-use super::groups::group_record;
+use super::error;
+use super::groups::record_of_group;
+use super::outcome::Outcome;
 use super::persistent::{Map, upsert};
 use super::state::State;
 use super::streams::check_not_streams;
-use super::{Outcome, error};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ConsumerGroups(Map<String, StoredGroup>);
@@ -138,7 +140,7 @@ pub(super) fn change(state: &State, context: &Context, command: &ChangeConsumerG
         ..command.classic.as_deref().cloned().unwrap_or_default()
     };
     if command.classic.is_some() {
-        return (Outcome::Done, state.consumers.removals(id).chain([group_record(base)]).collect());
+        return (Outcome::Done, state.consumers.removals(id).chain([record_of_group(base)]).collect());
     }
     // The last member's departure raises the epoch, so `changed_at_ms` starts the retention of an empty group.
     let base = (header.version == 1 || command.epoch != command.previous_epoch).then_some(Kind::Group(base));

@@ -5,14 +5,17 @@
 
 use bytes::Bytes;
 use thalweg_model::ErrorCode;
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{CoordinatorRecord, OfferCoordinator, Record};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{CoordinatorRecord, OfferCoordinator};
 
+pub use super::compat::coordinators::{admit, offer, retire};
+use super::outcome::Outcome;
 use super::state::State;
-use super::{Outcome, error, refusals};
+use super::{error, refusals};
 
 /// Binds an id to the data of the node that asks for it.
-pub fn admit(state: &State, id: u64, identity: &Bytes) -> (Outcome, Vec<Record>) {
+pub(crate) fn admit_coordinator(state: &State, id: u64, identity: &Bytes) -> (Outcome, Vec<Record>) {
     let refuse = |message: String| (Outcome::Refused(error(ErrorCode::InvalidVoterKey, message)), Vec::new());
     if id == 0 {
         return refuse("a coordinator's id is 1 or more".to_owned());
@@ -40,18 +43,18 @@ pub(super) fn readmit(state: &State, id: u64, identity: &Bytes) -> (Outcome, Vec
         Some(known) if !known.removed && identity.len() == 16 => {
             (Outcome::Done, vec![record(id, identity.clone(), false)])
         }
-        Some(_) | None => admit(state, id, identity),
+        Some(_) | None => admit_coordinator(state, id, identity),
     }
 }
 
-/// As [`admit`]; and keeps where the node can be reached when another voter is wanted.
-pub fn offer(state: &State, command: &OfferCoordinator) -> (Outcome, Vec<Record>) {
+/// As [`admit_coordinator`]; and keeps where the node can be reached when another voter is wanted.
+pub(crate) fn offer_coordinator(state: &State, command: &OfferCoordinator) -> (Outcome, Vec<Record>) {
     if !is_address(&command.address) {
         let message =
             format!("'{}' is not host:port, where coordinator {} could be reached", command.address, command.id);
         return (Outcome::Refused(error(ErrorCode::InvalidRequest, message)), Vec::new());
     }
-    let (outcome, records) = admit(state, command.id, &command.identity);
+    let (outcome, records) = admit_coordinator(state, command.id, &command.identity);
     let known = state.coordinator(command.id);
     if outcome != Outcome::Done || known.is_some_and(|known| known.address == command.address) {
         return (outcome, records);
@@ -73,7 +76,7 @@ fn is_address(text: &str) -> bool {
 }
 
 /// Gives an id up. Unknown ids too: whoever had it before there were records does not come back.
-pub fn retire(state: &State, id: u64) -> (Outcome, Vec<Record>) {
+pub(crate) fn retire_coordinator(state: &State, id: u64) -> (Outcome, Vec<Record>) {
     let known = state.coordinator(id);
     if known.is_some_and(|known| known.removed) {
         return (Outcome::Done, Vec::new());
@@ -108,17 +111,17 @@ mod tests {
         let mut state = State::default();
         let mut run = |decide: &dyn Fn(&State) -> (Outcome, Vec<Record>)| {
             let (outcome, records) = decide(&state);
-            records.iter().for_each(|record| state.replay(record).unwrap());
+            records.iter().for_each(|record| state.replay_record(record).unwrap());
             told(outcome)
         };
         let (ours, other) = (Bytes::from(vec![1; 16]), Bytes::from(vec![2; 16]));
-        assert_eq!(run(&|state| admit(state, 2, &ours)), "");
-        assert_eq!(run(&|state| admit(state, 2, &ours)), "", "again");
-        assert!(run(&|state| admit(state, 2, &other)).contains("lost or replaced"));
-        assert!(run(&|state| admit(state, 3, &Bytes::new())).contains("which data"));
-        assert_eq!(run(&|state| retire(state, 2)), "");
-        assert_eq!(run(&|state| retire(state, 2)), "", "again");
-        assert!(run(&|state| admit(state, 2, &ours)).contains("never used again"));
-        assert_eq!(run(&|state| admit(state, 3, &other)), "", "another id is free");
+        assert_eq!(run(&|state| admit_coordinator(state, 2, &ours)), "");
+        assert_eq!(run(&|state| admit_coordinator(state, 2, &ours)), "", "again");
+        assert!(run(&|state| admit_coordinator(state, 2, &other)).contains("lost or replaced"));
+        assert!(run(&|state| admit_coordinator(state, 3, &Bytes::new())).contains("which data"));
+        assert_eq!(run(&|state| retire_coordinator(state, 2)), "");
+        assert_eq!(run(&|state| retire_coordinator(state, 2)), "", "again");
+        assert!(run(&|state| admit_coordinator(state, 2, &ours)).contains("never used again"));
+        assert_eq!(run(&|state| admit_coordinator(state, 3, &other)), "", "another id is free");
     }
 }

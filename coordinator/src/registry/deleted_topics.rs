@@ -6,9 +6,9 @@
 use rpds::RedBlackTreeMapSync;
 use thalweg_model::TopicId;
 use thalweg_proto::LEVEL_OF_DELETED_TOPICS;
-use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{DeletedTopicRecord, Record, TopicRemoved};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{DeletedTopicRecord, TopicRemoved};
 
 use super::features;
 use super::state::{ReplayError, State, id_bytes, topic_id};
@@ -29,7 +29,7 @@ impl DeletedTopics {
     }
 
     pub fn records(&self) -> impl Iterator<Item = Kind> {
-        self.0.iter().map(|(key, name)| ExtendedRecord::DeletedTopic(record(*key, name)).into_kind())
+        self.0.iter().map(|(key, name)| Kind::DeletedTopic(record(*key, name)))
     }
 
     /// The records that add `topics` and remove the oldest entries beyond `count_max`.
@@ -43,10 +43,7 @@ impl DeletedTopics {
             index,
             removed: false,
         });
-        oldest
-            .chain(added)
-            .map(|record| Record { kind: Some(ExtendedRecord::DeletedTopic(record).into_kind()) })
-            .collect()
+        oldest.chain(added).map(|record| Record { kind: Some(Kind::DeletedTopic(record)) }).collect()
     }
 }
 
@@ -81,9 +78,7 @@ mod tests {
             let removed = |id: &u8| TopicRemoved { name: "t".into(), topic_id: id_bytes(TopicId([*id; 16])) };
             let topics: Vec<_> = ids.iter().map(removed).collect();
             for record in table.add(index, topics.iter().collect(), 3) {
-                let Some(ExtendedRecord::DeletedTopic(record)) = ExtendedRecord::of(&record.kind.unwrap()) else {
-                    panic!()
-                };
+                let Some(Kind::DeletedTopic(record)) = record.kind else { panic!() };
                 table.replay(&record).unwrap();
             }
             table.0.keys().map(|(_, id)| id.0[0]).collect::<Vec<_>>()

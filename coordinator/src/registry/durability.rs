@@ -9,14 +9,17 @@
 //! `replicated` until that has heard of the change, has synced all that it had then, and has said so.
 
 use thalweg_model::{Durability, NodeId, TopicId, mutant};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{BrokerRecord, MarkSynced, Record};
+use thalweg_proto::v1::{BrokerRecord, MarkSynced};
 
+pub use super::compat::durability::{consequences, mark_synced};
 use super::configs::Changed;
 use super::context::Context;
+use super::outcome::Outcome;
 use super::state::{State, Topic};
-use super::{Outcome, configs, features};
+use super::{configs, features};
 
 /// Its key on all brokers; never on one broker.
 pub const DURABILITY: &str = "log.durability";
@@ -41,8 +44,8 @@ pub fn counts_unsynced(state: &State, topic: TopicId, broker: NodeId) -> bool {
 }
 
 /// Notes the topics that become `flushed` once these configurations are set.
-pub fn consequences(state: &State, context: &Context, configs: &[Record]) -> Vec<Record> {
-    let changed = Changed::new(state, configs);
+pub(crate) fn config_consequences(state: &State, context: &Context, configs: &[Record]) -> Vec<Record> {
+    let changed = Changed::by(state, configs);
     let is_remembered = state.feature_level(features::VERSION) >= features::LEVEL_OF_SYNCED_CHANGES;
     if !is_remembered || !(changed.concerns(OF_TOPIC) || changed.concerns(DURABILITY)) {
         return Vec::new();
@@ -63,7 +66,7 @@ pub fn is_awaited(state: &State, broker: &BrokerRecord, index: u64) -> bool {
 }
 
 /// Takes a broker's word for what it has synced; without effect on other lives.
-pub fn mark_synced(state: &State, command: &MarkSynced) -> (Outcome, Vec<Record>) {
+pub(crate) fn mark_broker_synced(state: &State, command: &MarkSynced) -> (Outcome, Vec<Record>) {
     let is_news = |stored: &&BrokerRecord| stored.epoch == command.broker_epoch && stored.synced_index < command.index;
     let marked = state
         .broker(NodeId(command.broker_id))

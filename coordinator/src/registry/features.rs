@@ -1,14 +1,16 @@
 //! The cluster's name and what it may do: levels that only rise, agreed on by all nodes (REPLICATION R4).
 
 use thalweg_model::{ErrorCode, NodeId, TopicId};
-use thalweg_proto::extension::ExtendedCommand;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::metadata::{Command, Record, record};
 use thalweg_proto::v1::{
-    BrokerRecord, ClusterRecord, FeatureRecord, InitCluster, Levels, RaiseLevel, Record, RegisterBrokerRequest, record,
+    BrokerRecord, ClusterRecord, FeatureRecord, InitCluster, Levels, RaiseLevel, RegisterBrokerRequest,
 };
 
+pub use super::compat::features::{first_command, founding, init, is_first, level_of, raise};
+use super::error;
+use super::outcome::Outcome;
 use super::state::{State, topic_id};
-use super::{Outcome, error};
 
 /// The feature that says which commands may be applied.
 pub const VERSION: &str = "thalweg.version";
@@ -22,21 +24,7 @@ pub const LEVEL: u32 = *thalweg_proto::LEVELS.end();
 /// level 5 tells a replaced disk that comes back from a call that it made long ago; level 6 keeps `log.durability` for all brokers,
 /// settles what a registration loses directory by directory, and lets an unclean election pass over disks that are in doubt; level 7
 /// remembers which topics became `flushed`, and which brokers have synced them since.
-pub fn level_of(kind: &Kind) -> u32 {
-    if let Some(extended) = ExtendedCommand::of(kind) {
-        return match extended {
-            ExtendedCommand::ChangeStreamsGroup(_) => thalweg_proto::LEVEL_OF_STREAMS_GROUPS,
-            ExtendedCommand::StartAutomaticPlan(_) => thalweg_proto::LEVEL_OF_AUTO_REBALANCE,
-            ExtendedCommand::CommitHeads(_) | ExtendedCommand::ClaimBucket(_) | ExtendedCommand::ForgetTopics(_) => {
-                thalweg_proto::LEVEL_OF_TIERING
-            }
-            ExtendedCommand::ChangeLink(_) => thalweg_proto::LEVEL_OF_LINKS,
-            ExtendedCommand::ChangeSchemas(_) => thalweg_proto::LEVEL_OF_SCHEMAS,
-            ExtendedCommand::ExpireShareGroups(_) | ExtendedCommand::ReportDrained(_) => {
-                thalweg_proto::LEVEL_OF_SHARE_EXPIRY
-            }
-        };
-    }
+pub(crate) fn required_level(kind: &Kind) -> u32 {
     match kind {
         Kind::InitCluster(_) => 0,
         Kind::ReadmitCoordinator(_) | Kind::AdoptLogs(_) => LEVEL_OF_RECOVERY,
@@ -78,16 +66,28 @@ pub fn level_of(kind: &Kind) -> u32 {
         }
         Kind::ReportResources(_) => super::resources::LEVEL,
         Kind::WithdrawReplicas(_) | Kind::ElectReplica(_) => thalweg_proto::LEVEL_OF_REPAIR,
+        Kind::ChangeStreamsGroup(_) => thalweg_proto::LEVEL_OF_STREAMS_GROUPS,
+        Kind::StartAutomaticPlan(_) => thalweg_proto::LEVEL_OF_AUTO_REBALANCE,
+        Kind::CommitHeads(_) | Kind::ClaimBucket(_) | Kind::ForgetTopics(_) => thalweg_proto::LEVEL_OF_TIERING,
+        Kind::ChangeLink(_) => thalweg_proto::LEVEL_OF_LINKS,
+        Kind::ChangeSchemas(_) => thalweg_proto::LEVEL_OF_SCHEMAS,
+        Kind::ExpireShareGroups(_) | Kind::ReportDrained(_) => thalweg_proto::LEVEL_OF_SHARE_EXPIRY,
     }
 }
 
+/// A command at the level that it needs.
+#[doc(hidden)]
+pub fn command(kind: Kind) -> Command {
+    Command { level: required_level(&kind), kind: Some(kind) }
+}
+
 /// The command that needs no level: it sets them.
-pub fn is_first(kind: &Kind) -> bool {
-    matches!(kind, Kind::InitCluster(_)) && ExtendedCommand::of(kind).is_none()
+pub(crate) fn is_founding(kind: &Kind) -> bool {
+    matches!(kind, Kind::InitCluster(_))
 }
 
 /// Names the cluster, once.
-pub fn init(state: &State, command: &InitCluster) -> (Outcome, Vec<Record>) {
+pub(crate) fn init_cluster(state: &State, command: &InitCluster) -> (Outcome, Vec<Record>) {
     if state.cluster_id().is_some() {
         return (Outcome::Done, Vec::new());
     }
@@ -106,12 +106,14 @@ pub fn init(state: &State, command: &InitCluster) -> (Outcome, Vec<Record>) {
 }
 
 /// What a new cluster begins with. `random` becomes its name.
-pub fn first_command(random: [u8; 16]) -> Kind {
-    founding(random, LEVEL)
+#[doc(hidden)]
+pub fn founding_command(random: [u8; 16]) -> Kind {
+    founding_at(random, LEVEL)
 }
 
-/// As [`first_command`], at a level that every founder can do.
-pub fn founding(random: [u8; 16], level: u32) -> Kind {
+/// As [`founding_command`], at a level that every founder can do.
+#[doc(hidden)]
+pub fn founding_at(random: [u8; 16], level: u32) -> Kind {
     let cluster_id = bytes::Bytes::copy_from_slice(&random);
     let features = vec![FeatureRecord { name: VERSION.to_owned(), level }];
     Kind::InitCluster(InitCluster { cluster_id, features })
@@ -121,7 +123,7 @@ pub fn founding(random: [u8; 16], level: u32) -> Kind {
 ///
 /// What a broker can do is in its registration from level 4 on; below that the command carries what the leader heard from it.
 /// Either is of one life of the broker, so one that came back as an earlier version meanwhile is found here.
-pub fn raise(state: &State, command: &RaiseLevel) -> (Outcome, Vec<Record>) {
+pub(crate) fn raise_level(state: &State, command: &RaiseLevel) -> (Outcome, Vec<Record>) {
     let (level, now) = (command.level, state.feature_level(VERSION));
     let refuse = |message: String| (Outcome::Refused(error(ErrorCode::InvalidUpdateVersion, message)), Vec::new());
     if level == now {

@@ -3,18 +3,25 @@
 use std::collections::BTreeMap;
 
 use thalweg_model::{ErrorCode, mutant};
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{
-    GroupMember, GroupRecord, GroupRemoved, KafkaError, Record, ReplaceMember, SaveAssignment, SaveGeneration,
+    GroupMember, GroupRecord, GroupRemoved, KafkaError, ReplaceMember, SaveAssignment, SaveGeneration,
 };
 
+pub use super::compat::groups::{delete, group_record, removed, replace_member, save_assignment, save_generation};
 use super::context::Context;
+use super::outcome::Outcome;
 use super::state::State;
-use super::{Outcome, error, offsets};
+use super::{error, offsets};
 
 /// The join barrier closed. Refused unless it is the direct successor of the stored generation, so that a generation is
 /// never given out twice.
-pub fn save_generation(state: &State, context: &Context, command: &SaveGeneration) -> (Outcome, Vec<Record>) {
+pub(crate) fn save_group_generation(
+    state: &State,
+    context: &Context,
+    command: &SaveGeneration,
+) -> (Outcome, Vec<Record>) {
     let Some(wanted) = &command.group else { return refused(ErrorCode::InvalidRequest, "no group") };
     if state.consumers.has_members(&wanted.group_id)
         || state.streams.has_members(&wanted.group_id)
@@ -43,11 +50,11 @@ pub fn save_generation(state: &State, context: &Context, command: &SaveGeneratio
         Some(_) | None => context.time.0,
     };
     let removals = state.consumers.removals(&wanted.group_id).chain(state.streams.removal(&wanted.group_id));
-    (Outcome::Done, removals.chain([group_record(group)]).collect())
+    (Outcome::Done, removals.chain([record_of_group(group)]).collect())
 }
 
 /// The leader's assignment of the generation that is stored. Members that it left out get an empty one.
-pub fn save_assignment(state: &State, command: &SaveAssignment) -> (Outcome, Vec<Record>) {
+pub(crate) fn save_group_assignment(state: &State, command: &SaveAssignment) -> (Outcome, Vec<Record>) {
     let group = match at_generation(state, &command.group_id, command.generation_id) {
         Ok(group) => group,
         Err(refused) => return (Outcome::Refused(refused), Vec::new()),
@@ -62,11 +69,11 @@ pub fn save_assignment(state: &State, command: &SaveAssignment) -> (Outcome, Vec
         let given = assignments.get(member.member_id.as_str());
         member.assignment = given.map(|given| given.assignment.clone()).unwrap_or_default();
     }
-    (Outcome::Done, vec![group_record(group)])
+    (Outcome::Done, vec![record_of_group(group)])
 }
 
 /// A static member took another member id; its place and assignment stay (KIP-345).
-pub fn replace_member(state: &State, command: &ReplaceMember) -> (Outcome, Vec<Record>) {
+pub(crate) fn replace_group_member(state: &State, command: &ReplaceMember) -> (Outcome, Vec<Record>) {
     let group = match at_generation(state, &command.group_id, command.generation_id) {
         Ok(group) => group,
         Err(refused) => return (Outcome::Refused(refused), Vec::new()),
@@ -80,11 +87,11 @@ pub fn replace_member(state: &State, command: &ReplaceMember) -> (Outcome, Vec<R
     *member = GroupMember { assignment: member.assignment.clone(), ..wanted.clone() };
     group.members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
     group.leader_id = command.leader_id.clone();
-    (Outcome::Done, vec![group_record(group)])
+    (Outcome::Done, vec![record_of_group(group)])
 }
 
 /// Deletes an empty group and its offsets.
-pub fn delete(state: &State, group_id: &str) -> (Outcome, Vec<Record>) {
+pub(crate) fn delete_group(state: &State, group_id: &str) -> (Outcome, Vec<Record>) {
     let Some(group) = state.group(group_id) else {
         return refused(ErrorCode::GroupIdNotFound, format!("there is no group '{group_id}'"));
     };
@@ -94,19 +101,19 @@ pub fn delete(state: &State, group_id: &str) -> (Outcome, Vec<Record>) {
         let message = format!("group '{group_id}' has {member_count} members; stop them first");
         return refused(ErrorCode::NonEmptyGroup, message);
     }
-    let mut records = offsets::removals(state, group_id);
+    let mut records = offsets::offset_removals(state, group_id);
     records.extend(state.transactions().staged().group_removals(group_id));
     records.extend(state.consumers.removals(group_id));
     records.extend(state.streams.removal(group_id));
-    records.push(removed(group_id));
+    records.push(group_removal(group_id));
     (Outcome::Done, records)
 }
 
-pub fn removed(group_id: &str) -> Record {
+pub(crate) fn group_removal(group_id: &str) -> Record {
     Record { kind: Some(Kind::GroupRemoved(GroupRemoved { group_id: group_id.to_owned() })) }
 }
 
-pub fn group_record(group: GroupRecord) -> Record {
+pub(crate) fn record_of_group(group: GroupRecord) -> Record {
     Record { kind: Some(Kind::Group(group)) }
 }
 

@@ -3,14 +3,17 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, NodeId, PartitionEpoch, TopicId, mutant};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::v1::BrokerRecord;
 use thalweg_proto::v1::{AlterIsrRequest, AlterIsrResponse, IsrMember, KafkaError, PartitionIsr, PartitionIsrResult};
-use thalweg_proto::v1::{BrokerRecord, Record};
 
 use super::brokers::rules;
+pub use super::compat::isr::alter;
 use super::context::Context;
 use super::election::{ChangeError, Partition, Rules, without};
-use super::state::{State, partition_record, topic_id};
-use super::{Outcome, error, features, ok};
+use super::outcome::Outcome;
+use super::state::{State, record_of_partition, topic_id};
+use super::{error, features, ok};
 
 /// What a proposal for one partition comes to.
 enum Verdict {
@@ -24,7 +27,7 @@ enum Verdict {
 /// Decides on each partition by itself; the order of the answers is that of the request.
 ///
 /// Source: REPLICATION 3.4, KIP-497 (compare and set on the partition epoch), KIP-903 (broker epochs of those who enter).
-pub fn alter(state: &State, context: &Context, request: &AlterIsrRequest) -> (Outcome, Vec<Record>) {
+pub(crate) fn alter_isr(state: &State, context: &Context, request: &AlterIsrRequest) -> (Outcome, Vec<Record>) {
     let sender = NodeId(request.broker_id);
     if state.broker(sender).is_none_or(|broker| broker.epoch != request.broker_epoch) {
         let message = format!("broker {sender} is not registered at epoch {}; register again", request.broker_epoch);
@@ -37,11 +40,11 @@ pub fn alter(state: &State, context: &Context, request: &AlterIsrRequest) -> (Ou
         let is_first = seen.insert((&wanted.topic_id, wanted.partition));
         let error = match decide(state, context, sender, wanted, is_first) {
             Ok((topic, Verdict::Accepted(next))) => {
-                records.push(partition_record(topic, wanted.partition, &next));
+                records.push(record_of_partition(topic, wanted.partition, &next));
                 ok()
             }
             Ok((topic, Verdict::Ineligible(next, refused))) => {
-                records.push(partition_record(topic, wanted.partition, &next));
+                records.push(record_of_partition(topic, wanted.partition, &next));
                 refused
             }
             Ok((_, Verdict::Refused(refused))) | Err(refused) => refused,
@@ -191,8 +194,8 @@ const LEVEL_OF_MOVE_AFTER_RECOVERY: u32 = 12;
 #[cfg(test)]
 mod tests {
     use thalweg_model::Timestamp;
-    use thalweg_proto::v1::command::Kind;
-    use thalweg_proto::v1::record;
+    use thalweg_proto::metadata::command::Kind;
+    use thalweg_proto::metadata::record;
 
     use super::super::context::Seed;
     use super::super::state::id_bytes;
@@ -220,10 +223,10 @@ mod tests {
             ..Default::default()
         });
         let mut state = State::default();
-        state.replay(&Record { kind: Some(topic) }).unwrap();
-        state.replay(&partition_record(TOPIC, 0, &partition)).unwrap();
+        state.replay_record(&Record { kind: Some(topic) }).unwrap();
+        state.replay_record(&record_of_partition(TOPIC, 0, &partition)).unwrap();
         for broker in brokers {
-            state.replay(&Record { kind: Some(record::Kind::Broker(broker)) }).unwrap();
+            state.replay_record(&Record { kind: Some(record::Kind::Broker(broker)) }).unwrap();
         }
         state
     }
@@ -240,11 +243,11 @@ mod tests {
     /// The codes: of the whole, then of each partition; the partition afterwards if it has changed.
     fn run(state: &State, request: &AlterIsrRequest) -> (Vec<i32>, Option<Partition>) {
         // Through the machine's door, so that the command is known to lead here.
-        let (outcome, records) = super::super::decide(state, &context(), &Kind::AlterIsr(request.clone()));
+        let (outcome, records) = crate::registry::decide_command(state, &context(), &Kind::AlterIsr(request.clone()));
         let Outcome::AlteredIsr(answer) = outcome else { panic!("{outcome:?}") };
         let errors = std::iter::once(answer.error).chain(answer.partitions.into_iter().map(|one| one.error));
         let mut after = state.clone();
-        records.iter().for_each(|record| after.replay(record).unwrap());
+        records.iter().for_each(|record| after.replay_record(record).unwrap());
         let changed = (!records.is_empty()).then(|| after.partition(TOPIC, 0).unwrap().clone());
         (errors.map(|error| error.unwrap().code).collect(), changed)
     }
@@ -321,9 +324,9 @@ mod tests {
             let after = after.unwrap();
             assert_eq!((codes, numbers(&after.isr), after.partition_epoch.0), (vec![0, 107], vec![1], 10), "{what}");
             let mut fit = state.clone();
-            fit.replay(&partition_record(TOPIC, 0, &after)).unwrap();
+            fit.replay_record(&record_of_partition(TOPIC, 0, &after)).unwrap();
             let broker = BrokerRecord { id: 2, epoch: 12, ..BrokerRecord::default() };
-            fit.replay(&Record { kind: Some(record::Kind::Broker(broker)) }).unwrap();
+            fit.replay_record(&Record { kind: Some(record::Kind::Broker(broker)) }).unwrap();
             assert_eq!(run(&fit, &proposal), (vec![0, 95], None), "{what}");
         }
         let gone = PartitionIsr {
@@ -360,7 +363,7 @@ mod tests {
                 (partition.recovering, partition.removing) = (true, vec![NodeId(2), NodeId(3)]);
             });
             let feature = thalweg_proto::v1::FeatureRecord { name: features::VERSION.to_owned(), level };
-            state.replay(&Record { kind: Some(record::Kind::Feature(feature)) }).unwrap();
+            state.replay_record(&Record { kind: Some(record::Kind::Feature(feature)) }).unwrap();
             let (_, after) = run(&state, &from_1(vec![PartitionIsr { recovered: true, ..wanted(&[1]) }]));
             assert_eq!(numbers(&after.unwrap().replicas), replicas, "level {level}");
         }

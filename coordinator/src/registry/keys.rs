@@ -1,11 +1,11 @@
 //! Where records lie in the store: one key a record, in an order that keeps a topic's partitions together.
 
-use prost::Message;
-use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::schema_entry;
 use thalweg_proto::v1::streams_record::Part;
-use thalweg_proto::v1::{Record, schema_entry};
 
+pub use super::compat::keys::{ops, ops_of};
 use super::state::ReplayError;
 
 /// A change of the store.
@@ -25,83 +25,22 @@ pub enum Op {
     },
 }
 
-/// What a record does to the store.
+/// What a record does to the store of a cluster at `level` of `thalweg.version`.
 ///
 /// # Errors
 /// A record of no known kind.
-pub fn ops(record: &Record) -> Result<Vec<Op>, ReplayError> {
-    ops_of(record, &record.encode_to_vec())
+#[doc(hidden)]
+pub fn store_ops(record: &Record, level: u32) -> Result<Vec<Op>, ReplayError> {
+    store_ops_of(record, &record.encode_at(level))
 }
 
-/// As [`ops`], with the record's stored form at hand.
+/// As [`store_ops`], with the record's stored form at hand.
 ///
 /// # Errors
-/// As [`ops`].
-pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
+/// As [`store_ops`].
+pub(crate) fn store_ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
     let put = |key| Op::Put { key, value: bytes.to_vec() };
     let kind = record.kind.as_ref().ok_or(ReplayError::UnknownKind)?;
-    if let Some(extended) = ExtendedRecord::of(kind) {
-        return Ok(match extended {
-            ExtendedRecord::Streams(record) => {
-                let key = |part| Key::new(STREAMS_GROUP).text(&record.group_id).raw(&[part]);
-                vec![match record.part.as_ref().ok_or(ReplayError::UnknownKind)? {
-                    Part::Header(_) => put(key(0).end()),
-                    Part::Topology(_) => put(key(1).end()),
-                    Part::Member(change) if change.member.is_some() => put(key(2).rest(&change.member_id)),
-                    Part::Member(change) => Op::Delete { key: key(2).rest(&change.member_id) },
-                    Part::Removed(_) => Op::DeleteRange { from: key(0).end(), to: key(3).end() },
-                }]
-            }
-            ExtendedRecord::AutomaticPlans(_) => vec![put(vec![AUTOMATIC_PLANS])],
-            // Within the topic's range of partition keys, so that it is removed with the topic.
-            ExtendedRecord::BucketHead(head) => {
-                vec![put(Key::new(PARTITION).raw(&head.topic_id).int(head.partition).rest("head"))]
-            }
-            ExtendedRecord::Link(record) => {
-                let key = Key::new(LINK).raw(&record.link_id).end();
-                vec![if record.removed { Op::Delete { key } } else { put(key) }]
-            }
-            ExtendedRecord::LinkedTopic(record) => {
-                let key = Key::new(LINKED_TOPIC).raw(&record.link_id).rest(&record.name);
-                vec![if record.removed { Op::Delete { key } } else { put(key) }]
-            }
-            ExtendedRecord::LinkedPartition(record) => {
-                let key = Key::new(LINKED_PARTITION).raw(&record.topic_id).int(record.partition).end();
-                vec![if record.removed { Op::Delete { key } } else { put(key) }]
-            }
-            ExtendedRecord::LinkedGroup(record) => {
-                let key = Key::new(LINKED_GROUP).raw(&record.link_id).rest(&record.group_id);
-                vec![if record.removed { Op::Delete { key } } else { put(key) }]
-            }
-            ExtendedRecord::LinkedItem(record) => {
-                let key = Key::new(LINKED_ITEM).raw(&record.link_id).raw(&record.item_key()).end();
-                vec![if record.removed { Op::Delete { key } } else { put(key) }]
-            }
-            ExtendedRecord::SchemaEntry(entry) => {
-                let (key, is_kept) = match entry.kind.as_ref().ok_or(ReplayError::UnknownKind)? {
-                    // The digest of a removed schema takes its place.
-                    schema_entry::Kind::Schema(one) => (Key::new(SCHEMA).int(one.id).end(), !one.digest.is_empty()),
-                    schema_entry::Kind::Version(one) => {
-                        (Key::new(SCHEMA_VERSION).text(&one.subject).int(one.version).end(), !entry.is_removed)
-                    }
-                    schema_entry::Kind::Settings(one) => {
-                        (Key::new(SCHEMA_SETTINGS).rest(&one.subject), !entry.is_removed)
-                    }
-                };
-                vec![if is_kept { put(key) } else { Op::Delete { key } }]
-            }
-            ExtendedRecord::SchemaHead(_) => vec![put(vec![SCHEMA_HEAD])],
-            ExtendedRecord::Bucket(_) => vec![put(vec![BUCKET])],
-            ExtendedRecord::BucketTopic(record) => {
-                let key = Key::new(BUCKET_TOPIC).raw(&record.topic_id).end();
-                vec![if record.removed { Op::Delete { key } } else { put(key) }]
-            }
-            ExtendedRecord::DeletedTopic(record) => {
-                let key = Key::new(DELETED_TOPIC).raw(&record.index.to_be_bytes()).raw(&record.topic_id).end();
-                vec![if record.removed { Op::Delete { key } } else { put(key) }]
-            }
-        });
-    }
     Ok(match kind {
         Kind::Cluster(_) => vec![put(vec![CLUSTER])],
         Kind::Feature(feature) => vec![put(Key::new(FEATURE).rest(&feature.name))],
@@ -193,6 +132,62 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
         Kind::Offset(offset) => vec![put(offset_key(&offset.group_id, &offset.topic, offset.partition))],
         Kind::OffsetRemoved(removed) => {
             vec![Op::Delete { key: offset_key(&removed.group_id, &removed.topic, removed.partition) }]
+        }
+        Kind::Streams(record) => {
+            let key = |part| Key::new(STREAMS_GROUP).text(&record.group_id).raw(&[part]);
+            vec![match record.part.as_ref().ok_or(ReplayError::UnknownKind)? {
+                Part::Header(_) => put(key(0).end()),
+                Part::Topology(_) => put(key(1).end()),
+                Part::Member(change) if change.member.is_some() => put(key(2).rest(&change.member_id)),
+                Part::Member(change) => Op::Delete { key: key(2).rest(&change.member_id) },
+                Part::Removed(_) => Op::DeleteRange { from: key(0).end(), to: key(3).end() },
+            }]
+        }
+        Kind::AutomaticPlans(_) => vec![put(vec![AUTOMATIC_PLANS])],
+        // Within the topic's range of partition keys, so that it is removed with the topic.
+        Kind::BucketHead(head) => {
+            vec![put(Key::new(PARTITION).raw(&head.topic_id).int(head.partition).rest("head"))]
+        }
+        Kind::Link(record) => {
+            let key = Key::new(LINK).raw(&record.link_id).end();
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::LinkedTopic(record) => {
+            let key = Key::new(LINKED_TOPIC).raw(&record.link_id).rest(&record.name);
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::LinkedPartition(record) => {
+            let key = Key::new(LINKED_PARTITION).raw(&record.topic_id).int(record.partition).end();
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::LinkedGroup(record) => {
+            let key = Key::new(LINKED_GROUP).raw(&record.link_id).rest(&record.group_id);
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::LinkedItem(record) => {
+            let key = Key::new(LINKED_ITEM).raw(&record.link_id).raw(&record.item_key()).end();
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::SchemaEntry(entry) => {
+            let (key, is_kept) = match entry.kind.as_ref().ok_or(ReplayError::UnknownKind)? {
+                // The digest of a removed schema takes its place.
+                schema_entry::Kind::Schema(one) => (Key::new(SCHEMA).int(one.id).end(), !one.digest.is_empty()),
+                schema_entry::Kind::Version(one) => {
+                    (Key::new(SCHEMA_VERSION).text(&one.subject).int(one.version).end(), !entry.is_removed)
+                }
+                schema_entry::Kind::Settings(one) => (Key::new(SCHEMA_SETTINGS).rest(&one.subject), !entry.is_removed),
+            };
+            vec![if is_kept { put(key) } else { Op::Delete { key } }]
+        }
+        Kind::SchemaHead(_) => vec![put(vec![SCHEMA_HEAD])],
+        Kind::Bucket(_) => vec![put(vec![BUCKET])],
+        Kind::BucketTopic(record) => {
+            let key = Key::new(BUCKET_TOPIC).raw(&record.topic_id).end();
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::DeletedTopic(record) => {
+            let key = Key::new(DELETED_TOPIC).raw(&record.index.to_be_bytes()).raw(&record.topic_id).end();
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
         }
     })
 }

@@ -1,19 +1,22 @@
 //! Elections that somebody asks for: of preferred leaders, and of whoever is left (KIP-460).
 
 use thalweg_model::{ErrorCode, TopicId};
+use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::elect_leaders_request::Election;
-use thalweg_proto::v1::{ElectLeadersRequest, ElectedPartition, KafkaError, Record};
+use thalweg_proto::v1::{ElectLeadersRequest, ElectedPartition, KafkaError};
 
 use super::brokers::rules;
+pub use super::compat::leaders::elect;
 use super::context::Context;
 use super::election::Partition;
+use super::outcome::Outcome;
 use super::replicas::election_records;
 use super::state::State;
-use super::{Outcome, error, features, ok, resources};
+use super::{error, features, ok, resources};
 
 /// Elects in each named partition, or in every one; of "every one" those are left out that need no
 /// election, as Kafka does.
-pub fn elect(state: &State, context: &Context, request: &ElectLeadersRequest) -> (Outcome, Vec<Record>) {
+pub(crate) fn elect_leaders(state: &State, context: &Context, request: &ElectLeadersRequest) -> (Outcome, Vec<Record>) {
     let Ok(election) = Election::try_from(request.election) else {
         let message = format!("there is no election of kind {}", request.election);
         return (Outcome::Refused(error(ErrorCode::InvalidRequest, message)), Vec::new());

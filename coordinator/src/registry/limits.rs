@@ -11,16 +11,16 @@ use std::collections::BTreeMap;
 use prost::Message;
 use thalweg_model::limits::{CHANGES_MAX, STRING_BYTES_MAX};
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::extension::ExtendedCommand;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{
     AlterConfigs, ConfigResource, ConsumerHeartbeat, GroupCommit, GrowTopic, JoinRequest, KafkaError, NewTopic,
     RegisterBrokerRequest, StreamsHeartbeat,
 };
 
 use super::brokers::is_same_storage;
+use super::outcome::Outcome;
 use super::state::State;
-use super::{Outcome, configs, error, security};
+use super::{configs, error, security};
 
 type Checked = Result<(), KafkaError>;
 
@@ -43,21 +43,6 @@ pub(crate) fn check(kind: &Kind) -> Checked {
 }
 
 fn check_sizes(kind: &Kind) -> Checked {
-    if let Some(extended) = ExtendedCommand::of(kind) {
-        return match extended {
-            // The session checks it with `check_streams`.
-            ExtendedCommand::ChangeStreamsGroup(_) => Ok(()),
-            ExtendedCommand::StartAutomaticPlan(plan) => check_bytes(&plan, ADMIN_BYTES_MAX),
-            ExtendedCommand::CommitHeads(request) => check_count(request.changes.len(), PARTITIONS_MAX, "changes"),
-            ExtendedCommand::ForgetTopics(emptied) => check_count(emptied.topic_ids.len(), PARTITIONS_MAX, "topics"),
-            ExtendedCommand::ChangeLink(change) => links::check(&change),
-            ExtendedCommand::ChangeSchemas(change) => schemas::check(&change),
-            // These store no new names.
-            ExtendedCommand::ExpireShareGroups(_)
-            | ExtendedCommand::ReportDrained(_)
-            | ExtendedCommand::ClaimBucket(_) => Ok(()),
-        };
-    }
     match kind {
         Kind::CreateTopics(command) => {
             check_admin(command, command.topics.len(), "topics")?;
@@ -85,6 +70,17 @@ fn check_sizes(kind: &Kind) -> Checked {
         Kind::AdmitNode(command) => check_bytes(command, SMALL_BYTES_MAX),
         Kind::OfferCoordinator(command) => check_bytes(command, SMALL_BYTES_MAX),
         Kind::RevokeCertificates(command) => check_bytes(command, SMALL_BYTES_MAX),
+        // The session checks it with `check_streams`.
+        Kind::ChangeStreamsGroup(_) => Ok(()),
+        Kind::StartAutomaticPlan(plan) => check_bytes(plan, ADMIN_BYTES_MAX),
+        Kind::CommitHeads(request) => check_count(request.changes.len(), PARTITIONS_MAX, "changes"),
+        Kind::ForgetTopics(emptied) => check_count(emptied.topic_ids.len(), PARTITIONS_MAX, "topics"),
+        Kind::ChangeLink(change) => links::check(change),
+        Kind::ChangeSchemas(change) => schemas::check(change),
+        // These store no new names.
+        Kind::ExpireShareGroups(_)
+        | Kind::ReportDrained(_)
+        | Kind::ClaimBucket(_) => Ok(()),
         // The session checks these with `check_join`, `check_consumer` and `check_commit`.
         Kind::SaveGeneration(_)
         | Kind::SaveAssignment(_)

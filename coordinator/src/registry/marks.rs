@@ -1,14 +1,17 @@
 //! What operators say of brokers: cordoned, draining, gone.
 
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{BrokerRecord, BrokerRemoved, MarkBroker, Record, UnregisterBroker};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{BrokerRecord, BrokerRemoved, MarkBroker, UnregisterBroker};
 
+pub use super::compat::marks::{mark, unregister};
+use super::outcome::Outcome;
 use super::state::State;
-use super::{Outcome, error, features, tokens};
+use super::{error, features, tokens};
 
 /// Says that a broker is given no replicas, or is to hold nothing, or may again.
-pub fn mark(state: &State, command: &MarkBroker) -> (Outcome, Vec<Record>) {
+pub(crate) fn mark_broker(state: &State, command: &MarkBroker) -> (Outcome, Vec<Record>) {
     let id = NodeId(command.broker_id);
     let Some(stored) = state.broker(id) else { return (unknown(id), Vec::new()) };
     let is_last = || !state.brokers().any(|(other, _)| other != id && state.takes_replicas(other));
@@ -29,7 +32,7 @@ pub fn mark(state: &State, command: &MarkBroker) -> (Outcome, Vec<Record>) {
 }
 
 /// Forgets a broker that is gone for good (KIP-500, API 64).
-pub fn unregister(state: &State, command: &UnregisterBroker) -> (Outcome, Vec<Record>) {
+pub(crate) fn unregister_broker(state: &State, command: &UnregisterBroker) -> (Outcome, Vec<Record>) {
     let id = NodeId(command.broker_id);
     let Some(stored) = state.broker(id) else { return (unknown(id), Vec::new()) };
     let held = state.replica_count(id);

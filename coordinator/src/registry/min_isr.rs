@@ -5,14 +5,16 @@
 //! number is a matter of the registries alone, and a change of it changes the partitions in the same entry (KIP-966).
 
 use thalweg_model::{ErrorCode, TopicId};
+use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::{KafkaError, NewTopic, Record};
+use thalweg_proto::v1::{KafkaError, NewTopic};
 
+pub use super::compat::min_isr::consequences;
 use super::configs::Changed;
 use super::context::Context;
 use super::election::Rules;
 use super::error;
-use super::state::{State, partition_record};
+use super::state::{State, record_of_partition};
 
 /// Its key, on topics and on all brokers; never on one broker.
 pub const MIN_ISR: &str = "min.insync.replicas";
@@ -51,8 +53,8 @@ pub fn check(min_isr: i32, factor: usize) -> Result<(), KafkaError> {
 }
 
 /// What becomes of partitions once these configurations are set: whoever is eligible only under the old number leaves.
-pub fn consequences(state: &State, context: &Context, configs: &[Record]) -> Vec<Record> {
-    let changed = Changed::new(state, configs);
+pub(crate) fn config_consequences(state: &State, context: &Context, configs: &[Record]) -> Vec<Record> {
+    let changed = Changed::by(state, configs);
     if !changed.concerns(MIN_ISR) {
         return Vec::new();
     }
@@ -69,7 +71,7 @@ pub fn consequences(state: &State, context: &Context, configs: &[Record]) -> Vec
             if let Ok(next) = partition.change(&partition.isr, rules)
                 && next != *partition
             {
-                records.push(partition_record(topic.id, index, &next));
+                records.push(record_of_partition(topic.id, index, &next));
             }
         }
     }

@@ -3,16 +3,19 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::NodeId;
-use thalweg_proto::v1::{Record, TakeOffline};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::v1::TakeOffline;
 
 use super::brokers::{changed, rules};
+pub use super::compat::offline::take;
 use super::context::Context;
 use super::election::without;
+use super::error;
+use super::outcome::Outcome;
 use super::state::{State, topic_id};
-use super::{Outcome, error};
 
 /// The replicas named, or all of the broker's, leave ISR and ELR; what is left of their logs is in doubt.
-pub fn take(state: &State, context: &Context, command: &TakeOffline) -> (Outcome, Vec<Record>) {
+pub(crate) fn take_offline(state: &State, context: &Context, command: &TakeOffline) -> (Outcome, Vec<Record>) {
     let id = NodeId(command.broker_id);
     if state.broker(id).is_none_or(|broker| broker.epoch != command.broker_epoch) {
         let refused = error(thalweg_model::ErrorCode::StaleBrokerEpoch, format!("broker {id} has registered anew"));
@@ -36,5 +39,5 @@ pub fn take(state: &State, context: &Context, command: &TakeOffline) -> (Outcome
 
 /// Whether there is anything left to take from the broker.
 pub fn has_any(state: &State, context: &Context, command: &TakeOffline) -> bool {
-    !take(state, context, command).1.is_empty()
+    !take_offline(state, context, command).1.is_empty()
 }

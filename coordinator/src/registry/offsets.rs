@@ -3,20 +3,23 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, mutant};
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{
     DeleteOffsets, DeleteOffsetsResponse, DeletedOffset, ExpireOffsets, ExpireUnsubscribed, GroupCommit,
-    GroupCommitResult, GroupRecord, KafkaError, OffsetRecord, OffsetRemoved, Record,
+    GroupCommitResult, GroupRecord, KafkaError, OffsetRecord, OffsetRemoved,
 };
 
+pub use super::compat::offsets::{commit, delete, expire, removals};
 use super::context::Context;
-use super::groups::{find_member, group_record, removed};
+use super::groups::{find_member, group_removal, record_of_group};
+use super::outcome::Outcome;
 use super::state::{CommittedOffset, State, id_bytes};
-use super::{Outcome, consumers, error, ok};
+use super::{consumers, error, ok};
 
 /// Commits offsets of one group. The member and its generation must be the stored ones; without a member, the group must
 /// be empty or new.
-pub fn commit(state: &State, context: &Context, commit: &GroupCommit) -> (Outcome, Vec<Record>) {
+pub(crate) fn commit_offsets(state: &State, context: &Context, commit: &GroupCommit) -> (Outcome, Vec<Record>) {
     if let Err(refused) = check_committer(state, commit) {
         let errors = commit.offsets.iter().map(|_| refused.clone()).collect();
         return (Outcome::Committed(GroupCommitResult { errors }), Vec::new());
@@ -64,13 +67,13 @@ pub(super) fn commit_records(
             changed_at_ms: context.time.0,
             ..GroupRecord::default()
         };
-        records.insert(0, group_record(group));
+        records.insert(0, record_of_group(group));
     }
     (GroupCommitResult { errors }, records)
 }
 
 /// Deletes single offsets of a group.
-pub fn delete(state: &State, command: &DeleteOffsets) -> (Outcome, Vec<Record>) {
+pub(crate) fn delete_offsets(state: &State, command: &DeleteOffsets) -> (Outcome, Vec<Record>) {
     if state.group(&command.group_id).is_none() {
         let refused = error(ErrorCode::GroupIdNotFound, format!("there is no group '{}'", command.group_id));
         return (
@@ -101,7 +104,7 @@ pub fn delete(state: &State, command: &DeleteOffsets) -> (Outcome, Vec<Record>) 
 
 /// Removes what groups without members have kept for longer than `retention_ms`, and such groups that keep nothing
 /// (KIP-211). A group that only commits, without ever having had members, keeps each offset from its commit on.
-pub fn expire(state: &State, context: &Context, command: &ExpireOffsets) -> (Outcome, Vec<Record>) {
+pub(crate) fn expire_offsets(state: &State, context: &Context, command: &ExpireOffsets) -> (Outcome, Vec<Record>) {
     let mut records = Vec::new();
     let staged = state.transactions().staged();
     let has_members = |id: &str| state.consumers.has_members(id) || state.streams.has_members(id);
@@ -129,7 +132,7 @@ pub fn expire(state: &State, context: &Context, command: &ExpireOffsets) -> (Out
         if kept == 0 && is_old(group.changed_at_ms) && !staged.has_group(group_id) {
             records.extend(state.consumers.removals(group_id));
             records.extend(state.streams.removal(group_id));
-            records.push(removed(group_id));
+            records.push(group_removal(group_id));
         }
     }
     (Outcome::Done, records)
@@ -167,7 +170,7 @@ pub(super) fn has_topic(state: &State, offset: &OffsetRecord) -> bool {
 }
 
 /// The removal of every offset of a group.
-pub fn removals(state: &State, group_id: &str) -> Vec<Record> {
+pub(crate) fn offset_removals(state: &State, group_id: &str) -> Vec<Record> {
     let topics = state.offsets_of(group_id).into_iter().flatten();
     topics
         .flat_map(|(topic, partitions)| partitions.keys().map(|partition| removal(group_id, topic, *partition)))

@@ -5,20 +5,22 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::elect_leaders_request::Election;
-use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{AutomaticPlan, StartAutomaticPlan};
-use thalweg_proto::v1::{EndPlan, KafkaError, PlanRecord, PlanRemoved, PlanStep, Reassignment, Record, StartPlan};
+use thalweg_proto::v1::{EndPlan, KafkaError, PlanRecord, PlanRemoved, PlanStep, Reassignment, StartPlan};
 use thalweg_proto::{AUTO_REBALANCE_KEY, LEVEL_OF_AUTO_REBALANCE};
 
+pub use super::compat::plans::{end, start};
 use super::context::Context;
 use super::election::Partition;
 use super::leaders;
+use super::outcome::Outcome;
 use super::reassignment;
-use super::state::{State, partition_record, topic_id};
-use super::{Outcome, error, features, topic_values};
+use super::state::{State, record_of_partition, topic_id};
+use super::{error, features, topic_values};
 
 /// How far one step has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +34,7 @@ pub enum Progress {
 }
 
 /// Takes a plan on, if the cluster is still the one that it was made for.
-pub fn start(state: &State, context: &Context, command: &StartPlan) -> (Outcome, Vec<Record>) {
+pub(crate) fn start_plan(state: &State, context: &Context, command: &StartPlan) -> (Outcome, Vec<Record>) {
     let refuse = |code, message: String| (Outcome::Refused(error(code, message)), Vec::new());
     if let Some(plan) = state.plan() {
         let message = format!(
@@ -56,7 +58,7 @@ pub fn start(state: &State, context: &Context, command: &StartPlan) -> (Outcome,
     (Outcome::Done, vec![Record { kind: Some(Kind::Plan(plan)) }])
 }
 
-/// As [`start`], and records the cause.
+/// As [`start_plan`], and records the cause.
 pub(super) fn start_automatic(state: &State, context: &Context, command: StartAutomaticPlan) -> (Outcome, Vec<Record>) {
     if !is_automatic_on(state) {
         return (
@@ -71,12 +73,12 @@ pub(super) fn start_automatic(state: &State, context: &Context, command: StartAu
         move_count: command.steps.len() as u64,
         bytes: command.steps.iter().map(|step| step.bytes).fold(0, u64::saturating_add),
     };
-    let (outcome, mut records) = start(state, context, &StartPlan { steps: command.steps });
+    let (outcome, mut records) = start_plan(state, context, &StartPlan { steps: command.steps });
     if !records.is_empty() {
         let mut history = state.automatic_plans.as_ref().clone();
         history.plans.drain(..history.plans.len().saturating_sub(AUTOMATIC_PLANS_MAX - 1));
         history.plans.push(entry);
-        records.push(Record { kind: Some(ExtendedRecord::AutomaticPlans(history).into_kind()) });
+        records.push(Record { kind: Some(Kind::AutomaticPlans(history)) });
     }
     (outcome, records)
 }
@@ -104,7 +106,7 @@ fn has_automatic(state: &State) -> bool {
 }
 
 /// Ends a plan. Its partitions get their preferred leaders; or, cancelled, its moves under way are called off.
-pub fn end(state: &State, context: &Context, command: &EndPlan) -> (Outcome, Vec<Record>) {
+pub(crate) fn end_plan(state: &State, context: &Context, command: &EndPlan) -> (Outcome, Vec<Record>) {
     let Some(plan) = state.plan().filter(|plan| command.id == 0 || plan.id == command.id) else {
         let message = "there is no plan under way".to_owned();
         return (Outcome::Refused(error(ErrorCode::NoReassignmentInProgress, message)), Vec::new());
@@ -120,7 +122,7 @@ pub fn end(state: &State, context: &Context, command: &EndPlan) -> (Outcome, Vec
             Progress::Done => leaders::decide(state, context, Election::Preferred, topic, partition).ok(),
             Progress::Moving | Progress::Waiting | Progress::Overtaken => None,
         };
-        records.extend(next.map(|next| partition_record(topic, step.partition, &next)));
+        records.extend(next.map(|next| record_of_partition(topic, step.partition, &next)));
     }
     (Outcome::Done, records)
 }

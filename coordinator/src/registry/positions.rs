@@ -54,8 +54,9 @@ fn positions(
 
 #[cfg(test)]
 mod tests {
-    use thalweg_proto::v1::record::Kind;
-    use thalweg_proto::v1::{OffsetRecord, Record, ShareKey, SharePartitionRecord, TopicRecord};
+    use thalweg_proto::metadata::Record;
+    use thalweg_proto::metadata::record::Kind;
+    use thalweg_proto::v1::{OffsetRecord, ShareKey, SharePartitionRecord, TopicRecord};
 
     use super::*;
     use crate::registry::election::Partition;
@@ -82,7 +83,7 @@ mod tests {
         let key = Some(ShareKey { group_id: "queue".into(), topic_id, partition: 1 });
         kinds.push(Kind::SharePartition(SharePartitionRecord { key, ..Default::default() }));
         let mut state = State::default();
-        kinds.into_iter().for_each(|kind| state.replay(&Record { kind: Some(kind) }).unwrap());
+        kinds.into_iter().for_each(|kind| state.replay_record(&Record { kind: Some(kind) }).unwrap());
 
         let row = |group: &str, partitions: &[i32]| GroupPositions {
             group_id: group.into(),

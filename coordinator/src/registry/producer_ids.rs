@@ -2,15 +2,18 @@
 
 use sha2::{Digest, Sha256};
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{AllocateProducerIds, AllocateProducerIdsResponse, KafkaError, ProducerIdsRecord, Record};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{AllocateProducerIds, AllocateProducerIdsResponse, KafkaError, ProducerIdsRecord};
 use thalweg_proto::{LEVEL_OF_OWN_PRODUCER_IDS, OWN_PRODUCER_ID_MIN};
 
+pub use super::compat::producer_ids::allocate;
+use super::outcome::Outcome;
 use super::state::State;
-use super::{Outcome, error, ok};
+use super::{error, ok};
 
 /// The next block, to a broker in its current life.
-pub fn allocate(state: &State, request: &AllocateProducerIds) -> (Outcome, Vec<Record>) {
+pub(crate) fn allocate_producer_ids(state: &State, request: &AllocateProducerIds) -> (Outcome, Vec<Record>) {
     match next(state, request) {
         Ok((first, next)) => {
             let record = ProducerIdsRecord { next_producer_id: next };

@@ -9,22 +9,29 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, NodeId, TopicId, mutant};
-use thalweg_proto::v1::{AlterReassignmentsRequest, KafkaError, ReassignedPartition, Reassignment, Record};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::v1::{AlterReassignmentsRequest, KafkaError, ReassignedPartition, Reassignment};
 
+pub use super::compat::reassignment::alter;
 use super::context::Context;
 use super::election::{Partition, Rules, apart};
-use super::state::{State, partition_record};
-use super::{Outcome, error, min_isr, ok};
+use super::outcome::Outcome;
+use super::state::{State, record_of_partition};
+use super::{error, min_isr, ok};
 
 /// Decides on each partition by itself; the order of the answers is that of the request.
-pub fn alter(state: &State, context: &Context, request: &AlterReassignmentsRequest) -> (Outcome, Vec<Record>) {
+pub(crate) fn alter_reassignments(
+    state: &State,
+    context: &Context,
+    request: &AlterReassignmentsRequest,
+) -> (Outcome, Vec<Record>) {
     let mut records = Vec::new();
     let mut seen = BTreeSet::new();
     let results = request.partitions.iter().map(|wanted| {
         let is_first = seen.insert((&wanted.topic, wanted.partition));
         let error = match decide(state, context, wanted, is_first, request.fixed_replication_factor) {
             Ok((topic, Some(next))) => {
-                records.push(partition_record(topic, wanted.partition, &next));
+                records.push(record_of_partition(topic, wanted.partition, &next));
                 ok()
             }
             Ok((_, None)) => ok(),

@@ -11,12 +11,11 @@ mod tests;
 pub(super) mod vacancies;
 
 use thalweg_model::{NodeId, Timestamp};
-use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{
     BrokerRecord, BucketHead, BucketRecord, ConsumerGroupRecord, FeatureRecord, GroupRecord, LinkRecord, NodeIdsRecord,
-    OffsetRecord, PartitionRecord, ProducerIdsRecord, Record, RecoveryRecord, RegisterBrokerRequest,
-    SharePartitionRecord,
+    OffsetRecord, PartitionRecord, ProducerIdsRecord, RecoveryRecord, RegisterBrokerRequest, SharePartitionRecord,
 };
 
 use super::state::State;
@@ -52,7 +51,7 @@ pub fn plan(state: &State, source: Source, now: Timestamp, absent_brokers: &[i32
 
 /// The records of the recovered registries. A later record replaces an earlier one with the same key.
 pub fn records(state: &State, recovery: &RecoveryRecord, now: Timestamp) -> impl Iterator<Item = Record> {
-    let kept = state.records().filter_map(move |record| reset(record.kind?, state, recovery, now));
+    let kept = state.all_records().filter_map(move |record| reset(record.kind?, state, recovery, now));
     let ids = tokens::next_ids(state);
     let level = state.feature_level(features::VERSION).max(features::LEVEL_OF_RECOVERY);
     let added = [
@@ -98,33 +97,6 @@ pub(super) fn unled(partition: PartitionRecord, epoch_floor: i32) -> PartitionRe
 
 fn reset(kind: Kind, source: &State, recovery: &RecoveryRecord, now: Timestamp) -> Option<Kind> {
     let epoch_floor = recovery.epoch_floor;
-    if let Some(extended) = ExtendedRecord::of(&kind) {
-        return match extended {
-            ExtendedRecord::Streams(record) => super::streams::recovered(record, epoch_floor),
-            ExtendedRecord::AutomaticPlans(_) => None,
-            // The bucket may hold later commits. A read-only cluster verifies no head, so it keeps trusting its own.
-            ExtendedRecord::BucketHead(head) => {
-                let is_unverified = head.is_unverified || !source.tiering.bucket.is_read_only;
-                Some(ExtendedRecord::BucketHead(BucketHead { is_unverified, ..head }).into_kind())
-            }
-            ExtendedRecord::Bucket(bucket) => {
-                Some(ExtendedRecord::Bucket(BucketRecord { owner: 0, life: recovery.index, ..bucket }).into_kind())
-            }
-            // Topics may have been promoted since, and groups may have moved here.
-            ExtendedRecord::Link(link) => {
-                Some(ExtendedRecord::Link(LinkRecord { is_paused: true, ..link }).into_kind())
-            }
-            ExtendedRecord::LinkedTopic(_)
-            | ExtendedRecord::LinkedPartition(_)
-            | ExtendedRecord::LinkedGroup(_)
-            | ExtendedRecord::LinkedItem(_) => Some(kind),
-            ExtendedRecord::BucketTopic(_) | ExtendedRecord::SchemaEntry(_) | ExtendedRecord::SchemaHead(_) => {
-                Some(kind)
-            }
-            // The logs that a broker still has of such a topic may be what the operator wants back.
-            ExtendedRecord::DeletedTopic(_) => None,
-        };
-    }
     match kind {
         // No process has epoch 0, so every heartbeat from before is refused. The broker may run another version by now.
         Kind::Broker(broker) => {
@@ -179,6 +151,20 @@ fn reset(kind: Kind, source: &State, recovery: &RecoveryRecord, now: Timestamp) 
         | Kind::OffsetRemoved(_)
         | Kind::PlanRemoved(_)
         | Kind::TokenRemoved(_) => Some(kind),
+        Kind::Streams(record) => super::streams::recovered(record, epoch_floor),
+        Kind::AutomaticPlans(_) => None,
+        // The bucket may hold later commits. A read-only cluster verifies no head, so it keeps trusting its own.
+        Kind::BucketHead(head) => {
+            let is_unverified = head.is_unverified || !source.tiering.bucket.is_read_only;
+            Some(Kind::BucketHead(BucketHead { is_unverified, ..head }))
+        }
+        Kind::Bucket(bucket) => Some(Kind::Bucket(BucketRecord { owner: 0, life: recovery.index, ..bucket })),
+        // Topics may have been promoted since, and groups may have moved here.
+        Kind::Link(link) => Some(Kind::Link(LinkRecord { is_paused: true, ..link })),
+        Kind::LinkedTopic(_) | Kind::LinkedPartition(_) | Kind::LinkedGroup(_) | Kind::LinkedItem(_) => Some(kind),
+        Kind::BucketTopic(_) | Kind::SchemaEntry(_) | Kind::SchemaHead(_) => Some(kind),
+        // The logs that a broker still has of such a topic may be what the operator wants back.
+        Kind::DeletedTopic(_) => None,
     }
 }
 

@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
 use thalweg_proto::LEVEL_OF_REPAIR;
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{AcceptedLossRecord, ElectReplicaRequest, Record, WithdrawReplicasRequest, WithdrawnReplica};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{AcceptedLossRecord, ElectReplicaRequest, WithdrawReplicasRequest, WithdrawnReplica};
 
 use super::brokers::rules;
 use super::context::Context;
 use super::election::{Partition, Rules};
-use super::state::{State, id_bytes, partition_record, topic_id};
-use super::{Outcome, error, features};
+use super::outcome::Outcome;
+use super::state::{State, id_bytes, record_of_partition, topic_id};
+use super::{error, features};
 
 /// Entries that are out of date are skipped; the broker sees the result in the feed.
 pub(super) fn withdraw(state: &State, context: &Context, request: &WithdrawReplicasRequest) -> (Outcome, Vec<Record>) {
@@ -25,7 +27,7 @@ pub(super) fn withdraw(state: &State, context: &Context, request: &WithdrawRepli
         let topic = topic_id(&replica.topic_id).ok().filter(|topic| seen.insert((*topic, replica.partition)))?;
         let partition = state.partition(topic, replica.partition)?;
         let next = withdrawn(partition, id, replica, rules(state, context, topic, partition, &is_eligible))?;
-        Some(partition_record(topic, replica.partition, &next))
+        Some(record_of_partition(topic, replica.partition, &next))
     });
     (Outcome::Done, records.collect())
 }
@@ -70,7 +72,7 @@ pub(super) fn elect(state: &State, context: &Context, request: &ElectReplicaRequ
 
 /// The records of a requested election. An unclean one is remembered: it lets followers truncate committed records.
 pub(super) fn election_records(state: &State, topic: TopicId, index: i32, elected: &Partition) -> Vec<Record> {
-    let mut records = vec![partition_record(topic, index, elected)];
+    let mut records = vec![record_of_partition(topic, index, elected)];
     if elected.recovering && state.feature_level(features::VERSION) >= LEVEL_OF_REPAIR {
         records.push(loss_record(topic, index, elected));
     }
@@ -117,8 +119,8 @@ mod tests {
     fn only_a_partition_with_an_absent_replica_may_have_an_unrecorded_loss() {
         let (mut state, topic) = (State::default(), TopicId([1; 16]));
         let short = Partition { isr: ids([1]), ..Partition::new(ids([1, 2])) };
-        state.replay(&partition_record(topic, 0, &Partition::new(ids([1, 2])))).unwrap();
-        state.replay(&partition_record(topic, 1, &short)).unwrap();
+        state.replay_record(&record_of_partition(topic, 0, &Partition::new(ids([1, 2])))).unwrap();
+        state.replay_record(&record_of_partition(topic, 1, &short)).unwrap();
         assert_eq!(unrecorded_losses(&state).collect::<Vec<_>>(), [loss_record(topic, 1, &short)]);
     }
 

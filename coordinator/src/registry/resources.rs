@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{ErrorCode, NodeId, TopicId};
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{BrokerRecord, BrokerResources, KafkaError, Record, ReportResources};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{BrokerRecord, BrokerResources, KafkaError, ReportResources};
 
 use super::brokers::{changed, rules};
 use super::context::Context;
 use super::election::{Partition, Rules, without};
+use super::outcome::Outcome;
 use super::state::{State, topic_id};
-use super::{Outcome, error, features};
+use super::{error, features};
 
 /// Stores a broker's report. During a shortage its leaderships move to in-sync replicas that have room, and its stalled
 /// followers leave the ISR. A partition that has no such replica keeps its leader, which still serves reads.

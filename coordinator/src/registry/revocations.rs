@@ -2,14 +2,16 @@
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::LEVEL_OF_NODE_IDENTITY;
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::revoke_certificates::Holder;
-use thalweg_proto::v1::{Record, RevocationRecord, RevokeCertificates, UnregisterBroker};
+use thalweg_proto::v1::{RevocationRecord, RevokeCertificates, UnregisterBroker};
 use thalweg_security::subject::{ADMIN_NAME_RULE, Role, is_admin_name};
 
 use super::context::Context;
+use super::outcome::Outcome;
 use super::state::State;
-use super::{Outcome, error, features, marks};
+use super::{error, features, marks};
 
 pub fn revoke(state: &State, context: &Context, command: &RevokeCertificates) -> (Outcome, Vec<Record>) {
     let refuse = |message: &str| (Outcome::Refused(error(ErrorCode::InvalidRequest, message)), Vec::new());
@@ -26,7 +28,7 @@ pub fn revoke(state: &State, context: &Context, command: &RevokeCertificates) ->
 
 /// Removes a broker and revokes its certificates.
 pub fn unregister(state: &State, context: &Context, command: &UnregisterBroker) -> (Outcome, Vec<Record>) {
-    let (outcome, mut records) = marks::unregister(state, command);
+    let (outcome, mut records) = marks::unregister_broker(state, command);
     if outcome == Outcome::Done && is_supported(state) {
         records.push(record(state, &Role::Broker(command.broker_id), context.time.0));
     }

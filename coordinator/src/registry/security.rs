@@ -5,16 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::{Acl, AclFilter, Operation, PatternFilter, PatternType};
 use thalweg_proto::SECURITY_CHANGES_MAX;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::alter_security_request::Change;
-use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    self, AclRecord, AlterSecurityRequest, AlterUsers, DecoyKeyRecord, KafkaError, Record, ScramCredentialRecord,
+    self, AclRecord, AlterSecurityRequest, AlterUsers, DecoyKeyRecord, KafkaError, ScramCredentialRecord,
     SecurityResult,
 };
 
+use super::outcome::Outcome;
 use super::quotas::Quotas;
 use super::state::ReplayError;
-use super::{Outcome, error, limits};
+use super::{error, limits};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Security {

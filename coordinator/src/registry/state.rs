@@ -13,18 +13,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_model::{NodeId, TopicId};
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    BrokerRecord, ConfigRecord, CoordinatorRecord, GroupRecord, NodeIdsRecord, PartitionRecord, PlanRecord, Record,
+    BrokerRecord, ConfigRecord, CoordinatorRecord, GroupRecord, NodeIdsRecord, PartitionRecord, PlanRecord,
     RecoveryRecord, TokenRecord, TopicRecord,
 };
 
 use self::offsets::OffsetTable;
 use self::partitions::PartitionTable;
-pub use self::records::is_fed;
+#[doc(hidden)]
+pub use self::records::is_for_brokers;
 use self::topics::TopicTable;
+pub use super::compat::state::{is_fed, partition_record};
 use super::consumers::ConsumerGroups;
 use super::deleted_topics::DeletedTopics;
 use super::election::Partition;
@@ -38,7 +40,7 @@ use super::tiering::table::TierTable;
 use super::transactions::Transactions;
 use super::usage::Usage;
 
-/// The registries. Only [`State::replay`] changes them, so records are all that a copy needs.
+/// The registries. Only [`State::replay_record`] changes them, so records are all that a copy needs.
 ///
 /// The cost of a clone does not depend on the size of the cluster. Long queries read a clone, so that no change waits for them.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -235,34 +237,9 @@ impl State {
     ///
     /// # Errors
     /// A record that no version of this program wrote: the store is damaged, or newer than the program.
-    pub fn replay(&mut self, record: &Record) -> Result<(), ReplayError> {
+    #[doc(hidden)]
+    pub fn replay_record(&mut self, record: &Record) -> Result<(), ReplayError> {
         let kind = record.kind.as_ref().ok_or(ReplayError::UnknownKind)?;
-        if let Some(extended) = ExtendedRecord::of(kind) {
-            return match extended {
-                ExtendedRecord::Streams(record) => self.streams.replay(record),
-                ExtendedRecord::AutomaticPlans(plans) => {
-                    self.automatic_plans = Arc::new(plans);
-                    Ok(())
-                }
-                ExtendedRecord::BucketHead(head) => self.tiering.replay_head(head),
-                ExtendedRecord::Bucket(bucket) => {
-                    self.tiering.bucket = bucket;
-                    Ok(())
-                }
-                ExtendedRecord::Link(record) => self.links.replay_link(record),
-                ExtendedRecord::LinkedTopic(record) => self.links.replay_topic(record),
-                ExtendedRecord::LinkedPartition(record) => self.links.replay_partition(record),
-                ExtendedRecord::LinkedGroup(record) => self.links.replay_group(record),
-                ExtendedRecord::LinkedItem(record) => self.links.replay_item(record),
-                ExtendedRecord::SchemaEntry(entry) => self.schemas.replay(&entry),
-                ExtendedRecord::SchemaHead(head) => {
-                    self.schemas.head = Some(head);
-                    Ok(())
-                }
-                ExtendedRecord::BucketTopic(record) => self.tiering.replay_deleted_topic(record),
-                ExtendedRecord::DeletedTopic(record) => self.deleted_topics.replay(&record),
-            };
-        }
         self.usage = self.usage.with(self, kind);
         match kind {
             Kind::Cluster(cluster) => self.cluster_id = Some(cluster.cluster_id.clone()),
@@ -331,6 +308,19 @@ impl State {
             Kind::OffsetRemoved(removed) => {
                 self.offsets.remove(&removed.group_id, &removed.topic, removed.partition);
             }
+            Kind::Streams(record) => self.streams.replay(record.clone())?,
+            Kind::AutomaticPlans(plans) => self.automatic_plans = Arc::new(plans.clone()),
+            Kind::BucketHead(head) => self.tiering.replay_head(head.clone())?,
+            Kind::Bucket(bucket) => self.tiering.bucket = *bucket,
+            Kind::Link(record) => self.links.replay_link(record.clone())?,
+            Kind::LinkedTopic(record) => self.links.replay_topic(record.clone())?,
+            Kind::LinkedPartition(record) => self.links.replay_partition(record.clone())?,
+            Kind::LinkedGroup(record) => self.links.replay_group(record.clone())?,
+            Kind::LinkedItem(record) => self.links.replay_item(record.clone())?,
+            Kind::SchemaEntry(entry) => self.schemas.replay(entry)?,
+            Kind::SchemaHead(head) => self.schemas.head = Some(*head),
+            Kind::BucketTopic(record) => self.tiering.replay_deleted_topic(record.clone())?,
+            Kind::DeletedTopic(record) => self.deleted_topics.replay(record)?,
         }
         Ok(())
     }
@@ -389,7 +379,7 @@ pub fn id_bytes(id: TopicId) -> Bytes {
 }
 
 /// One partition's record as of now.
-pub fn partition_record(topic: TopicId, index: i32, partition: &Partition) -> Record {
+pub(crate) fn record_of_partition(topic: TopicId, index: i32, partition: &Partition) -> Record {
     let record: PartitionRecord = partition.to_record(&topic.0, index);
     Record { kind: Some(Kind::Partition(record)) }
 }

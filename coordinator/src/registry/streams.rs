@@ -4,19 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_model::{ErrorCode, mutant};
-use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::streams_record::Part;
 use thalweg_proto::v1::{
-    ChangeStreamsGroup, CommitOffset, FetchGroupOffsets, GroupCommit, GroupRecord, KafkaError, Record, StreamsHeader,
+    ChangeStreamsGroup, CommitOffset, FetchGroupOffsets, GroupCommit, GroupRecord, KafkaError, StreamsHeader,
     StreamsMember, StreamsMemberChange, StreamsRecord, StreamsSubtopology, StreamsTopology,
 };
 
 use super::consumers::{check_not_share, unknown_member};
 use super::context::Context;
+use super::error;
+use super::outcome::Outcome;
 use super::persistent::{Map, upsert};
 use super::state::{ReplayError, State};
-use super::{Outcome, error};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct StreamsGroups(Map<String, StoredGroup>);
@@ -209,7 +210,7 @@ fn stale_epoch(member: &StreamsMember, epoch: i32) -> KafkaError {
 }
 
 fn kind(id: &str, part: Part) -> Kind {
-    ExtendedRecord::Streams(StreamsRecord { group_id: id.to_owned(), part: Some(part) }).into_kind()
+    Kind::Streams(StreamsRecord { group_id: id.to_owned(), part: Some(part) })
 }
 
 /// The protocol type and the group type.

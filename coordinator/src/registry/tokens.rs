@@ -6,12 +6,15 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, Timestamp};
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{AdmitNode, CreateToken, NodeIdsRecord, Record, RevokeToken, TokenRecord, TokenRemoved};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{AdmitNode, CreateToken, NodeIdsRecord, RevokeToken, TokenRecord, TokenRemoved};
 
+pub use super::compat::tokens::{admit, create, revoke};
 use super::context::Context;
+use super::error;
+use super::outcome::Outcome;
 use super::state::State;
-use super::{Outcome, error};
 
 /// The numbers of a node that is let in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +26,7 @@ pub struct Admitted {
 }
 
 /// Takes a token in, and forgets those that expired long ago.
-pub fn create(state: &State, context: &Context, command: &CreateToken) -> (Outcome, Vec<Record>) {
+pub(crate) fn create_token(state: &State, context: &Context, command: &CreateToken) -> (Outcome, Vec<Record>) {
     let refuse = |message: String| (Outcome::Refused(error(ErrorCode::InvalidRequest, message)), Vec::new());
     if !(TTL_MS_MIN..=TTL_MS_MAX).contains(&command.ttl_ms) {
         return refuse("a token is good for at least a second and at most 30 days".to_owned());
@@ -50,7 +53,7 @@ pub fn create(state: &State, context: &Context, command: &CreateToken) -> (Outco
 }
 
 /// Lets nobody in with it any more; whoever is in stays.
-pub fn revoke(state: &State, command: &RevokeToken) -> (Outcome, Vec<Record>) {
+pub(crate) fn revoke_token(state: &State, command: &RevokeToken) -> (Outcome, Vec<Record>) {
     if state.token(&command.id).is_none() {
         let message = format!("there is no token {}; see `thalweg cluster token list`", command.id);
         return (Outcome::Refused(error(ErrorCode::GroupIdNotFound, message)), Vec::new());
@@ -59,7 +62,7 @@ pub fn revoke(state: &State, command: &RevokeToken) -> (Outcome, Vec<Record>) {
 }
 
 /// Gives a node that shows a token its numbers.
-pub fn admit(state: &State, context: &Context, command: &AdmitNode) -> (Outcome, Vec<Record>) {
+pub(crate) fn admit_node(state: &State, context: &Context, command: &AdmitNode) -> (Outcome, Vec<Record>) {
     let refuse =
         |message: String| (Outcome::Refused(error(ErrorCode::ClusterAuthorizationFailed, message)), Vec::new());
     if !command.broker && !command.coordinator {

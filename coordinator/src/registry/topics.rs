@@ -5,23 +5,25 @@ mod candidates;
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{ErrorCode, NodeId, TopicConfig, TopicId, TopicName};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     ConfigEntry, ConfigRecord, CreatedTopic, DeletedTopic, GrowTopic, GrownTopic, KafkaError, NewTopic, OffsetRemoved,
-    Record, ReplicaAssignment, TopicRef, TopicRemoved,
+    ReplicaAssignment, TopicRef, TopicRemoved,
 };
 
 use self::candidates::Candidates;
+pub use super::compat::topics::{create, delete, grow};
 use super::context::{Context, Seed};
 use super::election::Partition;
 use super::min_isr::{self, MIN_ISR};
 use super::resources::{self, ReplicaCounts};
-use super::state::{State, Topic, id_bytes, partition_record, topic_id};
+use super::state::{State, Topic, id_bytes, record_of_partition, topic_id};
 use super::{configs, error, features, ok, topic_values};
 
 /// Creates topics, each on its own: one that is refused does not stop the others.
-pub fn create(
+pub(crate) fn create_topics(
     state: &State,
     context: &Context,
     topics: &[NewTopic],
@@ -70,7 +72,7 @@ pub fn create(
 }
 
 /// Deletes topics with all that hangs on them: partitions, configuration, every group's offsets.
-pub fn delete(state: &State, topics: &[TopicRef]) -> (Vec<DeletedTopic>, Vec<Record>) {
+pub(crate) fn delete_topics(state: &State, topics: &[TopicRef]) -> (Vec<DeletedTopic>, Vec<Record>) {
     let found = |is_by_id: bool| -> BTreeSet<TopicId> {
         let named = topics.iter().filter(|topic| topic.name.is_empty() == is_by_id);
         named.filter_map(|topic| Some(find(state, topic).ok()?.1)).collect()
@@ -103,7 +105,7 @@ pub fn delete(state: &State, topics: &[TopicRef]) -> (Vec<DeletedTopic>, Vec<Rec
 }
 
 /// Adds partitions to topics.
-pub fn grow(
+pub(crate) fn create_partitions(
     state: &State,
     context: &Context,
     topics: &[GrowTopic],
@@ -112,7 +114,7 @@ pub fn grow(
     grow_if(state, context, topics, partitions_max, |name| super::links::check_growth(state, name))
 }
 
-/// As [`grow`], for the topics that pass `check`.
+/// As [`create_partitions`], for the topics that pass `check`.
 pub(super) fn grow_if(
     state: &State,
     context: &Context,
@@ -172,7 +174,7 @@ impl Placed {
         }
         let min_isr = min_isr::of_new_topic(state, context, topic);
         for (index, replicas) in self.replicas.iter().enumerate() {
-            records.push(partition_record(self.id, index as i32, &on_live(state, replicas, min_isr)));
+            records.push(record_of_partition(self.id, index as i32, &on_live(state, replicas, min_isr)));
         }
         records
     }
@@ -279,7 +281,7 @@ fn growth(
     };
     counts.add(state, &replicas)?;
     let partitions = replicas.iter().enumerate();
-    let record = |i, replicas: &[NodeId]| partition_record(stored.id, now + i, &on_live(state, replicas, min_isr));
+    let record = |i, replicas: &[NodeId]| record_of_partition(stored.id, now + i, &on_live(state, replicas, min_isr));
     Ok(partitions.map(|(i, replicas)| record(i as i32, replicas)).collect())
 }
 

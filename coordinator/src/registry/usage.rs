@@ -4,8 +4,8 @@
 //! little. A change that frees space always passes.
 
 use thalweg_model::ErrorCode;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{CommitOffset, GroupCommit, GroupRecord, KafkaError};
 
 use super::error;
@@ -116,7 +116,8 @@ const OFFSET_METADATA_BYTES_MAX: usize = 1 << 30;
 
 #[cfg(test)]
 mod tests {
-    use thalweg_proto::v1::{ConfigRecord, GroupRemoved, OffsetRecord, OffsetRemoved, Record};
+    use thalweg_proto::metadata::Record;
+    use thalweg_proto::v1::{ConfigRecord, GroupRemoved, OffsetRecord, OffsetRemoved};
 
     use super::*;
 
@@ -133,7 +134,7 @@ mod tests {
         };
         let mut state = State::default();
         let mut replay = |kinds: Vec<Kind>| {
-            kinds.into_iter().for_each(|kind| state.replay(&Record { kind: Some(kind) }).unwrap());
+            kinds.into_iter().for_each(|kind| state.replay_record(&Record { kind: Some(kind) }).unwrap());
             state.usage()
         };
         for value in ["first", "v"] {

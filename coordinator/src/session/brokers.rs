@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_model::{ErrorCode, MonoTime, NodeId};
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{
     BeginShutdown, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRecord, FenceBroker, Levels, MarkSynced,
     RegisterBroker, RegisterBrokerRequest, RegisterBrokerResponse, ReportResources, ReportUnreachableRequest,
@@ -15,8 +15,9 @@ use super::handover::ReachReport;
 use super::{Life, Purpose, Session, Ticket};
 use crate::registry::brokers::{is_same_storage, needs};
 use crate::registry::offline::has_any;
+use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
-use crate::registry::{Machine, Outcome, durability, error, limits, ok, resources};
+use crate::registry::{Machine, durability, error, limits, ok, resources};
 use crate::settings::CoordinatorSettings;
 
 /// One session for each broker that may lead or wants to.

@@ -2,7 +2,7 @@
 
 use thalweg_model::limits::STRING_BYTES_MAX;
 use thalweg_model::{ErrorCode, MonoTime};
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{
     CommitRequest, CommitResponse, DeleteGroup, DeleteOffsets, DeleteOffsetsRequest, DeleteOffsetsResponse,
     DeleteRequest, DeleteResponse, DeletedGroup, DeletedOffset, GroupCommit, GroupCommitResult, KafkaError,
@@ -12,8 +12,9 @@ use super::brokers::refusal;
 use super::events::{Effect, Reply};
 use super::{Purpose, Session, Ticket};
 use crate::registry::consumers::PROTOCOL_TYPE;
+use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
-use crate::registry::{Outcome, error, limits, ok};
+use crate::registry::{error, limits, ok};
 
 /// An answer whose parts come one by one.
 pub(super) struct Gathered {

@@ -7,7 +7,12 @@ use thalweg_proto::v1;
 use thalweg_proto::v1::transaction_command::Action;
 
 use super::{Life, ProposalId, Session, Ticket, events};
-use crate::registry::{Machine, Outcome};
+use crate::registry::{Machine, Outcome, features};
+
+/// A command at the level that it needs.
+pub fn command(kind: v1::command::Kind) -> v1::Command {
+    features::command(kind.into()).into()
+}
 
 impl Session {
     /// Handles one event. `machine` is the registries as applied so far.
@@ -145,7 +150,9 @@ impl From<Event> for events::Event {
             Event::Withdrawn(ticket) => Self::Withdrawn(ticket),
             Event::ConnectionLost(life) => Self::ConnectionLost(life),
             Event::ConnectionRefused(life) => Self::ConnectionRefused(life),
-            Event::Settled { proposal, outcome, feed_index } => Self::Settled { proposal, outcome, feed_index },
+            Event::Settled { proposal, outcome, feed_index } => {
+                Self::Settled { proposal, outcome: outcome.into(), feed_index }
+            }
             Event::Tick => Self::Tick,
         }
     }
@@ -190,7 +197,7 @@ impl From<events::Effect> for Effect {
         match effect {
             events::Effect::Reply(ticket, reply) => Self::Reply(ticket, reply.into()),
             events::Effect::Probe(life, endpoint) => Self::Probe(life, endpoint),
-            events::Effect::Propose(proposal, command) => Self::Propose(proposal, command),
+            events::Effect::Propose(proposal, command) => Self::Propose(proposal, command.into()),
         }
     }
 }
@@ -222,7 +229,7 @@ impl From<events::Reply> for Reply {
             events::Reply::ReportLoad => Self::ReportLoad,
             events::Reply::DescribeLevels(response) => Self::DescribeLevels(response),
             events::Reply::RaiseLevel(response) => Self::RaiseLevel(response),
-            events::Reply::Transaction(response) => Self::Transaction(response),
+            events::Reply::Transaction(response) => Self::Transaction(response.into()),
             events::Reply::PollMarkers(response) => Self::PollMarkers(response),
             events::Reply::ReportMarkers => Self::ReportMarkers,
         }

@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use thalweg_model::{ErrorCode, MonoTime, mutant};
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{
     GroupCommit, GroupMember, GroupRecord, JoinRequest, JoinResponse, KafkaError, LeaveRequest, LeaveResponse,
     MemberHeartbeat, SyncAssignment, SyncRequest, SyncResponse,
@@ -36,8 +36,9 @@ use roster::Roster;
 use super::events::Reply;
 use super::journal::Note;
 use super::{Ticket, subscription};
+use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
-use crate::registry::{Outcome, error, ok};
+use crate::registry::{error, ok};
 use crate::settings::CoordinatorSettings;
 
 /// What waits for an answer that only the group can give.

@@ -14,8 +14,9 @@ use super::group::{Cx, Group, GroupCall, GroupEffect, refused_join, refused_sync
 use super::journal::{Journals, Note};
 use super::{Purpose, Session, Ticket};
 use crate::registry::consumers::{check_not_share, unknown_member};
+use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
-use crate::registry::{Machine, Outcome, error, limits, offsets, ok};
+use crate::registry::{Machine, error, limits, offsets, ok};
 use crate::settings::CoordinatorSettings;
 
 /// Groups without members, pending members or waiting calls are not here; the registries know all of them.

@@ -3,7 +3,7 @@
 //! Carried out as a plan like any other: throttled, shown by `thalweg rebalance status`, gone on with by the next leader.
 
 use thalweg_model::MonoTime;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{PlanStep, StartPlan};
 
 use super::events::Effect;

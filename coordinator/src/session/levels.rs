@@ -1,11 +1,12 @@
 //! Which levels of thalweg.version brokers can do, as far as this leader has heard; raising the cluster's (REPLICATION R4).
 
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{BrokerLevels, NodeLevels, RaiseLevel, RaiseLevelResponse};
 
 use super::events::{Effect, Reply};
 use super::{Purpose, Session, Ticket};
-use crate::registry::{Machine, Outcome, configs, features, ok};
+use crate::registry::outcome::Outcome;
+use crate::registry::{Machine, configs, features, ok};
 
 impl Session {
     /// Of every registered broker: what its registration says, or else what it says with its heartbeats.
@@ -44,7 +45,7 @@ impl Session {
         });
         let command = RaiseLevel { level, brokers: heard.collect() };
         if validate_only {
-            let (outcome, _) = features::raise(machine.state(), &command);
+            let (outcome, _) = features::raise_level(machine.state(), &command);
             return self.level_raised(machine, ticket, level, outcome, machine.feed_index(), out);
         }
         self.propose(Purpose::RaiseLevel { ticket, level }, Kind::RaiseLevel(command), out);
@@ -53,7 +54,7 @@ impl Session {
     /// The new level may have brought a value that all nodes go by.
     pub(super) fn settle_common(&mut self, machine: &Machine, out: &mut Vec<Effect>) {
         let (min_isr, durability) = (self.settings.default_min_isr, self.settings.default_durability);
-        if let Some(change) = configs::missing_common(machine.state(), min_isr, durability) {
+        if let Some(change) = configs::set_missing_common(machine.state(), min_isr, durability) {
             self.propose(Purpose::Unwatched, change, out);
         }
     }

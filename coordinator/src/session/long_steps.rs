@@ -6,7 +6,7 @@ use thalweg_proto::v1::transaction_command::Action;
 
 use super::Session;
 use super::events::{Call, Event};
-use crate::registry::Outcome;
+use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
 
 impl Session {

@@ -38,13 +38,11 @@ use std::collections::BTreeMap;
 
 use thalweg_model::{MonoTime, NodeId, Timestamp};
 use thalweg_proto::v1;
-use thalweg_proto::v1::Command;
-use thalweg_proto::v1::command::Kind;
 
-pub use self::compat::{Call, Effect, Event, Reply};
+pub use self::compat::{Call, Effect, Event, Reply, command};
 pub(crate) use self::listing::LiveGroups;
+use crate::registry::Machine;
 use crate::registry::context::{Context, Seed};
-use crate::registry::{Machine, features};
 use crate::settings::CoordinatorSettings;
 
 /// Names one call that waits for an answer. Chosen by the caller, never twice.
@@ -182,9 +180,4 @@ impl Session {
             default_min_isr: self.settings.default_min_isr,
         }
     }
-}
-
-/// A command at the level that it needs.
-pub fn command(kind: Kind) -> Command {
-    Command { level: features::level_of(&kind), kind: Some(kind) }
 }

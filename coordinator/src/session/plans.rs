@@ -5,14 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use thalweg_model::{MonoTime, NodeId};
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{AlterReassignmentsRequest, EndPlan, PlanRecord, PlanStep, Reassignment};
 
 use super::events::Effect;
 use super::{Purpose, Session};
+use crate::registry::Machine;
+use crate::registry::outcome::Outcome;
 use crate::registry::plans::{Progress, progress, wanted};
 use crate::registry::state::State;
-use crate::registry::{Machine, Outcome};
 
 /// What this leadership knows of the plan under way.
 #[derive(Debug, Default)]

@@ -1,12 +1,14 @@
 //! One step of the session: routes each call and each outcome to its handler, and runs the timers.
 
 use thalweg_model::MonoTime;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
-use thalweg_proto::v1::command::Kind;
 
 use super::events::{Call, Effect, Event, Reply};
-use super::{LiveGroups, ProposalId, Purpose, Session, Ticket, command, group};
-use crate::registry::{Machine, Outcome};
+use super::{LiveGroups, ProposalId, Purpose, Session, Ticket, group};
+use crate::registry::Machine;
+use crate::registry::features::command;
+use crate::registry::outcome::Outcome;
 
 impl Session {
     /// Handles the events in order, and then the timers that are due. `machine` is the registries as applied so far.

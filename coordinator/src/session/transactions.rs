@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{ErrorCode, MonoTime, mutant};
 use thalweg_proto::LEVEL_OF_TRANSACTIONS;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::{
     ExpireTransactionalIds, GroupCommit, KafkaError, ReportMarkersRequest, StageOffsetsRequest, TransactionCommand,
@@ -15,9 +15,10 @@ use super::events::{Effect, Reply};
 use super::id_expiry::IdExpiry;
 use super::markers::Markers;
 use super::{Purpose, Session, Ticket};
+use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
 use crate::registry::transactions::{self, is_ending, is_open, key_of, must_wait};
-use crate::registry::{Machine, Outcome, error, features, limits};
+use crate::registry::{Machine, error, features, limits};
 
 #[derive(Default)]
 pub(super) struct TransactionSessions {

@@ -6,15 +6,16 @@ use bytes::{BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
 use prost::Message;
 use thalweg_model::Timestamp;
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{Applied, BackupHeader, BrokerRecord, ClusterRecord, Record};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{Applied, BackupHeader, BrokerRecord, ClusterRecord};
 
 use super::raft::codec::{self, invalid};
 use super::raft::snapshot::{Reader, read_frame, write_frame};
 use super::raft::state_machine::{contexts, progress_from, read_applied};
-use crate::registry::Machine;
 use crate::registry::recovery::{Source, registries};
 use crate::registry::state::State;
+use crate::registry::{Machine, features};
 use crate::store::{Space, View};
 
 /// The registries as of one entry.
@@ -68,10 +69,10 @@ impl Registries {
                 return Ok(false);
             }
             if let EntryPayload::Normal(commands) = &entry.payload {
-                let batch = commands.batch();
+                let batch = commands.decoded();
                 source.time = Some(Timestamp(batch.time_ms));
                 for (context, command) in contexts(index, batch).zip(&batch.commands).filter(|_| index == next_index) {
-                    machine.apply(&context, command).map_err(unsupported)?;
+                    machine.execute(&context, command).map_err(unsupported)?;
                 }
             }
             if index == next_index {
@@ -102,7 +103,7 @@ impl Registries {
         let mut state = State::default();
         let broker = BrokerRecord { id: broker_id, ..BrokerRecord::default() };
         for kind in [Kind::Cluster(ClusterRecord { cluster_id }), Kind::Broker(broker)] {
-            state.replay(&Record { kind: Some(kind) }).map_err(unsupported)?;
+            state.replay_record(&Record { kind: Some(kind) }).map_err(unsupported)?;
         }
         Registries::checked(state, Source::default())
     }
@@ -132,9 +133,10 @@ impl Registries {
             index: self.source.index,
             term: self.source.term,
             created_at_ms: self.source.time.map_or(0, |time| time.0),
-            record_count: self.state.records().count() as u64,
+            record_count: self.state.all_records().count() as u64,
         };
-        let records = self.state.records().map(|record| record.encode_to_vec());
+        let level = self.state.feature_level(features::VERSION);
+        let records = self.state.all_records().map(move |record| record.encode_at(level));
         let mut frames = std::iter::once(header.encode_to_vec()).chain(records);
         let mut unsent = BytesMut::from(MAGIC);
         std::iter::from_fn(move || {
@@ -150,7 +152,7 @@ impl Registries {
     }
 
     fn checked(state: State, source: Source) -> io::Result<Registries> {
-        super::raft::state_machine::check_level(&state, crate::registry::features::LEVEL).map_err(unsupported)?;
+        super::raft::state_machine::check_level(&state, features::LEVEL).map_err(unsupported)?;
         state.cluster_id().ok_or_else(|| invalid("the metadata is empty"))?;
         Ok(Registries { state, source })
     }
@@ -162,7 +164,7 @@ fn source_of(applied: &Applied) -> Source {
 }
 
 fn replay(state: &mut State, bytes: &[u8]) -> io::Result<()> {
-    state.replay(&Record::decode(bytes)?).map_err(unsupported)
+    state.replay_record(&Record::decode(bytes)?).map_err(unsupported)
 }
 
 fn unsupported(cause: impl std::fmt::Display) -> io::Error {

@@ -41,6 +41,7 @@ use super::raft::state_machine::{Shared, StateMachine};
 use super::raft::timers;
 use crate::error::CoordinatorError;
 use crate::metrics::CoordinatorMetrics;
+use crate::registry::features;
 use crate::store::KvStore;
 use crate::timing::RaftTiming;
 
@@ -161,8 +162,10 @@ impl Coordinator {
         let metrics = Arc::new(CoordinatorMetrics::default());
         let stop = CancellationToken::new();
         let settings = config.settings;
+        let applied = Arc::clone(&shared);
+        let level = move || applied.machine().state().feature_level(features::VERSION);
         let (batcher, batching) =
-            Batcher::new(raft.clone(), clock.clone(), settings.default_min_isr, Arc::clone(&metrics));
+            Batcher::start(raft.clone(), level, clock.clone(), settings.default_min_isr, Arc::clone(&metrics));
         let members = Members {
             me: Arc::clone(&me),
             raft: raft.clone(),

@@ -10,7 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{AdmitCoordinator, Endpoint};
 use thalweg_world::Clock;
 use thalweg_world::names;
@@ -27,9 +27,10 @@ use super::raft::state_machine::Shared;
 use super::raft::types::{Answers, CoordinatorNode};
 use crate::error::ProposeError;
 use crate::metrics::CoordinatorMetrics;
+use crate::registry::features::command;
 use crate::registry::{Machine, configs, features};
 use crate::session::events::{Call, Effect, Event, Reply};
-use crate::session::{Life, ProposalId, Session, Ticket, command};
+use crate::session::{Life, ProposalId, Session, Ticket};
 use crate::settings::CoordinatorSettings;
 
 /// A call and where its answer goes.
@@ -245,16 +246,16 @@ impl LeaderRunner {
         if self.shared.machine().state().cluster_id().is_none() {
             let cluster = self.members.me.cluster().and_then(|id| <[u8; 16]>::try_from(&id[..]).ok());
             let level = self.founding_level().await;
-            let first = features::founding(cluster.unwrap_or_else(rand::random), level);
-            self.batcher.propose(command(first)).await?;
+            let first = features::founding_at(cluster.unwrap_or_else(rand::random), level);
+            self.batcher.submit(command(first)).await?;
         }
         let settings = &self.settings;
         let missing = {
             let machine = self.shared.machine();
-            configs::missing_common(machine.state(), settings.default_min_isr, settings.default_durability)
+            configs::set_missing_common(machine.state(), settings.default_min_isr, settings.default_durability)
         };
         if let Some(change) = missing {
-            self.batcher.propose(command(change)).await?;
+            self.batcher.submit(command(change)).await?;
         }
         // This very node may listen elsewhere than before; nobody else can say so while it leads.
         let own = CoordinatorNode { address: self.address.clone(), identity: self.members.me.identity.clone() };
@@ -272,7 +273,7 @@ impl LeaderRunner {
             nodes.map(|(id, node)| AdmitCoordinator { id: *id, identity: node.identity.clone() }).collect()
         };
         for admission in unknown {
-            self.batcher.propose(command(Kind::AdmitCoordinator(admission))).await?;
+            self.batcher.submit(command(Kind::AdmitCoordinator(admission))).await?;
         }
         Ok(())
     }
@@ -393,7 +394,7 @@ impl LeaderRunner {
             }
             if !commands.is_empty() {
                 let batcher = &self.batcher;
-                proposed.push(Box::pin(async move { (proposals, batcher.propose_all(commands).await) }));
+                proposed.push(Box::pin(async move { (proposals, batcher.submit_all(commands).await) }));
             }
             // A few reads follow every step, so that neither calls nor reads can starve the others.
             reads.extend(std::iter::from_fn(|| pending_reads.try_recv().ok()).take(READS_AT_ONCE));

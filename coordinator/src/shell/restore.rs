@@ -8,10 +8,9 @@ use std::sync::Arc;
 
 use prost::Message;
 use thalweg_model::Timestamp;
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{
-    Applied, CoordinatorRecord, LogId, Membership, RaftNode, Record, RecoveryRecord, Vote, VoterSet,
-};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{Applied, CoordinatorRecord, LogId, Membership, RaftNode, RecoveryRecord, Vote, VoterSet};
 
 use super::backup::Registries;
 use super::membership::formation::CoordinatorPeer;
@@ -20,7 +19,7 @@ use super::raft::log_store::{PURGED, VOTE};
 use super::raft::state_machine::APPLIED;
 use crate::registry::recovery::Source;
 use crate::registry::state::State;
-use crate::registry::{keys, recovery, revocations};
+use crate::registry::{features, keys, recovery, revocations};
 use crate::store::{Batch, KvStore, Space};
 
 /// Makes `node` the only voter. It gets a new identity, so the old coordinators cannot count its vote or overwrite its log.
@@ -60,11 +59,13 @@ fn write(
     let me = Identity::claim(Arc::clone(store), node.id).map_err(io::Error::other)?;
     me.bind_to(state.cluster_id().unwrap_or_default())?;
     let own = CoordinatorRecord { id: node.id, identity: me.identity.clone(), ..CoordinatorRecord::default() };
+    let level = state.feature_level(features::VERSION);
     let mut batch = Batch::default();
     // The operator may restore under the id of a removed coordinator.
     let kept = records.filter(|record| !revocations::is_of_coordinator(record, node.id));
     for record in kept.chain([Record { kind: Some(Kind::Coordinator(own)) }]) {
-        batch.ops.extend(keys::ops(&record).map_err(io::Error::other)?.into_iter().map(|op| (Space::StateA, op)));
+        let ops = keys::store_ops(&record, level).map_err(io::Error::other)?;
+        batch.ops.extend(ops.into_iter().map(|op| (Space::StateA, op)));
     }
     let start = LogId { term: plan.epoch_floor.unsigned_abs().into(), node_id: node.id, index: plan.index };
     let membership = Membership {

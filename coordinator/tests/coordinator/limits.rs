@@ -4,12 +4,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use thalweg_coordinator::registry::context::{Context, Seed};
-use thalweg_coordinator::registry::{Machine, Outcome, features};
-use thalweg_coordinator::session::command;
+use thalweg_coordinator::registry::features::command;
+use thalweg_coordinator::registry::outcome::Outcome;
+use thalweg_coordinator::registry::{Machine, features};
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, MemStore};
 use thalweg_model::Timestamp;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::admin_client::AdminClient;
-use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::config_change::Op;
 use thalweg_proto::v1::group_client::GroupClient;
 use thalweg_proto::v1::registry_client::RegistryClient;
@@ -35,7 +36,7 @@ fn code(error: &Option<KafkaError>) -> i32 {
 fn apply(machine: &mut Machine, kind: Kind) -> Outcome {
     let index = machine.progress().next_index;
     let context = Context { index, time: Timestamp(0), seed: Seed::new(1, 1), default_min_isr: 1 };
-    let (outcome, _) = machine.apply(&context, &command(kind)).unwrap();
+    let (outcome, _) = machine.execute(&context, &command(kind)).unwrap();
     machine.end_entry(index);
     outcome
 }
@@ -52,7 +53,7 @@ fn edit(machine: &mut Machine, op: Op, value: &str) -> (i32, usize) {
 #[test]
 fn a_long_list_that_an_earlier_release_committed_applies_and_then_only_shrinks() {
     let mut machine = Machine::default();
-    apply(&mut machine, features::founding([3; 16], 11));
+    apply(&mut machine, features::founding_at([3; 16], 11));
     assert_eq!(edit(&mut machine, Op::Append, &items(0..300_000)), (0, 2_099_999));
     assert_eq!(apply(&mut machine, Kind::RaiseLevel(RaiseLevel { level: 12, brokers: Vec::new() })), Outcome::Done);
     assert_eq!(edit(&mut machine, Op::Subtract, &items(10_000..300_000)), (0, 69_999));

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::election::Partition;
-use thalweg_coordinator::registry::{Machine, Outcome, features};
-use thalweg_coordinator::session::command;
+use thalweg_coordinator::registry::features::command;
+use thalweg_coordinator::registry::outcome::Outcome;
+use thalweg_coordinator::registry::{Machine, features};
 use thalweg_model::{NodeId, Timestamp, TopicId};
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::*;
 
 /// Brokers 1 to 5 alive; topic `t` with one partition and `min.insync.replicas` 2.
@@ -24,7 +25,7 @@ impl World {
 
     fn at_level(level: u32, replicas: &[i32]) -> World {
         let mut world = World { machine: Machine::default(), index: 0 };
-        world.apply(features::founding([3; 16], level));
+        world.apply(features::founding_at([3; 16], level));
         for id in 1..=5 {
             let request = RegisterBrokerRequest {
                 broker_id: id,
@@ -55,7 +56,7 @@ impl World {
         self.index += 1;
         let context =
             Context { index: self.index, time: Timestamp(0), seed: Seed::new(1, self.index), default_min_isr: 1 };
-        let (outcome, _) = self.machine.apply(&context, &command(kind)).unwrap();
+        let (outcome, _) = self.machine.execute(&context, &command(kind)).unwrap();
         self.machine.end_entry(self.index);
         outcome
     }

@@ -1,11 +1,12 @@
 //! Tokens and the numbers of nodes, in the registries.
 
 use thalweg_coordinator::registry::context::{Context, Seed};
+use thalweg_coordinator::registry::features::command;
+use thalweg_coordinator::registry::outcome::Outcome;
 use thalweg_coordinator::registry::tokens::Admitted;
-use thalweg_coordinator::registry::{Machine, Outcome, features};
-use thalweg_coordinator::session::command;
+use thalweg_coordinator::registry::{Machine, features};
 use thalweg_model::Timestamp;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::*;
 
 struct Cluster {
@@ -17,7 +18,7 @@ struct Cluster {
 impl Cluster {
     fn new(level: u32) -> Cluster {
         let mut cluster = Cluster { machine: Machine::default(), index: 0, time_ms: 1_000_000 };
-        cluster.apply(features::founding([3; 16], level));
+        cluster.apply(features::founding_at([3; 16], level));
         cluster
     }
 
@@ -29,7 +30,7 @@ impl Cluster {
             seed: Seed::new(self.index, 1),
             default_min_isr: 1,
         };
-        let (outcome, _) = self.machine.apply(&context, &command(kind)).unwrap();
+        let (outcome, _) = self.machine.execute(&context, &command(kind)).unwrap();
         self.machine.end_entry(self.index);
         outcome
     }

@@ -6,13 +6,15 @@ use thalweg_broker::machine::replication::isr::IsrProposal;
 use thalweg_coordinator::CoordinatorSettings;
 use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::min_isr::MIN_ISR;
-use thalweg_coordinator::registry::state::is_fed;
-use thalweg_coordinator::registry::{Machine, Outcome, configs, features};
+use thalweg_coordinator::registry::outcome::Outcome;
+use thalweg_coordinator::registry::state::is_for_brokers;
+use thalweg_coordinator::registry::{Machine, configs, features};
 use thalweg_coordinator::session::events::{Call, Effect, Reply};
 use thalweg_coordinator::session::{self, ProposalId, Session, Ticket};
 use thalweg_model::{BrokerEpoch, MonoTime, NodeId, Timestamp};
+use thalweg_proto::metadata::Command;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
-use thalweg_proto::v1::command::Kind;
 
 use crate::deposed::Deposed;
 use crate::feed::Stream;
@@ -51,7 +53,7 @@ pub struct Coordinator {
 
 struct Entry {
     ready: u64,
-    command: v1::Command,
+    command: Command,
     origin: Origin,
 }
 
@@ -144,7 +146,7 @@ impl World {
         coordinator.session = Some(session);
         coordinator.tick_at = None;
         if coordinator.machine.state().cluster_id().is_none() {
-            self.propose(session::command(first_command()), Origin::Nobody);
+            self.propose(features::command(first_command()), Origin::Nobody);
         }
         self.plan_tick();
     }
@@ -186,7 +188,7 @@ impl World {
             }
             Body::AlterIsr { life, partition, asked, request } => {
                 let origin = Origin::Isr { broker, life, partition, asked };
-                self.propose(session::command(Kind::AlterIsr(request)), origin);
+                self.propose(features::command(Kind::AlterIsr(request)), origin);
             }
             Body::Group { call, request } => self.group_asked(broker, call, request),
             Body::GroupWithdrawn { call } => self.group_withdrawn(broker, call),
@@ -260,7 +262,7 @@ impl World {
         let in_trouble = self.brokers.iter().filter(|broker| broker.is_in_trouble()).count();
         let is_safe = in_trouble < self.plan.min_isr;
         if self.coordinator.is_topic_wanted && !is_there && is_safe && self.coordinator.is_led() {
-            let command = session::command(self.create_topic());
+            let command = features::command(self.create_topic());
             self.propose(command, Origin::Nobody);
         }
     }
@@ -269,7 +271,7 @@ impl World {
     pub fn ask_coordinator(&mut self, kind: Kind) -> bool {
         let is_led = self.coordinator.is_led();
         if is_led {
-            self.propose(session::command(kind), Origin::Nobody);
+            self.propose(features::command(kind), Origin::Nobody);
         }
         is_led
     }
@@ -375,7 +377,7 @@ impl World {
         }
     }
 
-    fn propose(&mut self, command: v1::Command, origin: Origin) {
+    fn propose(&mut self, command: Command, origin: Origin) {
         let last = self.coordinator.proposed.back().map_or(0, |entry| entry.ready);
         let ready = last.max(self.now + self.rng.between(MS / 5, self.coordinator.commit_max));
         self.coordinator.proposed.push_back(Entry { ready, command, origin });
@@ -390,11 +392,11 @@ impl World {
         let mut outcomes = Vec::new();
         for (position, entry) in entries.into_iter().enumerate() {
             let context = Context { index, time, seed: seed.of_command(position), default_min_isr: 1 };
-            let (outcome, records) = match self.coordinator.machine.apply(&context, &entry.command) {
+            let (outcome, records) = match self.coordinator.machine.execute(&context, &entry.command) {
                 Ok(applied) => applied,
                 Err(error) => return self.checker.fail(0, format!("a command cannot be applied: {error}")),
             };
-            fed.extend(records.into_iter().filter(is_fed));
+            fed.extend(records.into_iter().filter(is_for_brokers));
             self.applied(&entry.command, &outcome);
             outcomes.push((entry.origin, outcome));
         }
@@ -424,7 +426,7 @@ impl World {
     }
 
     /// A command has changed the registries, or has not: everything that holds after each.
-    fn applied(&mut self, command: &v1::Command, outcome: &Outcome) {
+    fn applied(&mut self, command: &Command, outcome: &Outcome) {
         self.follow_topic();
         if let Some(kind) = &command.kind {
             self.check_groups(kind, outcome);

@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 
 use thalweg_coordinator::registry::Machine;
-use thalweg_coordinator::registry::state::is_fed;
+use thalweg_coordinator::registry::state::is_for_brokers;
+use thalweg_proto::metadata::Record;
 use thalweg_proto::v1;
 
 use crate::message::{Event, Life, Node};
@@ -84,10 +85,11 @@ impl World {
     }
 
     /// Passes on what an entry has changed.
-    pub fn publish(&mut self, index: u64, records: Vec<v1::Record>) {
+    pub fn publish(&mut self, index: u64, records: Vec<Record>) {
         if records.is_empty() {
             return;
         }
+        let records = records.into_iter().map(Into::into).collect();
         let item = v1::FeedItem { index, records, image_start: false, image_complete: false };
         let coordinator = &mut self.coordinator;
         for stream in coordinator.streams.iter_mut().flatten() {
@@ -107,12 +109,12 @@ impl World {
 fn image(machine: &Machine, rng: &mut Rng) -> VecDeque<v1::FeedItem> {
     let index = machine.feed_index();
     let mut items = VecDeque::from([v1::FeedItem { index, image_start: true, ..v1::FeedItem::default() }]);
-    for record in machine.state().records().filter(is_fed) {
+    for record in machine.state().all_records().filter(is_for_brokers) {
         if rng.chance(200) {
             items.push_back(v1::FeedItem { index, ..v1::FeedItem::default() });
         }
         if let Some(last) = items.back_mut() {
-            last.records.push(record);
+            last.records.push(record.into());
         }
     }
     if let Some(last) = items.back_mut() {

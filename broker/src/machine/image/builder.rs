@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use thalweg_model::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, TopicName};
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1;
-use v1::record::Kind;
 
 use super::edits::Edit;
 use super::spares::Spares;
@@ -48,14 +47,14 @@ impl ImageBuilder {
     /// Applies one feed item. `None` while a whole image is under way.
     ///
     /// Records that this version does not know, or that make no sense, are skipped: the coordinator checked them.
-    pub fn apply(&mut self, item: &v1::FeedItem) -> Option<Changes> {
+    pub(crate) fn fold(&mut self, item: v1::FeedItem) -> Option<Changes> {
         if item.image_start {
             self.before.get_or_insert_with(|| std::mem::take(&mut self.image));
             (self.image, self.spares) = Default::default();
         }
         let mut touched = Touched::default();
-        for kind in item.records.iter().filter_map(|record| record.kind.as_ref()) {
-            self.record(kind, &mut touched);
+        for kind in item.records.into_iter().filter_map(|record| record.kind) {
+            self.record(&Kind::from(kind), &mut touched);
         }
         self.image.index = self.image.index.max(item.index);
         if !item.image_complete && self.before.is_some() {
@@ -74,21 +73,6 @@ impl ImageBuilder {
     }
 
     fn record(&mut self, kind: &Kind, touched: &mut Touched) {
-        if let Some(extended) = ExtendedRecord::of(kind) {
-            return match extended {
-                ExtendedRecord::Streams(_) => {}
-                ExtendedRecord::AutomaticPlans(plans) => self.image.automatic_plans = Arc::new(plans),
-                ExtendedRecord::DeletedTopic(topic) => self.deleted_topic(&topic),
-                ExtendedRecord::BucketHead(head) => self.head(head, touched),
-                ExtendedRecord::Bucket(bucket) => self.image.bucket = bucket,
-                ExtendedRecord::BucketTopic(topic) => self.bucket_topic(topic),
-                ExtendedRecord::Link(link) => self.image.link_table.apply_link(link),
-                ExtendedRecord::LinkedTopic(topic) => self.image.link_table.apply_topic(topic),
-                ExtendedRecord::LinkedPartition(partition) => self.image.link_table.apply_partition(partition),
-                ExtendedRecord::LinkedItem(item) => self.image.link_table.apply_item(item),
-                ExtendedRecord::LinkedGroup(_) | ExtendedRecord::SchemaEntry(_) | ExtendedRecord::SchemaHead(_) => {}
-            };
-        }
         match kind {
             Kind::Cluster(cluster) => self.image.cluster_id = Arc::from(cluster.cluster_id.as_str()),
             Kind::Feature(feature) => {
@@ -127,6 +111,15 @@ impl ImageBuilder {
             Kind::DecoyKey(record) => self.image.decoy_key = record.clone(),
             Kind::Plan(plan) => self.image.plan = Some(Arc::new(plan.clone())),
             Kind::PlanRemoved(removed) => drop(self.image.plan.take_if(|plan| plan.id == removed.id)),
+            Kind::AutomaticPlans(plans) => self.image.automatic_plans = Arc::new(plans.clone()),
+            Kind::DeletedTopic(topic) => self.deleted_topic(topic),
+            Kind::BucketHead(head) => self.head(head.clone(), touched),
+            Kind::Bucket(bucket) => self.image.bucket = *bucket,
+            Kind::BucketTopic(topic) => self.bucket_topic(topic.clone()),
+            Kind::Link(link) => self.image.link_table.apply_link(link.clone()),
+            Kind::LinkedTopic(topic) => self.image.link_table.apply_topic(topic.clone()),
+            Kind::LinkedPartition(partition) => self.image.link_table.apply_partition(partition.clone()),
+            Kind::LinkedItem(item) => self.image.link_table.apply_item(item.clone()),
             Kind::ProducerIds(_)
             | Kind::Group(_)
             | Kind::GroupRemoved(_)
@@ -146,6 +139,10 @@ impl ImageBuilder {
             | Kind::SharePartition(_)
             | Kind::StagedOffset(_)
             | Kind::Recovery(_)
+            | Kind::Streams(_)
+            | Kind::LinkedGroup(_)
+            | Kind::SchemaEntry(_)
+            | Kind::SchemaHead(_)
             | Kind::NodeIds(_) => {}
         }
     }

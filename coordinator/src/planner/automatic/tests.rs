@@ -1,11 +1,11 @@
 use thalweg_model::TopicId;
-use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{AutomaticPlan, AutomaticPlans, BrokerRecord, PlanStep, Record, ReplicaSize, TopicRecord};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{AutomaticPlan, AutomaticPlans, BrokerRecord, PlanStep, ReplicaSize, TopicRecord};
 
 use super::*;
 use crate::registry::election::Partition;
-use crate::registry::state::{id_bytes, partition_record};
+use crate::registry::state::{id_bytes, record_of_partition};
 
 const TOPIC: TopicId = TopicId([1; 16]);
 const SETTINGS: Settings = Settings { delay_ms: 600_000, threshold_percent: 20, disk_percent: 85 };
@@ -33,7 +33,7 @@ impl Cluster {
     }
 
     fn put(&mut self, kind: Kind) {
-        self.state.replay(&Record { kind: Some(kind) }).unwrap();
+        self.state.replay_record(&Record { kind: Some(kind) }).unwrap();
     }
 
     fn broker(&mut self, id: i32, change: impl FnOnce(&mut BrokerRecord)) {
@@ -45,7 +45,7 @@ impl Cluster {
     fn place(&mut self, index: i32, replicas: &[i32]) {
         let mut partition = Partition::new(replicas.iter().copied().map(NodeId).collect());
         partition.leader = partition.replicas.first().copied();
-        self.state.replay(&partition_record(TOPIC, index, &partition)).unwrap();
+        self.state.replay_record(&record_of_partition(TOPIC, index, &partition)).unwrap();
     }
 
     fn disks(&self) -> BTreeMap<NodeId, DiskReport> {
@@ -190,7 +190,7 @@ fn only_an_automatic_plan_is_cancelled_when_its_target_stays_down() {
     cluster.broker(4, |broker| broker.fenced = true);
     assert_eq!((cluster.run(20), cluster.look()), (vec![], None));
     let plans = vec![AutomaticPlan { id: 7, ..Default::default() }];
-    cluster.put(ExtendedRecord::AutomaticPlans(AutomaticPlans { plans }).into_kind());
+    cluster.put(Kind::AutomaticPlans(AutomaticPlans { plans }));
     assert_eq!(cluster.look(), Some(Action::Cancel { plan: 7, broker: NodeId(4) }));
 }
 

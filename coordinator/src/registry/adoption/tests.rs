@@ -11,7 +11,7 @@ const NOW: Timestamp = Timestamp(1_800_000_000_000);
 
 fn replayed(records: impl Iterator<Item = Record>) -> State {
     let mut state = State::default();
-    records.for_each(|record| state.replay(&record).unwrap());
+    records.for_each(|record| state.replay_record(&record).unwrap());
     state
 }
 
@@ -41,7 +41,7 @@ fn report(broker_id: i32, logs: &[(TopicId, i32, i32, i64)]) -> LogReport {
 fn apply(state: &mut State, reports: Vec<LogReport>, catalog: Option<Catalog>) -> bool {
     let context = Context { index: state.recovery_index() + 1, time: NOW, seed: Seed::new(1, 2), default_min_isr: 1 };
     let (outcome, records) = adopt(state, &context, &AdoptLogs { reports, catalog });
-    records.iter().for_each(|record| state.replay(record).unwrap());
+    records.iter().for_each(|record| state.replay_record(record).unwrap());
     outcome == Outcome::Done
 }
 
@@ -60,7 +60,7 @@ fn the_latest_epoch_wins_over_a_longer_log_and_over_the_old_assignment() {
     assert_eq!(replicas_and_candidates(&state, OLD, 0), (vec![1, 3], vec![3]));
     let loss = AcceptedLossRecord { topic_id: id_bytes(OLD), partition: 0, leader_epoch: 4 };
     assert!(
-        state.records().any(|record| record.kind == Some(Kind::AcceptedLoss(loss.clone()))),
+        state.all_records().any(|record| record.kind == Some(Kind::AcceptedLoss(loss.clone()))),
         "broker 1 may truncate"
     );
     let before = state.clone();

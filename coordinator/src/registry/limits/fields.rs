@@ -2,9 +2,8 @@
 //!
 //! Names that an earlier release may have stored with any length are left out, so that they can still be deleted.
 
-use thalweg_proto::extension::ExtendedCommand;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::alter_security_request::Change;
-use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::share_command::Action as ShareAction;
 use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::{GroupCommit, HeadChange, ShareKey, TopicPartitions, head_change};
@@ -13,18 +12,6 @@ use crate::registry::transactions::producer_of;
 
 /// In bytes. 0 for the commands that [`super::check`] bounds in another way.
 pub(super) fn longest(kind: &Kind) -> usize {
-    if let Some(extended) = ExtendedCommand::of(kind) {
-        return match extended {
-            ExtendedCommand::ChangeStreamsGroup(_) | ExtendedCommand::ChangeSchemas(_) => 0,
-            ExtendedCommand::StartAutomaticPlan(plan) => plan.cause.len(),
-            ExtendedCommand::ReportDrained(report) => most(&report.partitions, |partition| of_key(&partition.key)),
-            ExtendedCommand::CommitHeads(request) => most(&request.changes, of_head_change),
-            ExtendedCommand::ClaimBucket(claim) => claim.url.len(),
-            ExtendedCommand::ForgetTopics(emptied) => most(&emptied.topic_ids, |id| [id.len()]),
-            ExtendedCommand::ChangeLink(change) => change.link_id.len(),
-            ExtendedCommand::ExpireShareGroups(_) => 0,
-        };
-    }
     match kind {
         Kind::CreateTopics(command) => most(&command.topics, |topic| [topic.name.len()]),
         Kind::DeleteTopics(command) => most(&command.topics, |topic| [topic.name.len(), topic.topic_id.len()]),
@@ -56,7 +43,43 @@ pub(super) fn longest(kind: &Kind) -> usize {
         Kind::DeleteOffsets(command) => of_topics(&command.topics),
         Kind::Transaction(command) => command.action.as_ref().map_or(0, of_transaction),
         Kind::Share(command) => command.action.as_ref().map_or(0, of_share),
-        _ => 0,
+        Kind::StartAutomaticPlan(plan) => plan.cause.len(),
+        Kind::ReportDrained(report) => most(&report.partitions, |partition| of_key(&partition.key)),
+        Kind::CommitHeads(request) => most(&request.changes, of_head_change),
+        Kind::ClaimBucket(claim) => claim.url.len(),
+        Kind::ForgetTopics(emptied) => most(&emptied.topic_ids, |id| [id.len()]),
+        Kind::ChangeLink(change) => change.link_id.len(),
+        Kind::InitCluster(_)
+        | Kind::VerifyHash(_)
+        | Kind::FenceBroker(_)
+        | Kind::UnfenceBroker(_)
+        | Kind::BeginShutdown(_)
+        | Kind::AlterConfigs(_)
+        | Kind::AllocateProducerIds(_)
+        | Kind::SaveGeneration(_)
+        | Kind::SaveAssignment(_)
+        | Kind::DeleteGroup(_)
+        | Kind::ExpireOffsets(_)
+        | Kind::ReplaceMember(_)
+        | Kind::AdmitCoordinator(_)
+        | Kind::ReadmitCoordinator(_)
+        | Kind::AdoptLogs(_)
+        | Kind::RetireCoordinator(_)
+        | Kind::EndPlan(_)
+        | Kind::MarkBroker(_)
+        | Kind::UnregisterBroker(_)
+        | Kind::RaiseLevel(_)
+        | Kind::CreateToken(_)
+        | Kind::RevokeToken(_)
+        | Kind::AdmitNode(_)
+        | Kind::OfferCoordinator(_)
+        | Kind::MarkSynced(_)
+        | Kind::ChangeConsumerGroup(_)
+        | Kind::ExpireUnsubscribed(_)
+        | Kind::RevokeCertificates(_)
+        | Kind::ExpireShareGroups(_)
+        | Kind::ChangeStreamsGroup(_)
+        | Kind::ChangeSchemas(_) => 0,
     }
 }
 

@@ -3,19 +3,20 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::ErrorCode;
-use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::metadata::{Record, command};
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::{
-    CommitOffset, GroupCommit, KafkaError, LinkRecord, LinkedGroupRecord, OffsetRecord, Record, ShareCommand,
-    ShareGroupRecord, ShareKey, ShareOffset, ShareReset, SourceGroup, SourceOffset, command,
+    CommitOffset, GroupCommit, KafkaError, LinkRecord, LinkedGroupRecord, OffsetRecord, ShareCommand, ShareGroupRecord,
+    ShareKey, ShareOffset, ShareReset, SourceGroup, SourceOffset,
 };
 
 use super::table::LinkId;
 use super::{Change, Checked, invalid, record};
 use crate::registry::context::Context;
+use crate::registry::outcome::Outcome;
 use crate::registry::state::{State, id_bytes, topic_id};
-use crate::registry::{Outcome, consumers, error, offsets, shares};
+use crate::registry::{consumers, error, offsets, shares};
 
 impl<'a> Change<'a> {
     pub(super) fn follow_offsets(&mut self, groups: &[SourceGroup]) -> Vec<Checked> {
@@ -161,7 +162,7 @@ pub(super) fn consequences(state: &State, context: &Context, kind: &command::Kin
 fn counted_deletion(state: &State, group_id: &str) -> Vec<Record> {
     let links = state.links.links_of_group(group_id).filter_map(|id| state.links.link(id));
     let counted = links.map(|link| LinkRecord { deletion_count: link.deletion_count.wrapping_add(1), ..link.clone() });
-    counted.map(ExtendedRecord::Link).map(record).collect()
+    counted.map(Kind::Link).map(record).collect()
 }
 
 /// The link wrote the offsets of an idle group long ago, so they would otherwise expire at the next check.
@@ -194,10 +195,5 @@ enum Mark {
 
 fn group_record(link: LinkId, id: &str, mark: Mark) -> Record {
     let (is_local, removed) = (mark == Mark::Local, mark == Mark::Removed);
-    record(ExtendedRecord::LinkedGroup(LinkedGroupRecord {
-        link_id: id_bytes(link),
-        group_id: id.to_owned(),
-        is_local,
-        removed,
-    }))
+    record(Kind::LinkedGroup(LinkedGroupRecord { link_id: id_bytes(link), group_id: id.to_owned(), is_local, removed }))
 }

@@ -1,15 +1,13 @@
 //! ACLs and quotas that a link copies. It changes and removes only those that it has created.
 
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::alter_security_request::Change as SecurityChange;
 use thalweg_proto::v1::linked_item_record::Item;
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{
-    AlterSecurityRequest, CreateAcls, KafkaError, LinkedItemRecord, QuotaRecord, Record, SourceItems,
-};
+use thalweg_proto::v1::{AlterSecurityRequest, CreateAcls, KafkaError, LinkedItemRecord, QuotaRecord, SourceItems};
 
 use super::{Change, Checked, Decided, checked, record};
-use crate::registry::Outcome;
+use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
 
 impl Change<'_> {
@@ -28,7 +26,7 @@ impl Change<'_> {
         changes.extend(quotas.alter(&wanted)?);
         for kind in changes {
             if let Some(item) = item_of(&kind) {
-                self.push(ExtendedRecord::LinkedItem(LinkedItemRecord { link_id: self.link.link_id.clone(), ..item }));
+                self.push(Kind::LinkedItem(LinkedItemRecord { link_id: self.link.link_id.clone(), ..item }));
             }
             self.records.push(Record { kind: Some(kind) });
         }
@@ -63,7 +61,7 @@ pub(super) fn consequences(state: &State, records: &[Record]) -> Vec<Record> {
     let changed: Vec<_> = records.iter().filter_map(|record| item_of(record.kind.as_ref()?)).collect();
     let owned =
         changed.iter().flat_map(|item| state.links.links().filter_map(move |(link, _)| state.links.item(link, item)));
-    owned.map(|item| record(ExtendedRecord::LinkedItem(LinkedItemRecord { removed: true, ..item.clone() }))).collect()
+    owned.map(|item| record(Kind::LinkedItem(LinkedItemRecord { removed: true, ..item.clone() }))).collect()
 }
 
 /// Without a link id.

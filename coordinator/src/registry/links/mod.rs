@@ -7,17 +7,16 @@ pub(super) mod table;
 mod topics;
 
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::record::Kind as RecordKind;
+use thalweg_proto::metadata::{Record, command};
 use thalweg_proto::v1::link_change::Kind;
-use thalweg_proto::v1::{
-    AlterIsrResponse, KafkaError, LinkChange, LinkRecord, LinkUpdate, LinkedItemRecord, PartitionIsrResult, Record,
-    command,
-};
+use thalweg_proto::v1::{KafkaError, LinkChange, LinkRecord, LinkUpdate, LinkedItemRecord};
 
 use self::table::LinkId;
 use super::context::Context;
+use super::outcome::Outcome;
 use super::state::{State, topic_id};
-use super::{Outcome, error, ok};
+use super::{error, ok};
 
 type Checked = Result<(), KafkaError>;
 /// A result for each item of the change, or the refusal of all.
@@ -32,13 +31,11 @@ struct Change<'a> {
     records: Vec<Record>,
 }
 
-/// [`Outcome`] takes no new variant, so the results have the form of AlterIsr's.
 pub(super) fn decide(state: &State, context: &Context, request: &LinkChange) -> (Outcome, Vec<Record>) {
     match try_decide(state, context, request) {
         Ok((results, records)) => {
-            let result = |checked: Checked| PartitionIsrResult { error: Some(checked.err().unwrap_or_else(ok)) };
-            let partitions = results.into_iter().map(result).collect();
-            (Outcome::AlteredIsr(AlterIsrResponse { error: Some(ok()), partitions, ..Default::default() }), records)
+            let results = results.into_iter().map(|checked| checked.err().unwrap_or_else(ok));
+            (Outcome::ChangedLink(results.collect()), records)
         }
         Err(refused) => (Outcome::Refused(refused), Vec::new()),
     }
@@ -115,17 +112,12 @@ fn create(state: &State, context: &Context, id: LinkId, link: &LinkRecord) -> Re
         return Err(error(ErrorCode::PolicyViolation, format!("a cluster has at most {LINKS_MAX} links; delete some")));
     }
     let link_id = super::state::id_bytes(id);
-    Ok(record(ExtendedRecord::Link(LinkRecord {
-        link_id,
-        created_at_ms: context.time.0,
-        removed: false,
-        ..link.clone()
-    })))
+    Ok(record(RecordKind::Link(LinkRecord { link_id, created_at_ms: context.time.0, removed: false, ..link.clone() })))
 }
 
 impl Change<'_> {
-    fn push(&mut self, extended: ExtendedRecord) {
-        self.records.push(record(extended));
+    fn push(&mut self, kind: RecordKind) {
+        self.records.push(record(kind));
     }
 
     fn update(&mut self, update: &LinkUpdate) -> Decided {
@@ -139,7 +131,7 @@ impl Change<'_> {
             return Err(error(ErrorCode::InvalidUpdateVersion, message));
         }
         if after != *self.link {
-            self.push(ExtendedRecord::Link(after));
+            self.push(RecordKind::Link(after));
         }
         Ok(Vec::new())
     }
@@ -160,9 +152,9 @@ impl Change<'_> {
         }
         self.release_groups();
         for item in state.links.items_of(self.id) {
-            self.push(ExtendedRecord::LinkedItem(LinkedItemRecord { removed: true, ..item.clone() }));
+            self.push(RecordKind::LinkedItem(LinkedItemRecord { removed: true, ..item.clone() }));
         }
-        self.push(ExtendedRecord::Link(LinkRecord {
+        self.push(RecordKind::Link(LinkRecord {
             link_id: self.link.link_id.clone(),
             removed: true,
             ..Default::default()
@@ -189,8 +181,8 @@ fn check_running(link: &LinkRecord) -> Checked {
     Ok(())
 }
 
-fn record(extended: ExtendedRecord) -> Record {
-    Record { kind: Some(extended.into_kind()) }
+fn record(kind: RecordKind) -> Record {
+    Record { kind: Some(kind) }
 }
 
 fn invalid(message: impl Into<String>) -> KafkaError {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::record::Kind as RecordKind;
 use thalweg_proto::v1::linked_partition_report::Kind;
 use thalweg_proto::v1::{
     KafkaError, LinkPromotion, LinkedPartitionRecord, LinkedPartitionReport, LinkedTopicRecord, LinkedTopicState,
@@ -12,7 +12,7 @@ use thalweg_proto::v1::{
 use super::topics::unpromoted_id;
 use super::{Change, Checked, Decided, check_running, invalid, shortened};
 use crate::registry::error;
-use crate::registry::state::{id_bytes, partition_record, topic_id};
+use crate::registry::state::{id_bytes, record_of_partition, topic_id};
 
 type Reported = BTreeMap<(TopicId, i32), LinkedPartitionRecord>;
 
@@ -57,7 +57,7 @@ impl<'a> Change<'a> {
         for (id, topic) in self.copied(names)? {
             self.clear_partition_failures(id);
             if !topic.failure.is_empty() {
-                self.push(ExtendedRecord::LinkedTopic(LinkedTopicRecord { failure: String::new(), ..topic.clone() }));
+                self.push(RecordKind::LinkedTopic(LinkedTopicRecord { failure: String::new(), ..topic.clone() }));
             }
         }
         Ok(vec![Ok(()); names.len()])
@@ -78,7 +78,7 @@ impl<'a> Change<'a> {
                 self.set_state(topic, LinkedTopicState::Promoted);
             }
         }
-        reported.into_values().for_each(|partition| self.push(ExtendedRecord::LinkedPartition(partition)));
+        reported.into_values().for_each(|partition| self.push(RecordKind::LinkedPartition(partition)));
         results
     }
 
@@ -143,22 +143,19 @@ impl<'a> Change<'a> {
             let mut next = partition.clone();
             next.leader_epoch = LeaderEpoch(next.leader_epoch.0.saturating_add(1));
             next.partition_epoch = PartitionEpoch(next.partition_epoch.0.saturating_add(1));
-            self.records.push(partition_record(id, index, &next));
+            self.records.push(record_of_partition(id, index, &next));
         }
     }
 
     fn clear_partition_failures(&mut self, id: TopicId) {
         for failed in self.state.links.partitions_of(id).filter(|partition| !partition.failure.is_empty()) {
-            self.push(ExtendedRecord::LinkedPartition(LinkedPartitionRecord {
-                failure: String::new(),
-                ..failed.clone()
-            }));
+            self.push(RecordKind::LinkedPartition(LinkedPartitionRecord { failure: String::new(), ..failed.clone() }));
         }
     }
 
     fn set_state(&mut self, topic: &LinkedTopicRecord, state: LinkedTopicState) {
         if topic.state() != state {
-            self.push(ExtendedRecord::LinkedTopic(LinkedTopicRecord { state: state.into(), ..topic.clone() }));
+            self.push(RecordKind::LinkedTopic(LinkedTopicRecord { state: state.into(), ..topic.clone() }));
         }
     }
 }

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_model::TopicId;
-use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{LinkRecord, LinkedGroupRecord, LinkedItemRecord, LinkedPartitionRecord, LinkedTopicRecord};
 
 use crate::registry::persistent::{Map, shrink, upsert};
@@ -108,11 +107,10 @@ impl LinkTable {
 
     pub fn fed_records(&self) -> impl Iterator<Item = Kind> {
         let LinkTable { links, topics, partitions, items, groups: _ } = self;
-        (links.values().cloned().map(ExtendedRecord::Link))
-            .chain(topics.values().cloned().map(ExtendedRecord::LinkedTopic))
-            .chain(partitions.values().cloned().map(ExtendedRecord::LinkedPartition))
-            .chain(items.values().cloned().map(ExtendedRecord::LinkedItem))
-            .map(ExtendedRecord::into_kind)
+        (links.values().cloned().map(Kind::Link))
+            .chain(topics.values().cloned().map(Kind::LinkedTopic))
+            .chain(partitions.values().cloned().map(Kind::LinkedPartition))
+            .chain(items.values().cloned().map(Kind::LinkedItem))
     }
 
     pub fn group_records(&self) -> impl Iterator<Item = Kind> {
@@ -120,7 +118,7 @@ impl LinkTable {
             self.groups.iter().flat_map(|(id, marks)| marks.iter().map(move |(link, is_local)| (id, *link, *is_local)));
         marks.map(|(id, link, is_local)| {
             let record = LinkedGroupRecord { link_id: id_bytes(link), group_id: id.clone(), is_local, removed: false };
-            ExtendedRecord::LinkedGroup(record).into_kind()
+            Kind::LinkedGroup(record)
         })
     }
 }

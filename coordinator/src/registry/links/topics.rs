@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{ErrorCode, TopicId};
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_change::Op;
-use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     ConfigChange, ConfigEntry, ConfigResource, GrowTopic, LinkChange, LinkedPartitionRecord, LinkedTopicRecord,
-    NewTopic, Record, SourceTopic,
+    NewTopic, SourceTopic,
 };
 
 use super::{Change, Checked, checked, invalid, record, shortened};
@@ -32,9 +32,7 @@ impl Change<'_> {
                 Some(stored) if stored.is_promoted() => {}
                 Some(stored) if unpromoted_id(state, stored).is_some() => match failure(state, stored, source) {
                     _ if !stored.follows_source() || !stored.failure.is_empty() => {}
-                    Some(failure) => {
-                        self.push(ExtendedRecord::LinkedTopic(LinkedTopicRecord { failure, ..stored.clone() }))
-                    }
+                    Some(failure) => self.push(Kind::LinkedTopic(LinkedTopicRecord { failure, ..stored.clone() })),
                     None => known.push((position, source, stored)),
                 },
                 _ if !source.failure.is_empty() => {
@@ -65,11 +63,11 @@ impl Change<'_> {
             assignments: Vec::new(),
         });
         let (created, records) =
-            topics::create(self.state, self.context, &Vec::from_iter(wanted), request.partitions_max);
+            topics::create_topics(self.state, self.context, &Vec::from_iter(wanted), request.partitions_max);
         self.records.extend(records);
         for ((position, source), created) in new.iter().zip(created) {
             results[*position] = checked(created.error).map(|()| {
-                self.push(ExtendedRecord::LinkedTopic(LinkedTopicRecord {
+                self.push(Kind::LinkedTopic(LinkedTopicRecord {
                     link_id: self.link.link_id.clone(),
                     name: created.name,
                     topic_id: created.topic_id,
@@ -109,7 +107,7 @@ impl Change<'_> {
             changes: config_changes(&stored.configs, &source.configs),
             replace_all: false,
         });
-        let (altered, records) = configs::alter(self.state, self.context, &Vec::from_iter(resources));
+        let (altered, records) = configs::alter_configs(self.state, self.context, &Vec::from_iter(resources));
         self.records.extend(records);
         for ((position, source, stored), altered) in changed.into_iter().zip(altered) {
             if let Err(refused) = checked(altered.error) {
@@ -120,7 +118,7 @@ impl Change<'_> {
             if next.source_topic_id.is_empty() {
                 next.source_topic_id = source.source_topic_id.clone();
             }
-            self.push(ExtendedRecord::LinkedTopic(next));
+            self.push(Kind::LinkedTopic(next));
         }
     }
 }
@@ -137,13 +135,13 @@ pub(super) fn consequences(state: &State, records: &[Record]) -> Vec<Record> {
 /// Of the link's records of a topic; the topic itself stays.
 pub(super) fn removals(state: &State, topic: &LinkedTopicRecord) -> Vec<Record> {
     let removal = LinkedTopicRecord { removed: true, configs: BTreeMap::new(), ..topic.clone() };
-    partition_removals(state, topic).chain([record(ExtendedRecord::LinkedTopic(removal))]).collect()
+    partition_removals(state, topic).chain([record(Kind::LinkedTopic(removal))]).collect()
 }
 
 fn partition_removals<'a>(state: &'a State, topic: &LinkedTopicRecord) -> impl Iterator<Item = Record> + use<'a> {
     let partitions = topic_id(&topic.topic_id).ok().into_iter().flat_map(|id| state.links.partitions_of(id));
     let partitions = partitions.map(|stored| LinkedPartitionRecord { removed: true, ..stored.clone() });
-    partitions.map(ExtendedRecord::LinkedPartition).map(record)
+    partitions.map(Kind::LinkedPartition).map(record)
 }
 
 /// `None` if the topic is promoted or does not exist.

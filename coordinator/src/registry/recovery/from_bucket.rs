@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{Timestamp, TopicConfig, TopicId, TopicName};
 use thalweg_proto::BUCKET_URL_KEY;
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     AcceptedLossRecord, BucketHead, BucketRecord, ConfigRecord, CoordinatorRecord, ObjectFooter, PartitionRecord,
-    Record, RecoveryRecord, TopicRecord, TopicRef,
+    RecoveryRecord, TopicRecord, TopicRef,
 };
 
 pub use self::groups::{Groups, Position};
@@ -125,13 +125,11 @@ impl Merged {
             Kind::Partition(one) => Some(Kind::Partition(PartitionRecord { elr: one.lost, lost: Vec::new(), ..one })),
             Kind::Coordinator(node) => Some(Kind::Coordinator(unlisted(node))),
             Kind::Recovery(recovery) => Some(Kind::Recovery(RecoveryRecord { pending: false, ..recovery })),
-            kind => match ExtendedRecord::of(&kind) {
-                Some(ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_)) => None,
-                _ => Some(kind),
-            },
+            Kind::BucketHead(_) | Kind::Bucket(_) => None,
+            kind => Some(kind),
         });
-        let heads = self.heads.values().cloned().map(ExtendedRecord::BucketHead);
-        let added = heads.chain([ExtendedRecord::Bucket(bucket)]).map(ExtendedRecord::into_kind);
+        let heads = self.heads.values().cloned().map(Kind::BucketHead);
+        let added = heads.chain([Kind::Bucket(bucket)]);
         let losses = self.with_holes.iter().filter(|key| self.heads.contains_key(key)).map(|&(id, partition)| {
             Kind::AcceptedLoss(AcceptedLossRecord { topic_id: id_bytes(id), partition, leader_epoch: plan.epoch_floor })
         });
@@ -171,9 +169,9 @@ impl Merged {
 
     /// Leaves out any record of a deletion, so that the topic's objects stay.
     fn displace(&mut self, id: TopicId, name: &str) {
-        let (_, records) = topics::delete(&self.state, &[TopicRef { name: name.to_owned(), ..TopicRef::default() }]);
-        let kinds = records.into_iter().filter_map(|record| record.kind);
-        kinds.filter(|kind| ExtendedRecord::of(kind).is_none()).for_each(|kind| put(&mut self.state, kind));
+        let (_, records) =
+            topics::delete_topics(&self.state, &[TopicRef { name: name.to_owned(), ..TopicRef::default() }]);
+        records.into_iter().filter_map(|record| record.kind).for_each(|kind| put(&mut self.state, kind));
         self.adopted.remove(&id);
         self.displaced.insert(id, name.to_owned());
     }
@@ -236,16 +234,16 @@ fn configs_of(footer: &ObjectFooter) -> BTreeMap<String, String> {
     footer.configs.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
-/// The records of new kinds that brokers see.
-pub(crate) fn extended_records(state: &State) -> impl Iterator<Item = ExtendedRecord> {
-    state.fed_records().filter_map(|record| ExtendedRecord::of(&record.kind?))
+/// The records that brokers see.
+pub(crate) fn fed_kinds(state: &State) -> impl Iterator<Item = Kind> {
+    state.fed_records().filter_map(|record| record.kind)
 }
 
 /// The topics whose remaining objects are garbage.
 pub(crate) fn deleted_topics(state: &State) -> BTreeSet<TopicId> {
-    let ids = extended_records(state).filter_map(|record| match record {
-        ExtendedRecord::BucketTopic(deleted) => Some(deleted.topic_id),
-        ExtendedRecord::DeletedTopic(deleted) => Some(deleted.topic_id),
+    let ids = fed_kinds(state).filter_map(|record| match record {
+        Kind::BucketTopic(deleted) => Some(deleted.topic_id),
+        Kind::DeletedTopic(deleted) => Some(deleted.topic_id),
         _ => None,
     });
     ids.filter_map(|id| topic_id(&id).ok()).collect()
@@ -256,7 +254,7 @@ pub(crate) fn isolate(state: &mut State) {
     for node in Vec::from_iter(state.coordinators().cloned()) {
         put(state, Kind::Coordinator(unlisted(node)));
     }
-    put(state, ExtendedRecord::Bucket(BucketRecord { is_read_only: true, ..BucketRecord::default() }).into_kind());
+    put(state, Kind::Bucket(BucketRecord { is_read_only: true, ..BucketRecord::default() }));
 }
 
 /// A leader calls the coordinators that have an address and makes them its voters. They may belong to a cluster that still runs.
@@ -270,7 +268,7 @@ fn set(state: &mut State, resource: Resource, name: &str, key: &str, value: Opti
 }
 
 fn put(state: &mut State, kind: Kind) {
-    state.replay(&Record { kind: Some(kind) }).expect("this module builds records from checked ids");
+    state.replay_record(&Record { kind: Some(kind) }).expect("this module builds records from checked ids");
 }
 
 /// Of one topic.

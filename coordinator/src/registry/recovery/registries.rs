@@ -1,14 +1,13 @@
 //! What a recovery does with each registry, and what the operator is told before it.
 //!
 //! A new kind of record does not compile until it has an arm in [`Registry::of`] and in [`super::reset`], and a new table does not
-//! until [`State::records`] puts it into backups. The tests then check that a restore does what the registry's [`Origin`] says,
+//! until [`State::all_records`] puts it into backups. The tests then check that a restore does what the registry's [`Origin`] says,
 //! and that docs/RECOVERY.md has a row for it.
 
 use std::collections::BTreeSet;
 
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::streams_record::Part;
 
 use crate::registry::state::State;
@@ -110,23 +109,6 @@ registries! {
 
 impl Registry {
     pub fn of(kind: &Kind) -> Registry {
-        if let Some(extended) = ExtendedRecord::of(kind) {
-            return match extended {
-                ExtendedRecord::Streams(record) if matches!(record.part, Some(Part::Member(_))) => Registry::Members,
-                ExtendedRecord::Streams(_) => Registry::Groups,
-                ExtendedRecord::AutomaticPlans(_) => Registry::Plan,
-                ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) => Registry::Bucket,
-                ExtendedRecord::Link(_)
-                | ExtendedRecord::LinkedTopic(_)
-                | ExtendedRecord::LinkedPartition(_)
-                | ExtendedRecord::LinkedGroup(_)
-                | ExtendedRecord::LinkedItem(_) => Registry::Links,
-                ExtendedRecord::SchemaEntry(_) => Registry::Schemas,
-                ExtendedRecord::SchemaHead(_) => Registry::Counters,
-                ExtendedRecord::BucketTopic(_) => Registry::BucketTopics,
-                ExtendedRecord::DeletedTopic(_) => Registry::DeletedTopics,
-            };
-        }
         match kind {
             Kind::Offset(_) | Kind::OffsetRemoved(_) => Registry::Offsets,
             Kind::Group(_) | Kind::GroupRemoved(_) | Kind::ConsumerGroup(_) | Kind::ShareGroup(_) => Registry::Groups,
@@ -152,6 +134,19 @@ impl Registry {
             Kind::AcceptedLoss(_) => Registry::Elections,
             Kind::ProducerIds(_) | Kind::NodeIds(_) | Kind::Recovery(_) => Registry::Counters,
             Kind::Cluster(_) | Kind::Feature(_) => Registry::Cluster,
+            Kind::Streams(record) if matches!(record.part, Some(Part::Member(_))) => Registry::Members,
+            Kind::Streams(_) => Registry::Groups,
+            Kind::AutomaticPlans(_) => Registry::Plan,
+            Kind::BucketHead(_) | Kind::Bucket(_) => Registry::Bucket,
+            Kind::Link(_)
+            | Kind::LinkedTopic(_)
+            | Kind::LinkedPartition(_)
+            | Kind::LinkedGroup(_)
+            | Kind::LinkedItem(_) => Registry::Links,
+            Kind::SchemaEntry(_) => Registry::Schemas,
+            Kind::SchemaHead(_) => Registry::Counters,
+            Kind::BucketTopic(_) => Registry::BucketTopics,
+            Kind::DeletedTopic(_) => Registry::DeletedTopics,
         }
     }
 
@@ -163,7 +158,8 @@ impl Registry {
 
 /// One line for each registry, under a heading for each origin.
 pub(crate) fn describe(source: &State) -> Vec<String> {
-    let held: BTreeSet<Registry> = source.records().filter_map(|record| Some(Registry::of(&record.kind?))).collect();
+    let held: BTreeSet<Registry> =
+        source.all_records().filter_map(|record| Some(Registry::of(&record.kind?))).collect();
     let mut sections: Vec<(&str, Vec<String>)> = Vec::new();
     for &registry in Registry::ALL {
         let (heading, is_lost) = match registry.origin() {

@@ -2,7 +2,6 @@ mod bucket;
 
 use std::collections::BTreeSet;
 
-use prost::Message;
 use prost::encoding::{WireType, encode_key};
 use thalweg_model::TopicId;
 use thalweg_model::acl::{Acl, Operation, ResourceType};
@@ -13,9 +12,10 @@ use thalweg_proto::v1::{
 
 use super::registries::{Origin, Registry, describe};
 use super::*;
+use crate::registry::adoption;
 use crate::registry::context::{Context, Seed};
+use crate::registry::outcome::Outcome;
 use crate::registry::state::id_bytes;
-use crate::registry::{Outcome, adoption};
 use crate::shell::backup::Registries;
 
 const NOW: Timestamp = Timestamp(1_900_000_000_000);
@@ -29,33 +29,9 @@ fn one_of_each() -> Vec<Kind> {
         bytes.push(0);
         bytes
     });
-    let empty = fields.clone().filter_map(|bytes| Record::decode(&bytes[..]).unwrap().kind);
-    let extended = fields.filter_map(|bytes| thalweg_proto::v1::RecordExtension::decode(&bytes[..]).unwrap().kind);
+    let empty = fields.filter_map(|bytes| Record::decode(&bytes[..]).unwrap().kind);
     let configs = (0..100).filter_map(|number| Resource::try_from(number).ok()).map(|resource| config(resource, "old"));
-    empty.filter_map(filled).chain(extended.map(filled_extension)).chain(configs.map(Kind::Config)).collect()
-}
-
-fn filled_extension(mut extended: ExtendedRecord) -> Kind {
-    match &mut extended {
-        ExtendedRecord::Streams(record) => {
-            record.part = Some(thalweg_proto::v1::streams_record::Part::Header(Default::default()));
-        }
-        ExtendedRecord::AutomaticPlans(record) => record.plans.push(Default::default()),
-        ExtendedRecord::BucketHead(head) => head.topic_id = id_bytes(TOPIC),
-        ExtendedRecord::Link(link) => (link.link_id, link.is_paused) = (id_bytes(TOPIC), true),
-        ExtendedRecord::LinkedTopic(topic) => (topic.link_id, topic.topic_id) = (id_bytes(TOPIC), id_bytes(TOPIC)),
-        ExtendedRecord::LinkedPartition(partition) => partition.topic_id = id_bytes(TOPIC),
-        ExtendedRecord::LinkedGroup(group) => group.link_id = id_bytes(TOPIC),
-        ExtendedRecord::LinkedItem(item) => item.link_id = id_bytes(TOPIC),
-        ExtendedRecord::SchemaEntry(entry) => {
-            entry.kind = Some(thalweg_proto::v1::schema_entry::Kind::Version(Default::default()));
-        }
-        ExtendedRecord::SchemaHead(head) => head.last_id = 1,
-        ExtendedRecord::Bucket(bucket) => bucket.owner = 1,
-        ExtendedRecord::BucketTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
-        ExtendedRecord::DeletedTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
-    }
-    extended.into_kind()
+    empty.filter_map(filled).chain(configs.map(Kind::Config)).collect()
 }
 
 /// Sets the fields without which a record stores nothing. `None` for removals.
@@ -77,6 +53,23 @@ fn filled(mut kind: Kind) -> Option<Kind> {
             let key = "producer_byte_rate".into();
             *record = QuotaRecord { user: Some("a".into()), client_id: None, key, value: Some(1.0) };
         }
+        Kind::Streams(record) => {
+            record.part = Some(thalweg_proto::v1::streams_record::Part::Header(Default::default()));
+        }
+        Kind::AutomaticPlans(record) => record.plans.push(Default::default()),
+        Kind::BucketHead(head) => head.topic_id = id_bytes(TOPIC),
+        Kind::Link(link) => (link.link_id, link.is_paused) = (id_bytes(TOPIC), true),
+        Kind::LinkedTopic(topic) => (topic.link_id, topic.topic_id) = (id_bytes(TOPIC), id_bytes(TOPIC)),
+        Kind::LinkedPartition(partition) => partition.topic_id = id_bytes(TOPIC),
+        Kind::LinkedGroup(group) => group.link_id = id_bytes(TOPIC),
+        Kind::LinkedItem(item) => item.link_id = id_bytes(TOPIC),
+        Kind::SchemaEntry(entry) => {
+            entry.kind = Some(thalweg_proto::v1::schema_entry::Kind::Version(Default::default()));
+        }
+        Kind::SchemaHead(head) => head.last_id = 1,
+        Kind::Bucket(bucket) => bucket.owner = 1,
+        Kind::BucketTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
+        Kind::DeletedTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
         Kind::Config(_) => return None,
         other if name(other).ends_with("Removed") => return None,
         _ => {}
@@ -89,19 +82,19 @@ fn config(resource: Resource, value: &str) -> ConfigRecord {
 }
 
 fn name(kind: &Kind) -> String {
-    let text = ExtendedRecord::of(kind).map_or_else(|| format!("{kind:?}"), |extended| format!("{extended:?}"));
+    let text = format!("{kind:?}");
     let variant = text.split('(').next().unwrap().to_owned();
     if let Kind::Config(config) = kind { format!("{variant} {:?}", config.resource()) } else { variant }
 }
 
 fn names(state: &State) -> BTreeSet<String> {
-    state.records().map(|record| name(&record.kind.unwrap())).collect()
+    state.all_records().map(|record| name(&record.kind.unwrap())).collect()
 }
 
 fn replayed(kinds: impl IntoIterator<Item = Kind>) -> State {
     let mut state = State::default();
     for kind in kinds {
-        state.replay(&Record { kind: Some(kind.clone()) }).unwrap_or_else(|error| panic!("{kind:?}: {error}"));
+        state.replay_record(&Record { kind: Some(kind.clone()) }).unwrap_or_else(|error| panic!("{kind:?}: {error}"));
     }
     state
 }
@@ -130,11 +123,11 @@ fn restored(source: &State, catalog: Catalog, is_safe_without_acls: bool) -> Sta
     let mut command = AdoptLogs { reports: reports.collect(), catalog: Some(catalog) };
     adoption::complete_catalog(&state, &mut command);
     let context = Context { index: plan.index + 1, time: NOW, seed: Seed::new(1, 2), default_min_isr: 1 };
-    let raise = adoption::former_level(&state, &command).map(thalweg_proto::v1::command::Kind::RaiseLevel);
-    for kind in raise.into_iter().chain([thalweg_proto::v1::command::Kind::AdoptLogs(command)]) {
-        let (outcome, records) = crate::registry::decide(&state, &context, &kind);
+    let raise = adoption::former_level(&state, &command).map(thalweg_proto::metadata::command::Kind::RaiseLevel);
+    for kind in raise.into_iter().chain([thalweg_proto::metadata::command::Kind::AdoptLogs(command)]) {
+        let (outcome, records) = crate::registry::decide_command(&state, &context, &kind);
         assert_eq!(outcome, Outcome::Done);
-        records.iter().for_each(|record| state.replay(record).unwrap());
+        records.iter().for_each(|record| state.replay_record(record).unwrap());
     }
     state
 }

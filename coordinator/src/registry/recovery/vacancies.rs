@@ -5,12 +5,13 @@
 
 use thalweg_model::NodeId;
 use thalweg_proto::LEVEL_OF_TIERING;
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{BrokerRecord, BrokerRemoved, Record, RegisterBrokerRequest};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{BrokerRecord, BrokerRemoved, RegisterBrokerRequest};
 
 use crate::registry::election::Partition;
 use crate::registry::features;
-use crate::registry::state::{State, partition_record};
+use crate::registry::state::{State, record_of_partition};
 
 /// The address and the rack only guide [`fill`].
 pub(super) fn vacated(broker: BrokerRecord) -> BrokerRecord {
@@ -26,7 +27,8 @@ pub(in crate::registry) fn fill(state: &State, new: NodeId, request: &RegisterBr
     let vacant = state.brokers().filter(|(_, broker)| broker.epoch == 0 && broker.version == VACANT);
     let distance = |broker: &BrokerRecord| (broker.endpoints != request.endpoints, broker.rack != request.rack);
     let Some((old, _)) = vacant.min_by_key(|(_, broker)| distance(broker)) else { return Vec::new() };
-    let moved = state.partitions_on(old).map(|(id, index, one)| partition_record(id, index, &renamed(one, old, new)));
+    let moved =
+        state.partitions_on(old).map(|(id, index, one)| record_of_partition(id, index, &renamed(one, old, new)));
     moved.chain([Record { kind: Some(Kind::BrokerRemoved(BrokerRemoved { id: old.0 })) }]).collect()
 }
 

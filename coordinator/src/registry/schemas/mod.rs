@@ -7,15 +7,14 @@ mod tests;
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::LEVEL_OF_SCHEMAS;
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::{Record, record};
 use thalweg_proto::v1::schema_entry::Kind;
-use thalweg_proto::v1::{
-    KafkaError, Record, RecoveryRecord, SchemaChange, SchemaEntry, SchemaHead, SchemaPosition, record,
-};
+use thalweg_proto::v1::{KafkaError, RecoveryRecord, SchemaChange, SchemaEntry, SchemaHead, SchemaPosition};
 
 use self::table::{Digest, SchemaTable, removal};
+use super::outcome::Outcome;
 use super::state::State;
-use super::{Outcome, error, features};
+use super::{error, features};
 
 /// The code of the refusal of a change that was decided on another position.
 pub(crate) const CONFLICT: ErrorCode = ErrorCode::InvalidUpdateVersion;
@@ -47,8 +46,8 @@ pub(super) fn decide(state: &State, change: &SchemaChange) -> (Outcome, Vec<Reco
         Some(_) | None => None,
     });
     let head = SchemaHead { position: Some(position_after(change)), last_id: ids.fold(head(state).last_id, i32::max) };
-    let records = entries.into_iter().map(ExtendedRecord::SchemaEntry).chain([ExtendedRecord::SchemaHead(head)]);
-    (Outcome::Done, records.map(|record| Record { kind: Some(record.into_kind()) }).collect())
+    let records = entries.into_iter().map(record::Kind::SchemaEntry).chain([record::Kind::SchemaHead(head)]);
+    (Outcome::Done, records.map(|kind| Record { kind: Some(kind) }).collect())
 }
 
 /// The table after the change, and the entries that have an effect.
@@ -96,7 +95,7 @@ pub(super) fn recovered_head(source: &State, recovery: &RecoveryRecord) -> Optio
     let skipped = skipped_ids(source.recovery().map_or(0, |last| last.epoch_floor), recovery);
     let position = Some(SchemaPosition { revision: recovery.index, nonce: 0 });
     let head = SchemaHead { position, last_id: head(source).last_id.saturating_add(skipped) };
-    (source.feature_level(features::VERSION) >= LEVEL_OF_SCHEMAS).then(|| ExtendedRecord::SchemaHead(head).into_kind())
+    (source.feature_level(features::VERSION) >= LEVEL_OF_SCHEMAS).then_some(record::Kind::SchemaHead(head))
 }
 
 /// Epochs follow the clock by one a second, but producers register many schemas right after a restore. The scatter puts two

@@ -1,9 +1,9 @@
 //! The stored entries of the schema registry.
 
 use prost::Message;
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::record;
 use thalweg_proto::v1::schema_entry::Kind;
-use thalweg_proto::v1::{SchemaEntry, SchemaHead, SchemaRecord, SchemaVersionRecord, record};
+use thalweg_proto::v1::{SchemaEntry, SchemaHead, SchemaRecord, SchemaVersionRecord};
 
 use crate::registry::persistent::{Map, shrink, upsert};
 use crate::registry::state::ReplayError;
@@ -132,8 +132,8 @@ impl SchemaTable {
 
     pub(in crate::registry) fn records(&self) -> impl Iterator<Item = record::Kind> {
         let deleted = self.deleted.iter().map(|(id, digest)| removal(*id, digest));
-        let entries = self.entries().chain(deleted).map(ExtendedRecord::SchemaEntry);
-        entries.chain(self.head.map(ExtendedRecord::SchemaHead)).map(ExtendedRecord::into_kind)
+        let entries = self.entries().chain(deleted).map(record::Kind::SchemaEntry);
+        entries.chain(self.head.map(record::Kind::SchemaHead))
     }
 }
 

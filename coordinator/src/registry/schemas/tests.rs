@@ -13,7 +13,7 @@ fn at_level(level: u32) -> State {
 
 fn replayed(records: impl IntoIterator<Item = Record>) -> State {
     let mut state = State::default();
-    records.into_iter().for_each(|record| state.replay(&record).unwrap());
+    records.into_iter().for_each(|record| state.replay_record(&record).unwrap());
     state
 }
 
@@ -34,7 +34,7 @@ fn next(state: &State, entries: Vec<SchemaEntry>) -> SchemaChange {
 
 fn submit(state: &mut State, change: &SchemaChange) -> Result<(), KafkaError> {
     let (outcome, records) = decide(state, change);
-    records.iter().for_each(|record| state.replay(record).unwrap());
+    records.iter().for_each(|record| state.replay_record(record).unwrap());
     if let Outcome::Refused(refused) = outcome { Err(refused) } else { Ok(()) }
 }
 
@@ -71,7 +71,7 @@ fn an_id_takes_no_other_text_even_after_its_deletion() {
         assert_eq!(state, before);
     }
     apply(&mut state, vec![removal(5, &[9; 32]), removal(5, &[]), removal(6, &[])]).unwrap();
-    let mut state = replayed(state.records());
+    let mut state = replayed(state.all_records());
     assert_eq!((state.schemas.entry_count(), state.schemas.bytes(), head(&state).last_id), (0, 0, 5));
     assert_eq!([0, 1].map(|count_max| state.schemas.excess_deletion(count_max)), [Some(5), None]);
     assert!(apply(&mut state, vec![schema(5, 2, "b")]).unwrap_err().message.contains("belonged"));
@@ -98,7 +98,7 @@ fn the_table_returns_and_counts_the_last_entry_of_each_key() {
     assert_eq!(Vec::from_iter(state.schemas.entries()), kept);
     assert_eq!(state.schemas.entry_count(), kept.len());
     assert_eq!(state.schemas.bytes(), kept.iter().map(Message::encoded_len).sum::<usize>());
-    assert_eq!(replayed(state.records()).schemas, state.schemas);
+    assert_eq!(replayed(state.all_records()).schemas, state.schemas);
 }
 
 /// Method: each backup is restored once a second for a minute.

@@ -7,18 +7,20 @@ use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, NodeId, TopicId, mutant};
 use thalweg_proto::LEVEL_OF_SHARE_EXPIRY;
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::share_range::Status;
 use thalweg_proto::v1::{
-    DrainedReport, KafkaError, Record, ShareClaim, ShareCommand, ShareExpiry, ShareGroupRecord, ShareGroupUpdate,
-    ShareKey, ShareMemberRecord, ShareOffset, SharePartitionRecord, ShareReset, ShareResult, ShareState,
+    DrainedReport, KafkaError, ShareClaim, ShareCommand, ShareExpiry, ShareGroupRecord, ShareGroupUpdate, ShareKey,
+    ShareMemberRecord, ShareOffset, SharePartitionRecord, ShareReset, ShareResult, ShareState,
 };
 
 use self::table::ShareGroup;
 use super::context::Context;
+use super::outcome::Outcome;
 use super::state::{State, id_bytes, topic_id};
-use super::{Outcome, error, features};
+use super::{error, features};
 
 pub(super) fn decide(state: &State, context: &Context, command: &ShareCommand) -> (Outcome, Vec<Record>) {
     let mut out = Vec::new();

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::OffsetRecord;
-use thalweg_proto::v1::record::Kind;
 
 use super::{CommittedOffset, GroupOffsets, State};
 use crate::registry::persistent::{Map, Set, shrink, upsert};

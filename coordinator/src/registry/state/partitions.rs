@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::{NodeId, TopicId};
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::AcceptedLossRecord;
-use thalweg_proto::v1::record::Kind;
 
 use super::State;
 use crate::registry::election::Partition;

@@ -1,20 +1,21 @@
 //! The state as records, for backups and for the feed's image.
 
-use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{
-    ClusterRecord, ConfigRecord, FeatureRecord, NodeIdsRecord, PlanRecord, ProducerIdsRecord, Record, RevocationRecord,
+    ClusterRecord, ConfigRecord, FeatureRecord, NodeIdsRecord, PlanRecord, ProducerIdsRecord, RevocationRecord,
 };
 
 use super::State;
 
 impl State {
     /// Every record that the state consists of, in a fixed order. Replaying them into an empty state gives an equal one.
-    pub fn records(&self) -> impl Iterator<Item = Record> {
+    #[doc(hidden)]
+    pub fn all_records(&self) -> impl Iterator<Item = Record> {
         self.selected_records(true)
     }
 
-    /// The records for which [`is_fed`] holds, without a walk over the others.
+    /// The records for which [`is_for_brokers`] holds, without a walk over the others.
     pub(crate) fn fed_records(&self) -> impl Iterator<Item = Record> {
         self.selected_records(false)
     }
@@ -74,10 +75,7 @@ impl State {
             .chain(self.config_records())
             .chain(before_plan.take_while(move |_| with_unfed))
             .chain(plan.iter().map(|plan| Kind::Plan(PlanRecord::clone(plan))))
-            .chain(
-                (!automatic_plans.plans.is_empty())
-                    .then(|| ExtendedRecord::AutomaticPlans(automatic_plans.as_ref().clone()).into_kind()),
-            )
+            .chain((!automatic_plans.plans.is_empty()).then(|| Kind::AutomaticPlans(automatic_plans.as_ref().clone())))
             .chain(after_plan.take_while(move |_| with_unfed))
             .chain(security.records())
             .chain(deleted_topics.records())
@@ -105,23 +103,9 @@ impl State {
     }
 }
 
-/// Whether brokers keep records of this kind (the F marks of record.proto).
-pub fn is_fed(record: &Record) -> bool {
-    if let Some(extended) = record.kind.as_ref().and_then(ExtendedRecord::of) {
-        return match extended {
-            ExtendedRecord::Streams(_) => false,
-            ExtendedRecord::AutomaticPlans(_) => true,
-            ExtendedRecord::Link(_)
-            | ExtendedRecord::LinkedTopic(_)
-            | ExtendedRecord::LinkedPartition(_)
-            | ExtendedRecord::LinkedItem(_) => true,
-            ExtendedRecord::LinkedGroup(_) | ExtendedRecord::SchemaEntry(_) | ExtendedRecord::SchemaHead(_) => false,
-            ExtendedRecord::BucketHead(_)
-            | ExtendedRecord::Bucket(_)
-            | ExtendedRecord::BucketTopic(_)
-            | ExtendedRecord::DeletedTopic(_) => true,
-        };
-    }
+/// Whether brokers keep records of this kind.
+#[doc(hidden)]
+pub fn is_for_brokers(record: &Record) -> bool {
     match &record.kind {
         Some(
             Kind::Cluster(_)
@@ -139,7 +123,16 @@ pub fn is_fed(record: &Record) -> bool {
             | Kind::Revocation(_)
             | Kind::Config(_)
             | Kind::Plan(_)
-            | Kind::PlanRemoved(_),
+            | Kind::PlanRemoved(_)
+            | Kind::AutomaticPlans(_)
+            | Kind::DeletedTopic(_)
+            | Kind::BucketHead(_)
+            | Kind::Bucket(_)
+            | Kind::BucketTopic(_)
+            | Kind::Link(_)
+            | Kind::LinkedTopic(_)
+            | Kind::LinkedPartition(_)
+            | Kind::LinkedItem(_),
         ) => true,
         Some(
             Kind::ProducerIds(_)
@@ -161,6 +154,10 @@ pub fn is_fed(record: &Record) -> bool {
             | Kind::SharePartition(_)
             | Kind::StagedOffset(_)
             | Kind::Recovery(_)
+            | Kind::Streams(_)
+            | Kind::LinkedGroup(_)
+            | Kind::SchemaEntry(_)
+            | Kind::SchemaHead(_)
             | Kind::NodeIds(_),
         )
         | None => false,

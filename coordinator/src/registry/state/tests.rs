@@ -70,14 +70,14 @@ proptest! {
     fn indexes_match_the_tables_and_clones_keep_their_records(kinds in prop::collection::vec(kinds(), 0..60)) {
         let mut state = State::default();
         for kind in kinds {
-            let (clone, records) = (state.clone(), state.records().collect::<Vec<_>>());
-            state.replay(&Record { kind: Some(kind) }).unwrap();
-            assert!(clone.records().eq(records));
+            let (clone, records) = (state.clone(), state.all_records().collect::<Vec<_>>());
+            state.replay_record(&Record { kind: Some(kind) }).unwrap();
+            assert!(clone.all_records().eq(records));
             check_indexes(&state);
         }
-        assert!(state.fed_records().eq(state.records().filter(is_fed)));
+        assert!(state.fed_records().eq(state.all_records().filter(is_for_brokers)));
         let mut replayed = State::default();
-        state.records().for_each(|record| replayed.replay(&record).unwrap());
+        state.all_records().for_each(|record| replayed.replay_record(&record).unwrap());
         assert_eq!(replayed, state);
     }
 }
@@ -89,13 +89,13 @@ fn a_clone_shares_the_entries_that_do_not_change() {
         let offset = OffsetRecord { group_id: group.to_owned(), topic: "t".to_owned(), ..Default::default() };
         Record { kind: Some(Kind::Offset(offset)) }
     };
-    let partition = |index| partition_record(topic, index, &Partition::new(vec![NodeId(1)]));
+    let partition = |index| record_of_partition(topic, index, &Partition::new(vec![NodeId(1)]));
     for record in [partition(0), partition(1), offset("a"), offset("b")] {
-        state.replay(&record).unwrap();
+        state.replay_record(&record).unwrap();
     }
     let clone = state.clone();
-    state.replay(&partition(0)).unwrap();
-    state.replay(&offset("a")).unwrap();
+    state.replay_record(&partition(0)).unwrap();
+    state.replay_record(&offset("a")).unwrap();
     assert!(std::ptr::eq(state.partition(topic, 1).unwrap(), clone.partition(topic, 1).unwrap()));
     assert!(std::ptr::eq(state.offsets_of("b").unwrap(), clone.offsets_of("b").unwrap()));
 }

@@ -4,21 +4,18 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use thalweg_model::{ErrorCode, NodeId, TopicId};
+use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::head_change::Kind;
-use thalweg_proto::v1::{
-    AlterIsrResponse, BucketHead, HeadChange, HeadChanges, HeadTrim, HeadUpload, KafkaError, ObjectId,
-    PartitionIsrResult, Record,
-};
+use thalweg_proto::v1::{BucketHead, HeadChange, HeadChanges, HeadTrim, HeadUpload, KafkaError, ObjectId};
 
 use super::record;
 use super::settings::{self, TopicSettings};
 use super::table::{empty_head, head_record, holds_records};
+use crate::registry::outcome::Outcome;
 use crate::registry::state::{State, topic_id};
-use crate::registry::{Outcome, error, ok};
+use crate::registry::{error, ok};
 
 /// Decides each change by itself, in order, so a later change of one partition sees the earlier one.
-///
-/// [`Outcome`] takes no new variant, so the results have the form of AlterIsr's.
 pub fn commit(state: &State, request: &HeadChanges) -> (Outcome, Vec<Record>) {
     let sender = NodeId(request.broker_id);
     if state.broker(sender).is_none_or(|broker| broker.epoch != request.broker_epoch) {
@@ -26,13 +23,10 @@ pub fn commit(state: &State, request: &HeadChanges) -> (Outcome, Vec<Record>) {
         return (Outcome::Refused(error(ErrorCode::StaleBrokerEpoch, message)), Vec::new());
     }
     let mut changed = Changed::new();
-    let results = request.changes.iter().map(|change| {
-        let error = decide(state, sender, change, &mut changed).err().unwrap_or_else(ok);
-        PartitionIsrResult { error: Some(error) }
-    });
-    let response = AlterIsrResponse { error: Some(ok()), partitions: results.collect(), ..AlterIsrResponse::default() };
+    let result = |change| decide(state, sender, change, &mut changed).err().unwrap_or_else(ok);
+    let results = request.changes.iter().map(result).collect();
     let records = changed.into_iter().map(|((topic, _), head)| record(head_record(topic, head)));
-    (Outcome::AlteredIsr(response), records.collect())
+    (Outcome::CommittedHeads(results), records.collect())
 }
 
 type Changed = BTreeMap<(TopicId, i32), BucketHead>;

@@ -9,8 +9,8 @@ pub(super) mod settings;
 pub(super) mod table;
 
 use thalweg_proto::LEVEL_OF_TIERING;
-use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::Record;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 
 use super::features;
 use super::state::State;
@@ -20,6 +20,6 @@ pub(super) fn is_available(state: &State) -> bool {
     state.feature_level(features::VERSION) >= LEVEL_OF_TIERING
 }
 
-fn record(extended: ExtendedRecord) -> Record {
-    Record { kind: Some(extended.into_kind()) }
+fn record(kind: Kind) -> Record {
+    Record { kind: Some(kind) }
 }

@@ -2,14 +2,16 @@
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::BUCKET_URL_KEY;
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::{BucketClaim, BucketRecord, Record};
+use thalweg_proto::v1::{BucketClaim, BucketRecord};
 
 use super::{is_available, record, settings};
 use crate::registry::configs::Changed;
+use crate::registry::error;
+use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
-use crate::registry::{Outcome, error};
 
 /// Stores the number of the owner object that a broker has written.
 pub fn claim(state: &State, claim: &BucketClaim) -> (Outcome, Vec<Record>) {
@@ -30,7 +32,7 @@ pub fn claim(state: &State, claim: &BucketClaim) -> (Outcome, Vec<Record>) {
 
 /// What follows for the owner from these configuration records. A changed URL names the same objects, so the owner stays.
 pub fn consequences(state: &State, configs: &[Record]) -> Vec<Record> {
-    let changed = Changed::new(state, configs);
+    let changed = Changed::by(state, configs);
     if !is_available(state) || !changed.concerns(BUCKET_URL_KEY) {
         return Vec::new();
     }
@@ -44,9 +46,9 @@ pub fn consequences(state: &State, configs: &[Record]) -> Vec<Record> {
 /// Registries that had no bucket at their last recovery got no record of it.
 pub(super) fn enter_last_recovery(state: &State) -> Option<Record> {
     let (stored, life) = (state.tiering.bucket, state.recovery_index());
-    (stored.life < life).then(|| record(ExtendedRecord::Bucket(BucketRecord { owner: 0, life, ..stored })))
+    (stored.life < life).then(|| record(Kind::Bucket(BucketRecord { owner: 0, life, ..stored })))
 }
 
 fn change(state: &State, next: BucketRecord) -> Option<Record> {
-    (next != state.tiering.bucket).then(|| record(ExtendedRecord::Bucket(next)))
+    (next != state.tiering.bucket).then(|| record(Kind::Bucket(next)))
 }

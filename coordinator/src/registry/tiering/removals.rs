@@ -5,13 +5,13 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::TopicId;
-use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{BucketTopicRecord, EmptiedTopics, Record};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{BucketTopicRecord, EmptiedTopics};
 
 use super::settings::{self, TopicSettings};
 use super::{is_available, record};
-use crate::registry::Outcome;
+use crate::registry::outcome::Outcome;
 use crate::registry::state::{State, id_bytes, topic_id};
 
 /// Extends the records of a DeleteTopics command at `index`. A tiered topic without heads counts too: an upload may be under way.
@@ -25,7 +25,7 @@ pub fn remember(state: &State, index: u64, mut records: Vec<Record>) -> Vec<Reco
         let has_heads = state.tiering.has_heads(topic_id(&topic.topic_id).ok()?);
         (has_heads || TopicSettings::of(state, &topic.name).is_enabled()).then(|| {
             let (topic_id, name) = (topic.topic_id.clone(), topic.name.clone());
-            record(ExtendedRecord::BucketTopic(BucketTopicRecord { topic_id, name, index, removed: false }))
+            record(Kind::BucketTopic(BucketTopicRecord { topic_id, name, index, removed: false }))
         })
     });
     let added: Vec<Record> = added.collect();
@@ -43,5 +43,5 @@ pub fn forget(state: &State, emptied: &EmptiedTopics) -> (Outcome, Vec<Record>) 
 pub fn cancel(state: &State, id: TopicId) -> Option<Record> {
     state.tiering.deleted_topic(id)?;
     let removal = BucketTopicRecord { topic_id: id_bytes(id), removed: true, ..BucketTopicRecord::default() };
-    Some(record(ExtendedRecord::BucketTopic(removal)))
+    Some(record(Kind::BucketTopic(removal)))
 }

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use thalweg_model::TopicId;
-use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{BucketHead, BucketRecord, BucketTopicRecord};
 
 use crate::registry::persistent::{Map, upsert};
@@ -62,15 +61,15 @@ impl TierTable {
 
     /// Brokers ignore the head of an unknown topic, so these must follow the topics' records.
     pub fn records(&self) -> impl Iterator<Item = Kind> {
-        let bucket = (self.bucket != BucketRecord::default()).then_some(ExtendedRecord::Bucket(self.bucket));
+        let bucket = (self.bucket != BucketRecord::default()).then_some(Kind::Bucket(self.bucket));
         let heads = self.heads.iter().flat_map(|(id, heads)| heads.values().map(|head| head_record(*id, head.clone())));
-        let deleted = self.deleted.values().cloned().map(ExtendedRecord::BucketTopic);
-        bucket.into_iter().chain(heads).chain(deleted).map(ExtendedRecord::into_kind)
+        let deleted = self.deleted.values().cloned().map(Kind::BucketTopic);
+        bucket.into_iter().chain(heads).chain(deleted)
     }
 }
 
-pub(super) fn head_record(topic: TopicId, head: BucketHead) -> ExtendedRecord {
-    ExtendedRecord::BucketHead(BucketHead { topic_id: id_bytes(topic), ..head })
+pub(super) fn head_record(topic: TopicId, head: BucketHead) -> Kind {
+    Kind::BucketHead(BucketHead { topic_id: id_bytes(topic), ..head })
 }
 
 /// The head of a partition that has uploaded nothing.

@@ -1,17 +1,19 @@
 //! The state transitions of one transactional id, and the records that they produce.
 
 use thalweg_model::{ErrorCode, Timestamp, mutant};
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::transactional_id_record::Phase;
 use thalweg_proto::v1::{
-    KafkaError, LatestTransaction, OffsetRecord, PreviousProducer, ProducerIdsRecord, ProducerResponse, Record,
+    KafkaError, LatestTransaction, OffsetRecord, PreviousProducer, ProducerIdsRecord, ProducerResponse,
     TransactionalIdRecord,
 };
 
 use super::table::partition_record;
 use super::{Decision, concurrent};
+use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
-use crate::registry::{Outcome, error, offsets, ok};
+use crate::registry::{error, offsets, ok};
 
 /// A working copy of one transactional id. Dropping it changes nothing.
 pub(super) struct Change<'a> {

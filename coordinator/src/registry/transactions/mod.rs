@@ -17,18 +17,20 @@ mod table;
 use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, Timestamp, mutant};
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::transactional_id_record::Phase;
 use thalweg_proto::v1::{
     AddToTransactionRequest, AddToTransactionResponse, EndTransactionRequest, GroupCommit, InitTransactionsRequest,
-    KafkaError, Record, StageOffsetsRequest, TransactionKey, TransactionPartition, TransactionalIdRecord,
+    KafkaError, StageOffsetsRequest, TransactionKey, TransactionPartition, TransactionalIdRecord,
     TransactionalIdRemoved, TransactionalProducer,
 };
 
 use super::context::Context;
+use super::outcome::Outcome;
 use super::state::{State, topic_id};
-use super::{Outcome, error, offsets, ok, producer_ids};
+use super::{error, offsets, ok, producer_ids};
 use change::Change;
 use staged::Staged;
 pub(crate) use table::PartitionKey;

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use thalweg_model::MonoTime;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{ChangeConsumerGroup, ConsumerHeartbeatResult, GroupCommit, KafkaError};
 
 use self::group::{Cx, Group};
@@ -23,8 +23,9 @@ use self::loads::Loads;
 use super::events::{Effect, Reply};
 use super::working_copies::{WorkingCopies, not_stored};
 use super::{Purpose, Session, Ticket};
+use crate::registry::Machine;
+use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
-use crate::registry::{Machine, Outcome};
 
 /// The consumer groups that have members or unstored changes.
 pub(super) struct Consumers {

@@ -1,7 +1,7 @@
 //! Proposes the expiry of empty share groups; [`crate::registry::shares::expiry`] decides.
 
 use thalweg_proto::LEVEL_OF_SHARE_EXPIRY;
-use thalweg_proto::extension::ExtendedCommand;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{ShareExpiry, ShareGroupUpdate};
 
 use crate::registry::features;
@@ -31,7 +31,7 @@ impl Session {
         if !dated.is_empty() {
             let group_ids = dated.into_iter().map(|(id, _)| id.to_owned()).collect();
             let expiry = ShareExpiry { group_ids, retention_ms: self.settings.offsets_retention_ms };
-            self.propose(Purpose::Unwatched, ExtendedCommand::ExpireShareGroups(expiry).into_kind(), out);
+            self.propose(Purpose::Unwatched, Kind::ExpireShareGroups(expiry), out);
         }
     }
 }

@@ -8,7 +8,7 @@ mod expiry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{ErrorCode, MonoTime, TopicId};
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::{
     DescribedShareGroup, DescribedShareMember, KafkaError, ShareCommand, ShareGroupUpdate, ShareHeartbeatRequest,
@@ -17,9 +17,10 @@ use thalweg_proto::v1::{
 
 use super::events::{Effect, Reply};
 use super::{Purpose, Session, Ticket};
+use crate::registry::outcome::Outcome;
 use crate::registry::shares::table::ShareGroup;
 use crate::registry::state::{State, id_bytes};
-use crate::registry::{Machine, Outcome, error, shares};
+use crate::registry::{Machine, error, shares};
 
 /// The share groups that have members.
 pub(super) struct ShareSessions {

@@ -218,7 +218,7 @@ const NAMES_SHOWN: usize = 10;
 
 #[cfg(test)]
 mod tests {
-    use thalweg_proto::v1::command::Kind;
+    use thalweg_proto::metadata::command::Kind;
     use thalweg_proto::v1::{CreateTopics, NewTopic, StreamsCopartitionGroup};
 
     use super::*;

@@ -15,7 +15,7 @@ use std::ops::Bound;
 
 use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::LEVEL_OF_STREAMS_GROUPS;
-use thalweg_proto::extension::ExtendedCommand;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{
     DescribedStreamsGroup, KafkaError, StreamsCreationFailure, StreamsHeartbeat, StreamsHeartbeatResult,
 };
@@ -25,9 +25,10 @@ use super::events::{Effect, Reply};
 use super::working_copies::{WorkingCopies, WorkingCopy, not_stored};
 use super::{Purpose, Session, Ticket};
 use crate::registry::consumers::unknown_member;
+use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
 use crate::registry::streams::{check_convertible, inputs_of};
-use crate::registry::{Machine, Outcome, error, features, limits};
+use crate::registry::{Machine, error, features, limits};
 
 /// The streams groups that have members or unstored changes.
 pub(super) struct Streams {
@@ -137,8 +138,8 @@ impl Session {
             live.group.tick(now, machine);
             self.groups.record(now, &id, std::mem::take(&mut live.group.notes));
             if live.start_command() {
-                let change = ExtendedCommand::ChangeStreamsGroup(live.group.take_change());
-                self.propose(Purpose::StreamsGroup(id.clone()), change.into_kind(), out);
+                let change = Kind::ChangeStreamsGroup(live.group.take_change());
+                self.propose(Purpose::StreamsGroup(id.clone()), change, out);
             }
             self.streams.copies.schedule(&id);
         }

@@ -29,7 +29,7 @@ impl Leader {
 
     pub(super) fn create(&mut self, partitions: i32, factor: i32) {
         let topic = NewTopic { name: "t".into(), partitions, replication_factor: factor, ..NewTopic::default() };
-        self.apply(&command(v1::command::Kind::CreateTopics(CreateTopics { topics: vec![topic], partitions_max: 99 })));
+        self.apply(&command(command::Kind::CreateTopics(CreateTopics { topics: vec![topic], partitions_max: 99 })));
     }
 
     /// (leader, isr, elr) of each partition.
@@ -132,7 +132,7 @@ fn a_broker_that_has_synced_a_topic_since_it_became_flushed_is_remembered_once()
         let changes =
             vec![ConfigChange { key: "durability".into(), value: Some(value.into()), ..ConfigChange::default() }];
         let topic = ConfigResource { kind: 2, name: "t".into(), changes, ..ConfigResource::default() };
-        command(v1::command::Kind::AlterConfigs(AlterConfigs { resources: vec![topic] }))
+        command(command::Kind::AlterConfigs(AlterConfigs { resources: vec![topic] }))
     };
     leader.apply(&set("replicated"));
     let before = BrokerHeartbeatRequest { metadata_index: leader.index, synced: true, ..one };
@@ -307,7 +307,7 @@ impl Leader {
         };
         let IsrMember { broker_id, broker_epoch } = sender;
         let request = AlterIsrRequest { broker_id, broker_epoch, partitions: vec![wanted] };
-        self.apply(&command(v1::command::Kind::AlterIsr(request)));
+        self.apply(&command(command::Kind::AlterIsr(request)));
     }
 
     /// Beats with everything known that there is to know.
@@ -351,8 +351,7 @@ fn preferred_leaders_come_back_by_themselves() {
     leader.create(2, 2);
     let led_by_1 = |leader: &Leader| leader.partitions().iter().filter(|(led_by, ..)| *led_by == 1).count();
     assert_eq!(led_by_1(&leader), 1);
-    leader
-        .apply(&command(v1::command::Kind::FenceBroker(FenceBroker { broker_id: 1, broker_epoch: one.broker_epoch })));
+    leader.apply(&command(command::Kind::FenceBroker(FenceBroker { broker_id: 1, broker_epoch: one.broker_epoch })));
     leader.beat_current(&one);
     leader.propose_isr(0, &[1, 2]);
     leader.propose_isr(1, &[1, 2]);

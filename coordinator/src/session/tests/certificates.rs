@@ -1,7 +1,7 @@
 //! Placement while a broker reports an expired certificate.
 
 use thalweg_model::NodeId;
-use v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 
 use super::*;
 
@@ -9,7 +9,7 @@ use super::*;
 fn cluster(level: u32) -> Leader {
     let mut leader = Leader::new();
     leader.machine = Machine::default();
-    leader.apply(&command(features::founding([9; 16], level)));
+    leader.apply(&command(features::founding_at([9; 16], level)));
     for broker_id in 1..=3 {
         let request = RegisterBrokerRequest {
             broker_id,

@@ -1,7 +1,6 @@
 //! Consumer groups (KIP-848): costs, timers, and their place in the registries. The simulator covers reconciliation.
 
-use prost::Message;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 
 use super::*;
 use crate::registry::recovery;
@@ -332,7 +331,8 @@ fn after_a_restore_members_join_again_at_a_higher_epoch() {
     let epoch = leader.send_heartbeat(beat("m", 0)).member_epoch;
     let plan = recovery::plan(leader.machine.state(), recovery::Source::default(), Timestamp(0), &[]).unwrap();
     let mut state = State::default();
-    recovery::records(leader.machine.state(), &plan, Timestamp(0)).for_each(|record| state.replay(&record).unwrap());
+    recovery::records(leader.machine.state(), &plan, Timestamp(0))
+        .for_each(|record| state.replay_record(&record).unwrap());
     leader.machine = Machine::restored(state, leader.machine.progress());
     leader.fail_over();
     assert_eq!(code(&leader.send_heartbeat(beat("m", epoch)).error), 25);

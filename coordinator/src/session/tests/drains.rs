@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use thalweg_model::{MonoTime, NodeId};
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::metadata::{Record, record};
 use thalweg_proto::v1::{
-    AlterReassignmentsRequest, BrokerRecord, DiskReport, FenceBroker, MarkBroker, Reassignment, Record, ReplicaSize,
-    record,
+    AlterReassignmentsRequest, BrokerRecord, DiskReport, FenceBroker, MarkBroker, Reassignment, ReplicaSize,
 };
 
 use super::Leader;
 use super::plans::{arrive, leader_with, partition};
 use crate::planner::drains::{Drains, check_drain, check_removal};
+use crate::registry::features::command;
 use crate::registry::state::{State, id_bytes};
-use crate::session::command;
 
 /// One partition on brokers 1 and 2, which 1 leads.
 fn leader(broker_count: i32) -> Leader {
@@ -155,7 +155,7 @@ fn a_live_replica_waits_a_while_for_a_broker_in_its_rack() {
         let mut state = leader.machine.state().clone();
         for (id, broker) in leader.machine.state().brokers() {
             let broker = BrokerRecord { rack: Some((id.0 % 2).to_string()), ..broker.clone() };
-            state.replay(&Record { kind: Some(record::Kind::Broker(broker)) }).unwrap();
+            state.replay_record(&Record { kind: Some(record::Kind::Broker(broker)) }).unwrap();
         }
         assert_eq!(first_plan(&state, &[50; 4]), Some((second, vec![vec![1, 3]])));
     }

@@ -32,7 +32,7 @@ impl Leader {
         let replication_factor = if default_factor { 3 } else { 1 };
         let topic =
             NewTopic { name: name.into(), partitions: 2, replication_factor, default_factor, ..NewTopic::default() };
-        let create = v1::command::Kind::CreateTopics(CreateTopics { topics: vec![topic], partitions_max: 99 });
+        let create = command::Kind::CreateTopics(CreateTopics { topics: vec![topic], partitions_max: 99 });
         match self.apply(&command(create)) {
             Outcome::CreatedTopics(mut created) => created.remove(0).error.unwrap(),
             other => panic!("{other:?}"),
@@ -53,7 +53,7 @@ impl Leader {
     fn set(&mut self, key: &str, value: &str) {
         let change = ConfigChange { key: key.into(), op: 0, value: Some(value.into()) };
         let resource = ConfigResource { kind: KIND_BROKER, changes: vec![change], ..ConfigResource::default() };
-        self.apply(&command(v1::command::Kind::AlterConfigs(AlterConfigs { resources: vec![resource] })));
+        self.apply(&command(command::Kind::AlterConfigs(AlterConfigs { resources: vec![resource] })));
     }
 
     fn growing(default_replication_factor: i32) -> Leader {
@@ -80,7 +80,7 @@ fn what_left_the_number_of_its_replicas_to_the_cluster_gains_some_when_brokers_j
     leader.pass_ms(2_500);
     assert_eq!((leader.wanted("auto"), leader.wanted("said")), (vec![2, 2], vec![1, 1]));
     let broker_epoch = leader.machine.state().broker(thalweg_model::NodeId(2)).unwrap().epoch;
-    leader.apply(&command(v1::command::Kind::FenceBroker(FenceBroker { broker_id: 2, broker_epoch })));
+    leader.apply(&command(command::Kind::FenceBroker(FenceBroker { broker_id: 2, broker_epoch })));
     leader.new_topic("later", true);
     assert_eq!(leader.wanted("later"), [2, 2], "one that restarts is there all the same");
 }
@@ -102,10 +102,10 @@ fn nothing_grows_while_it_is_switched_off_or_a_plan_runs() {
 
     // Called off by hand: it is not begun again at once, nor for ever given up.
     let end = EndPlan { id: 0, cancel: true };
-    leader.apply(&command(v1::command::Kind::EndPlan(end)));
+    leader.apply(&command(command::Kind::EndPlan(end)));
     leader.pass_ms(2_500);
     assert!(leader.machine.state().plan().is_some(), "once more, in case it was another's");
-    leader.apply(&command(v1::command::Kind::EndPlan(end)));
+    leader.apply(&command(command::Kind::EndPlan(end)));
     leader.pass_ms(20_000);
     assert!(leader.machine.state().plan().is_none());
     leader.pass_ms(60_000);
@@ -116,7 +116,7 @@ fn nothing_grows_while_it_is_switched_off_or_a_plan_runs() {
 fn below_its_level_a_topic_is_created_as_ever() {
     let mut leader = Leader::growing(3);
     leader.machine = Machine::default();
-    leader.apply(&command(features::founding([9; 16], 3)));
+    leader.apply(&command(features::founding_at([9; 16], 3)));
     leader.fail_over();
     leader.broker_joins(1);
     assert_eq!(leader.new_topic("auto", true).code, 38);

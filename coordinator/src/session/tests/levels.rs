@@ -9,7 +9,7 @@ impl Leader {
     fn at_level(level: u32) -> Leader {
         let mut leader = Leader::new();
         leader.machine = Machine::default();
-        leader.apply(&command(features::founding([9; 16], level)));
+        leader.apply(&command(features::founding_at([9; 16], level)));
         leader.fail_over();
         leader
     }
@@ -17,7 +17,7 @@ impl Leader {
     /// The life before has ended.
     fn broker(&mut self, id: i32, incarnation: u64, levels: Option<Levels>) -> BrokerHeartbeatRequest {
         if let Some(broker_epoch) = self.machine.state().broker(thalweg_model::NodeId(id)).map(|known| known.epoch) {
-            let ended = v1::command::Kind::FenceBroker(FenceBroker { broker_id: id, broker_epoch });
+            let ended = command::Kind::FenceBroker(FenceBroker { broker_id: id, broker_epoch });
             self.apply(&command(ended));
         }
         let request = RegisterBrokerRequest {

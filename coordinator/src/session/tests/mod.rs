@@ -22,13 +22,16 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use thalweg_model::{MonoTime, Timestamp};
+use thalweg_proto::metadata::{Command, Record, command, record};
 use thalweg_proto::v1;
 use thalweg_proto::v1::*;
 
 use super::events::{Call, Effect, Event, Reply};
-use super::{Life, Session, Ticket, command};
+use super::{Life, Session, Ticket};
 use crate::registry::context::{Context, Seed};
-use crate::registry::{Machine, Outcome, features};
+use crate::registry::features::command;
+use crate::registry::outcome::Outcome;
+use crate::registry::{Machine, features};
 use crate::settings::CoordinatorSettings;
 
 /// A leader whose Raft commits at once, or when told to.
@@ -70,7 +73,7 @@ impl Leader {
             held: Vec::new(),
             probes: Vec::new(),
         };
-        leader.apply(&command(features::first_command([9; 16])));
+        leader.apply(&command(features::founding_command([9; 16])));
         leader
     }
 
@@ -88,7 +91,7 @@ impl Leader {
             seed: Seed::new(self.index, 7),
             default_min_isr: 1,
         };
-        let (outcome, _) = self.machine.apply(&context, command).unwrap();
+        let (outcome, _) = self.machine.execute(&context, command).unwrap();
         self.machine.end_entry(self.index);
         outcome
     }
@@ -96,7 +99,7 @@ impl Leader {
     /// Sets up a state that commands would take long to reach.
     fn plant(&mut self, kinds: impl IntoIterator<Item = record::Kind>) {
         let mut state = self.machine.state().clone();
-        kinds.into_iter().for_each(|kind| state.replay(&Record { kind: Some(kind) }).unwrap());
+        kinds.into_iter().for_each(|kind| state.replay_record(&Record { kind: Some(kind) }).unwrap());
         self.machine = Machine::restored(state, self.machine.progress());
     }
 
@@ -271,11 +274,11 @@ impl Leader {
             ..RegisterBrokerRequest::default()
         };
         let registered =
-            self.apply(&command(v1::command::Kind::RegisterBroker(RegisterBroker { request: Some(registration) })));
+            self.apply(&command(command::Kind::RegisterBroker(RegisterBroker { request: Some(registration) })));
         let Outcome::Registered(RegisterBrokerResponse { broker_epoch, .. }) = registered else { panic!() };
-        self.apply(&command(v1::command::Kind::UnfenceBroker(UnfenceBroker { broker_id: 1, broker_epoch })));
+        self.apply(&command(command::Kind::UnfenceBroker(UnfenceBroker { broker_id: 1, broker_epoch })));
         let topic = NewTopic { name: "t".into(), partitions: 2, replication_factor: 1, ..NewTopic::default() };
-        self.apply(&command(v1::command::Kind::CreateTopics(CreateTopics { topics: vec![topic], partitions_max: 9 })));
+        self.apply(&command(command::Kind::CreateTopics(CreateTopics { topics: vec![topic], partitions_max: 9 })));
         self.fail_over();
     }
 }

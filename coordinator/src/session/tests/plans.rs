@@ -1,13 +1,13 @@
 //! Plans: begun a few moves at a time, ended when all is done, by whoever leads.
 
 use thalweg_model::NodeId;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::*;
 
 use super::Leader;
-use crate::registry::Outcome;
 use crate::registry::election::Partition;
-use crate::session::command;
+use crate::registry::features::command;
+use crate::registry::outcome::Outcome;
 
 const PARTITIONS: i32 = 10;
 

@@ -1,8 +1,7 @@
 //! Members of share groups.
 
 use thalweg_model::NodeId;
-use thalweg_proto::extension::ExtendedCommand;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{
     CreatePartitions, DrainedReport, GrowTopic, ShareHeartbeatRequest, ShareHeartbeatResponse, ShareMemberRecord,
     SharePartitionRecord,
@@ -114,7 +113,7 @@ fn report(leader: &mut Leader, leader_id: i32, drained: &[bool]) {
     let partitions =
         overdue.zip(drained).map(|(one, is_drained)| SharePartitionRecord { is_drained: *is_drained, ..one });
     let report = DrainedReport { leader_id, partitions: partitions.collect() };
-    leader.apply(&command(ExtendedCommand::ReportDrained(report).into_kind()));
+    leader.apply(&command(Kind::ReportDrained(report)));
 }
 
 fn survives(leader: &mut Leader, ms: u64) -> bool {
@@ -159,7 +158,7 @@ fn a_group_that_became_empty_below_the_level_gets_a_full_retention() {
     let leader = &mut with_empty_group();
     let mut state = leader.machine.state().clone();
     let undated = expiry::restarted(state.shares.group("queue").unwrap().record("queue"));
-    state.replay(&super::Record { kind: Some(super::record::Kind::ShareGroup(undated)) }).unwrap();
+    state.replay_record(&super::Record { kind: Some(super::record::Kind::ShareGroup(undated)) }).unwrap();
     leader.machine = super::Machine::restored(state, leader.machine.progress());
     leader.now = leader.now.plus_ms(60_000);
     leader.pass_ms(9_000);

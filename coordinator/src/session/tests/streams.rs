@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::streams_status::Code;
 
 use super::*;
@@ -323,7 +323,7 @@ fn after_a_restore_members_join_again_above_every_earlier_epoch() {
     let plan = recovery::plan(source, recovery::Source::default(), now, &[]).unwrap();
     let mut state = State::default();
     recovery::records(source, &RecoveryRecord { pending: false, ..plan }, now)
-        .for_each(|one| state.replay(&one).unwrap());
+        .for_each(|one| state.replay_record(&one).unwrap());
     leader.machine = Machine::restored(state, leader.machine.progress());
     leader.fail_over();
     assert_eq!((code(&leader.stream(beat("a", epoch)).error), leader.task_commit("a", epoch, "t", 0)), (25, 25));
@@ -340,19 +340,16 @@ fn the_store_holds_the_records_of_a_group_until_its_removal() {
     leader.reconcile_tasks();
     let state = leader.machine.state();
     let (mut copy, mut store) = (State::default(), BTreeSet::new());
-    for record in state.records() {
-        copy.replay(&record).unwrap();
-        if matches!(
-            thalweg_proto::extension::ExtendedRecord::of(record.kind.as_ref().unwrap()),
-            Some(record_extension::Kind::Streams(_))
-        ) {
-            let [Op::Put { key, .. }] = &keys::ops(&record).unwrap()[..] else { panic!() };
+    for record in state.all_records() {
+        copy.replay_record(&record).unwrap();
+        if matches!(record.kind, Some(record::Kind::Streams(_))) {
+            let [Op::Put { key, .. }] = &keys::store_ops(&record, features::LEVEL).unwrap()[..] else { panic!() };
             store.insert(key.clone());
         }
     }
     assert_eq!((&copy.streams, store.len()), (&state.streams, 2 + 3));
     let removal = StreamsRecord { group_id: GROUP.into(), part: Some(streams_record::Part::Removed(true)) };
-    let removal = Record { kind: Some(record_extension::Kind::Streams(removal).into_kind()) };
-    let [Op::DeleteRange { from, to }] = &keys::ops(&removal).unwrap()[..] else { panic!() };
+    let removal = Record { kind: Some(record::Kind::Streams(removal)) };
+    let [Op::DeleteRange { from, to }] = &keys::store_ops(&removal, features::LEVEL).unwrap()[..] else { panic!() };
     assert!(store.iter().all(|key| from <= key && key < to));
 }

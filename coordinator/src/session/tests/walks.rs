@@ -1,7 +1,6 @@
 //! Expiry and listings visit a large registry in several steps.
 
-use thalweg_proto::extension::ExtendedCommand;
-use v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 
 use super::*;
 use crate::session::LiveGroups;
@@ -42,10 +41,8 @@ fn each_round_of_the_expiry_visits_every_group_once_and_a_step_at_most_a_thousan
             for kind in step {
                 match kind {
                     Kind::ExpireOffsets(command) => groups.extend(command.group_ids),
-                    other => match ExtendedCommand::of(&other) {
-                        Some(ExtendedCommand::ExpireShareGroups(command)) => shares.extend(command.group_ids),
-                        _ => panic!("{other:?}"),
-                    },
+                    Kind::ExpireShareGroups(command) => shares.extend(command.group_ids),
+                    other => panic!("{other:?}"),
                 }
             }
             assert!(groups.len() - before.0 <= 1_000 && shares.len() - before.1 <= 1_000);

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use thalweg_node_tls::NodeTls;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::RevokeCertificates;
-use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::revoke_certificates::Holder;
 use tokio::time::{sleep, timeout};
 
 use super::members::Members;
+use crate::registry::features::command;
 use crate::registry::revocations;
-use crate::session::command;
 
 /// Runs until it is dropped.
 pub async fn run(members: Members, tls: Arc<NodeTls>) {
@@ -28,7 +28,7 @@ pub async fn run(members: Members, tls: Arc<NodeTls>) {
         if let Some(id) = removed.filter(|_| leads) {
             let revoke = Kind::RevokeCertificates(RevokeCertificates { holder: Some(Holder::CoordinatorId(id)) });
             // After a failure, the next round or the next leader proposes it again.
-            let _ = timeout(PROPOSAL_TIMEOUT, members.batcher.propose(command(revoke))).await;
+            let _ = timeout(PROPOSAL_TIMEOUT, members.batcher.submit(command(revoke))).await;
         }
     }
 }

@@ -9,13 +9,14 @@ use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use thalweg_model::ErrorCode;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{AdmitCoordinator, KafkaError, Levels, NodeLevels, OfferCoordinator, RetireCoordinator};
 use tracing::{info, warn};
 
 use crate::error::ProposeError;
-use crate::registry::{Outcome, error, features};
-use crate::session::command;
+use crate::registry::features::command;
+use crate::registry::outcome::Outcome;
+use crate::registry::{error, features};
 use crate::shell::raft::identity::Identity;
 use crate::shell::raft::network::Network;
 use crate::shell::raft::proposer::{Batcher, Raft};
@@ -379,7 +380,7 @@ impl Members {
             }
         };
         tokio::time::timeout(CHANGE_TIMEOUT, founded).await.map_err(|_| ProposeError::Unknown)?;
-        match self.batcher.propose(command(kind)).await?.outcome {
+        match self.batcher.submit(command(kind)).await?.outcome {
             Outcome::Refused(refused) => Err(MembersError::Refused(refused)),
             _ => Ok(()),
         }

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use thalweg_model::MonoTime;
-use thalweg_proto::extension::ExtendedCommand;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::EndPlan;
-use thalweg_proto::v1::command::Kind;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -35,7 +34,7 @@ pub(crate) async fn run(members: &Members) {
             None => continue,
             Some(Action::Start(plan)) => {
                 info!(moves = plan.steps.len(), "rebalance.auto starts a plan: {}", plan.cause);
-                ExtendedCommand::StartAutomaticPlan(plan).into_kind()
+                Kind::StartAutomaticPlan(plan)
             }
             Some(Action::Cancel { plan, broker }) => {
                 warn!(plan, "rebalance.auto cancels its plan, which waits for the dead broker {broker}");

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{
     BeginShutdown, FenceBroker, MarkBroker, RemoveNodesRequest, RemoveNodesResponse, RetireCoordinator,
     UnregisterBroker,
@@ -20,8 +20,9 @@ use crate::error::ProposeError;
 use crate::planner::coordinators::{Racks, ranked_spares};
 use crate::planner::drains::check_removal;
 use crate::planner::removal::{Voter, without};
-use crate::registry::{Outcome, error, ok};
-use crate::session::command;
+use crate::registry::features::command;
+use crate::registry::outcome::Outcome;
+use crate::registry::{error, ok};
 use crate::shell::raft::blocking::blocking;
 
 /// # Errors
@@ -136,7 +137,7 @@ async fn begin_drain(members: &Members, broker_ids: &[i32]) -> Result<(), Member
     })?;
     let marks = ids.iter().map(|id| MarkBroker { broker_id: id.0, cordoned: None, draining: Some(true) });
     let commands = marks.map(Kind::MarkBroker).map(command).collect();
-    for outcome in members.batcher.propose_all(commands).await?.outcomes {
+    for outcome in members.batcher.submit_all(commands).await?.outcomes {
         if let Outcome::Refused(cause) = outcome {
             return Err(MembersError::Refused(cause));
         }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use openraft::EntryPayload;
-use prost::Message;
+use prost::{DecodeError, Message};
+use thalweg_proto::metadata::Record;
 use thalweg_proto::v1;
 use thalweg_proto::v1::log_entry::Payload;
 
@@ -89,7 +90,16 @@ pub fn stored_membership_from(applied: &v1::Applied) -> io::Result<StoredMembers
 /// # Errors
 /// The bytes are damaged or not ours.
 pub fn decode<M: Message + Default>(bytes: &[u8], what: &str) -> io::Result<M> {
-    M::decode(bytes).map_err(|cause| invalid(format!("{what} in the coordinator's store cannot be read: {cause}")))
+    M::decode(bytes).map_err(|cause| unreadable(what, &cause))
+}
+
+/// As [`decode`], for a record of any level.
+pub(super) fn decode_record(bytes: &[u8], what: &str) -> io::Result<Record> {
+    Record::decode(bytes).map_err(|cause| unreadable(what, &cause))
+}
+
+fn unreadable(what: &str, cause: &DecodeError) -> io::Error {
+    invalid(format!("{what} in the coordinator's store cannot be read: {cause}"))
 }
 
 pub fn invalid(message: impl Into<String>) -> io::Error {

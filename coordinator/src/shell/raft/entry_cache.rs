@@ -73,11 +73,12 @@ const BYTES_MAX: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {
-    use thalweg_proto::v1::command::Kind;
-    use thalweg_proto::v1::{CommandBatch, DeleteGroup};
+    use thalweg_proto::metadata::CommandBatch;
+    use thalweg_proto::metadata::command::Kind;
+    use thalweg_proto::v1::DeleteGroup;
 
     use super::*;
-    use crate::session::command;
+    use crate::registry::features::command;
     use crate::shell::raft::codec::log_id_from;
     use crate::shell::raft::types::Commands;
 
@@ -85,7 +86,10 @@ mod tests {
         let id = thalweg_proto::v1::LogId { term: 1, node_id: 1, index };
         let command = command(Kind::DeleteGroup(DeleteGroup { group_id: "g".repeat(length) }));
         let batch = CommandBatch { commands: vec![command], ..CommandBatch::default() };
-        Entry { log_id: log_id_from(&id), payload: EntryPayload::Normal(Commands::new(batch)) }
+        Entry {
+            log_id: log_id_from(&id),
+            payload: EntryPayload::Normal(Commands::encode(batch, crate::registry::features::LEVEL)),
+        }
     }
 
     fn indexes(recent: &Recent, from: u64, to: Bound<u64>, bytes_max: usize) -> Option<Vec<u64>> {

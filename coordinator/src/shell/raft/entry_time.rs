@@ -2,9 +2,9 @@
 
 use thalweg_model::Timestamp;
 use thalweg_model::clock::TimeBounds;
-use thalweg_proto::extension::ExtendedCommand;
-use thalweg_proto::v1::command::Kind;
-use thalweg_proto::v1::{Command, transaction_command};
+use thalweg_proto::metadata::Command;
+use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::transaction_command;
 
 /// An entry has one time, so all its commands have the same variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,25 +20,61 @@ pub(super) enum EntryTime {
 
 impl EntryTime {
     pub fn of(command: Option<&Command>) -> EntryTime {
-        let expires = match command.and_then(|command| command.kind.as_ref()) {
-            Some(Kind::CreateToken(_)) => return EntryTime::EarliestIfKnown,
-            Some(Kind::ExpireOffsets(_) | Kind::ExpireUnsubscribed(_) | Kind::AdmitNode(_)) => true,
-            Some(Kind::Transaction(command)) => matches!(command.action, Some(transaction_command::Action::Expire(_))),
-            Some(kind) => match ExtendedCommand::of(kind) {
-                Some(ExtendedCommand::StartAutomaticPlan(_)) => false,
-                Some(ExtendedCommand::ExpireShareGroups(_)) => true,
-                Some(ExtendedCommand::ChangeStreamsGroup(_)) => false,
-                Some(
-                    ExtendedCommand::CommitHeads(_)
-                    | ExtendedCommand::ChangeLink(_)
-                    | ExtendedCommand::ChangeSchemas(_)
-                    | ExtendedCommand::ClaimBucket(_)
-                    | ExtendedCommand::ForgetTopics(_)
-                    | ExtendedCommand::ReportDrained(_),
-                )
-                | None => false,
-            },
-            None => false,
+        let Some(kind) = command.and_then(|command| command.kind.as_ref()) else { return EntryTime::Latest };
+        let expires = match kind {
+            Kind::CreateToken(_) => return EntryTime::EarliestIfKnown,
+            Kind::ExpireOffsets(_) | Kind::ExpireUnsubscribed(_) | Kind::ExpireShareGroups(_) | Kind::AdmitNode(_) => {
+                true
+            }
+            Kind::Transaction(command) => matches!(command.action, Some(transaction_command::Action::Expire(_))),
+            Kind::InitCluster(_)
+            | Kind::VerifyHash(_)
+            | Kind::RegisterBroker(_)
+            | Kind::FenceBroker(_)
+            | Kind::UnfenceBroker(_)
+            | Kind::BeginShutdown(_)
+            | Kind::CreateTopics(_)
+            | Kind::DeleteTopics(_)
+            | Kind::CreatePartitions(_)
+            | Kind::AlterConfigs(_)
+            | Kind::AllocateProducerIds(_)
+            | Kind::SaveGeneration(_)
+            | Kind::SaveAssignment(_)
+            | Kind::CommitOffsets(_)
+            | Kind::DeleteGroup(_)
+            | Kind::DeleteOffsets(_)
+            | Kind::ReplaceMember(_)
+            | Kind::AlterIsr(_)
+            | Kind::AdmitCoordinator(_)
+            | Kind::ReadmitCoordinator(_)
+            | Kind::AdoptLogs(_)
+            | Kind::RetireCoordinator(_)
+            | Kind::ElectLeaders(_)
+            | Kind::TakeOffline(_)
+            | Kind::ReportResources(_)
+            | Kind::AlterReassignments(_)
+            | Kind::StartPlan(_)
+            | Kind::EndPlan(_)
+            | Kind::MarkBroker(_)
+            | Kind::UnregisterBroker(_)
+            | Kind::RaiseLevel(_)
+            | Kind::RevokeToken(_)
+            | Kind::OfferCoordinator(_)
+            | Kind::MarkSynced(_)
+            | Kind::WithdrawReplicas(_)
+            | Kind::ElectReplica(_)
+            | Kind::Share(_)
+            | Kind::ChangeConsumerGroup(_)
+            | Kind::AlterSecurity(_)
+            | Kind::RevokeCertificates(_)
+            | Kind::StartAutomaticPlan(_)
+            | Kind::ChangeStreamsGroup(_)
+            | Kind::ReportDrained(_)
+            | Kind::CommitHeads(_)
+            | Kind::ClaimBucket(_)
+            | Kind::ForgetTopics(_)
+            | Kind::ChangeLink(_)
+            | Kind::ChangeSchemas(_) => false,
         };
         if expires { EntryTime::Earliest } else { EntryTime::Latest }
     }
@@ -55,7 +91,7 @@ impl EntryTime {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::session::command;
+    use crate::registry::features::command;
 
     #[test]
     fn a_new_node_dates_a_token_by_its_clock_and_expires_nothing() {
@@ -69,7 +105,7 @@ mod tests {
         };
         assert_eq!(times(Kind::CreateToken(Default::default())), [9, 5]);
         assert_eq!(times(Kind::ExpireOffsets(Default::default())), [0, 5]);
-        assert_eq!(times(ExtendedCommand::ExpireShareGroups(Default::default()).into_kind()), [0, 5]);
+        assert_eq!(times(Kind::ExpireShareGroups(Default::default())), [0, 5]);
         assert_eq!(times(Kind::CommitOffsets(Default::default())), [9, 9]);
     }
 }

@@ -5,11 +5,12 @@ use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use prost::Message;
-use thalweg_proto::v1::{FeedItem, Record};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::v1::{self, FeedItem};
 use tokio::sync::{mpsc, watch};
 
 use super::blocking::blocking_if;
-use crate::registry::state::{State, is_fed};
+use crate::registry::state::{State, is_for_brokers};
 
 /// Keeps recent items and hands new ones to subscribers.
 ///
@@ -77,8 +78,8 @@ impl Feed {
     }
 
     /// Passes on the records of one entry. Called in order of entries, while nobody can read the state.
-    pub fn publish(&self, index: u64, records: &[Record]) {
-        let records: Vec<Record> = records.iter().filter(|record| is_fed(record)).cloned().collect();
+    pub(crate) fn append(&self, index: u64, records: Vec<Record>) {
+        let records: Vec<_> = records.into_iter().filter(is_for_brokers).map(v1::Record::from).collect();
         if records.is_empty() {
             return;
         }
@@ -199,7 +200,8 @@ impl Inner {
 
 /// The state in items that take about [`IMAGE_ITEM_BYTES`] of memory. A larger record is an item of its own.
 pub(crate) fn image(state: &State, index: u64) -> impl Iterator<Item = FeedItem> {
-    let mut records = state.fed_records().map(|record| (size_of::<Record>() + record.encoded_len(), record)).peekable();
+    let records = state.fed_records().map(v1::Record::from);
+    let mut records = records.map(|record| (size_of::<v1::Record>() + record.encoded_len(), record)).peekable();
     let (mut is_first, mut is_complete) = (true, false);
     std::iter::from_fn(move || {
         if is_complete {
@@ -224,7 +226,7 @@ const QUICK_BYTES_MAX: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {
-    use thalweg_proto::v1::record::Kind;
+    use thalweg_proto::metadata::record::Kind;
     use thalweg_proto::v1::{ClusterRecord, ProducerIdsRecord};
 
     use super::*;
@@ -242,7 +244,7 @@ mod tests {
         let feed = Feed::new(0, FeedLimits { queue_max: 2, ..FeedLimits::default() });
         let state = State::default();
         let mut slow = feed.subscribe(&state, 0, 0);
-        (1..=3).for_each(|index| feed.publish(index, &record()));
+        (1..=3).for_each(|index| feed.append(index, record()));
         assert_eq!(received(&mut slow.live), [1, 2]);
         assert!(slow.live.is_closed() && feed.subscriber_count() == 0);
         let back = feed.subscribe(&state, 3, 2);
@@ -252,7 +254,7 @@ mod tests {
     #[test]
     fn who_comes_from_too_far_back_or_from_the_future_gets_an_image() {
         let feed = Feed::new(0, FeedLimits { items_max: 2, ..FeedLimits::default() });
-        (1..=4).for_each(|index| feed.publish(index, &record()));
+        (1..=4).for_each(|index| feed.append(index, record()));
         let state = State::default();
         for (from, image) in [(1, true), (2, false), (4, false), (5, true), (0, true)] {
             let start = feed.subscribe(&state, 4, from).start;
@@ -263,14 +265,14 @@ mod tests {
     #[tokio::test]
     async fn a_cursor_reads_each_item_once_and_ends_at_a_cut_or_a_gap() {
         let feed = Feed::new(1, FeedLimits { items_max: 2, ..FeedLimits::default() });
-        feed.publish(2, &record());
+        feed.append(2, record());
         let [(mut slow, _), (mut quick, needs_image)] = [(); 2].map(|()| feed.cursor(3, 1));
         assert!(!needs_image);
         let mut next = async || feed.next(&mut quick).await.map(|item| (item.index, item.records.len()));
         assert_eq!([next().await, next().await], [Some((2, 1)), Some((3, 0))]);
-        let (waited, ()) = tokio::join!(next(), async { feed.publish(4, &record()) });
+        let (waited, ()) = tokio::join!(next(), async { feed.append(4, record()) });
         assert_eq!(waited, Some((4, 1)));
-        feed.publish(5, &record());
+        feed.append(5, record());
         assert_eq!(feed.next(&mut slow).await, None);
         assert!(feed.cursor(5, 1).1);
         feed.cut(None);
@@ -281,8 +283,8 @@ mod tests {
     fn records_that_brokers_do_not_keep_stay_here() {
         let feed = Feed::new(0, FeedLimits::default());
         let mut all = feed.subscribe(&State::default(), 0, 0);
-        feed.publish(1, &[Record { kind: Some(Kind::ProducerIds(ProducerIdsRecord { next_producer_id: 1 })) }]);
-        feed.publish(2, &record());
+        feed.append(1, vec![Record { kind: Some(Kind::ProducerIds(ProducerIdsRecord { next_producer_id: 1 })) }]);
+        feed.append(2, record());
         feed.close();
         assert_eq!(received(&mut all.live), [2]);
         assert!(feed.subscribe(&State::default(), 2, 2).live.is_closed());

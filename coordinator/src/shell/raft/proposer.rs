@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, LinearizableReadError, RaftError};
 use openraft::{Instant as _, LinearizerOption, ReadPolicy};
-use prost::Message;
 use rand::RngExt;
 use thalweg_model::ErrorCode;
-use thalweg_proto::v1::command::Kind;
-use thalweg_proto::v1::{Command, CommandBatch, KafkaError};
+use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::metadata::{Command, CommandBatch};
+use thalweg_proto::v1::KafkaError;
 use thalweg_world::Clock;
 use tokio::sync::{mpsc, oneshot};
 
@@ -26,7 +26,8 @@ use super::timers::election_timeout;
 use super::types::{Answers, Commands, TypeConfig};
 use crate::error::ProposeError;
 use crate::metrics::CoordinatorMetrics;
-use crate::registry::{Outcome, error, limits};
+use crate::registry::outcome::Outcome;
+use crate::registry::{error, limits};
 use crate::timing::append_timeout;
 
 pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
@@ -104,22 +105,26 @@ struct Waiting {
 
 impl Batcher {
     /// The batcher and the task that it needs; the task ends when every batcher is gone.
-    pub fn new(
+    ///
+    /// `level` gives the applied level of `thalweg.version`, which selects the form of an entry. It may lag, because
+    /// older forms stay readable.
+    pub(crate) fn start(
         raft: Raft,
+        level: impl Fn() -> u32 + Send,
         clock: Clock,
         default_min_isr: i32,
         metrics: Arc<CoordinatorMetrics>,
     ) -> (Batcher, impl Future<Output = ()> + Send) {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
-        (Batcher { queue }, run(raft, clock, default_min_isr, metrics, waiting))
+        (Batcher { queue }, run(raft, level, clock, default_min_isr, metrics, waiting))
     }
 
     /// Replicates a command; answers once it is applied here.
     ///
     /// # Errors
     /// See [`ProposeError`].
-    pub async fn propose(&self, command: Command) -> Result<Settled, ProposeError> {
-        let Answers { outcomes, feed_index } = self.propose_all(vec![command]).await?;
+    pub(crate) async fn submit(&self, command: Command) -> Result<Settled, ProposeError> {
+        let Answers { outcomes, feed_index } = self.submit_all(vec![command]).await?;
         let outcome = outcomes.into_iter().next().ok_or(ProposeError::Unknown)?;
         Ok(Settled { outcome, feed_index })
     }
@@ -128,7 +133,7 @@ impl Batcher {
     ///
     /// # Errors
     /// See [`ProposeError`]; some may have been applied.
-    pub async fn propose_all(&self, commands: Vec<Command>) -> Result<Answers, ProposeError> {
+    pub(crate) async fn submit_all(&self, commands: Vec<Command>) -> Result<Answers, ProposeError> {
         let mut all = Answers::default();
         let mut parts = Vec::new();
         for piece in split(commands) {
@@ -193,6 +198,7 @@ fn split(commands: Vec<Command>) -> Vec<Piece> {
 
 async fn run(
     raft: Raft,
+    level: impl Fn() -> u32,
     clock: Clock,
     default_min_isr: i32,
     metrics: Arc<CoordinatorMetrics>,
@@ -230,7 +236,8 @@ async fn run(
             commands.iter().filter(|one| !matches!(one.kind, Some(Kind::Transaction(_) | Kind::Share(_)))).count();
         let stamped = stamp(commands, &clock, default_min_isr);
         let start = Instant::now();
-        let entry = blocking_if(bytes > BYTES_MAX, || Commands::new(stamped));
+        let applied_level = level();
+        let entry = blocking_if(bytes > BYTES_MAX, || Commands::encode(stamped, applied_level));
         let result = write(&raft, entry).await;
         metrics.commit_latency.record(start.elapsed());
         // Counted first: whoever was just answered and comes again must not pass for somebody else.

@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use prost::Message;
-use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::{Record, SchemaEntry, SchemaPosition, SchemaUpdate};
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{SchemaEntry, SchemaPosition, SchemaUpdate};
 use tokio::sync::watch;
 
 use crate::registry::schemas;
@@ -108,9 +109,9 @@ impl SchemaFeed {
 
 impl Collector {
     pub fn take(&mut self, record: &Record) {
-        match record.kind.as_ref().and_then(ExtendedRecord::of) {
-            Some(ExtendedRecord::SchemaEntry(entry)) => self.entries.push(entry),
-            Some(ExtendedRecord::SchemaHead(head)) => {
+        match &record.kind {
+            Some(Kind::SchemaEntry(entry)) => self.entries.push(entry.clone()),
+            Some(Kind::SchemaHead(head)) => {
                 let entries = std::mem::take(&mut self.entries);
                 let update = SchemaUpdate { is_reset: false, entries, position: head.position, last_id: head.last_id };
                 let before = std::mem::replace(&mut self.position, head.position.unwrap_or_default());
@@ -192,7 +193,7 @@ mod tests {
         let at = |revision| SchemaPosition { revision, nonce: 0 };
         for revision in 1..=CHANGES_MAX as u64 + 1 {
             let head = SchemaHead { position: Some(at(revision)), last_id: 0 };
-            collector.take(&Record { kind: Some(ExtendedRecord::SchemaHead(head).into_kind()) });
+            collector.take(&Record { kind: Some(Kind::SchemaHead(head)) });
         }
         feed.publish(collector);
         let next = |position| SchemaUpdate::decode(follower.change_after(position)?).unwrap().position;

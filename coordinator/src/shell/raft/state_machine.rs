@@ -9,8 +9,9 @@ use openraft::type_config::alias::SnapshotOf;
 use openraft::{EntryPayload, OptionalSend};
 use prost::Message;
 use thalweg_model::Timestamp;
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{Applied, CommandBatch, Record};
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::metadata::{CommandBatch, Record};
+use thalweg_proto::v1::Applied;
 
 use super::blocking::{blocking, blocking_if};
 use super::feed::{Feed, FeedLimits};
@@ -24,7 +25,7 @@ use super::{codec, snapshot};
 use crate::metrics::TransactionMetrics;
 use crate::registry::context::{Context, Seed};
 use crate::registry::hash::StateHash;
-use crate::registry::state::{ReplayError, State, is_fed};
+use crate::registry::state::{ReplayError, State, is_for_brokers};
 use crate::registry::{Machine, Progress, features, keys};
 use crate::store::{Batch, KvStore, SnapshotFile, Space, View, retry_blocking};
 
@@ -77,8 +78,8 @@ impl StateMachine {
         let (applied, generation) = read_applied(&*store)?;
         let mut state = State::default();
         store.scan(generation, &[], &mut |_, value| {
-            let record: Record = codec::decode(value, "a record")?;
-            state.replay(&record).map_err(|cause| codec::invalid(cause.to_string()))?;
+            let record = codec::decode_record(value, "a record")?;
+            state.replay_record(&record).map_err(|cause| codec::invalid(cause.to_string()))?;
             Ok(true)
         })?;
         check_level(&state, level_max)?;
@@ -131,16 +132,16 @@ impl StateMachine {
         match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(commands) => {
-                let commands = commands.batch();
+                let commands = commands.decoded();
                 answers.outcomes.reserve(commands.commands.len());
                 for (context, command) in contexts(index, commands).zip(&commands.commands) {
                     let mut ops = Ok(());
-                    let outcome = machine.apply_each(&context, command, |record, bytes| {
+                    let outcome = machine.execute_each(&context, command, |record, bytes| {
                         ops = std::mem::replace(&mut ops, Ok(())).and_then(|()| self.take(&mut batch, &record, bytes));
                         if let Some(schemas) = &mut schemas {
                             schemas.take(&record);
                         }
-                        if is_fed(&record) {
+                        if is_for_brokers(&record) {
                             fed.push(record);
                         }
                     });
@@ -162,7 +163,7 @@ impl StateMachine {
             self.write(batch, machine.progress())?;
         }
         // Still under the lock: who subscribes sees an entry in the image or in the stream, never in both or neither.
-        self.shared.feed.publish(index, &fed);
+        self.shared.feed.append(index, fed);
         if let Some(schemas) = schemas {
             shared.schema_feed.publish(schemas);
         }
@@ -183,7 +184,7 @@ impl StateMachine {
             Kind::TransactionalId(_) | Kind::TransactionPartition(_) | Kind::StagedOffset(_) | Kind::SharePartition(_),
         ) = &record.kind
         {
-            match &keys::ops_of(record, bytes)?[..] {
+            match &keys::store_ops_of(record, bytes)?[..] {
                 [keys::Op::Put { key, value }] => self.unwritten.put(key, value),
                 [keys::Op::Delete { key }] => self.unwritten.delete(key),
                 _ => return Err(ReplayError::UnknownKind),
@@ -192,7 +193,7 @@ impl StateMachine {
         }
         // What was committed before comes first: it may be removed here.
         batch.ops.extend(self.unwritten.take().map(|op| (self.generation, op)));
-        batch.ops.extend(keys::ops_of(record, bytes)?.into_iter().map(|op| (self.generation, op)));
+        batch.ops.extend(keys::store_ops_of(record, bytes)?.into_iter().map(|op| (self.generation, op)));
         Ok(())
     }
 
@@ -314,7 +315,7 @@ pub fn read_applied(view: &(impl View + ?Sized)) -> io::Result<(Applied, Space)>
 }
 
 /// The contexts of a batch's commands, in order.
-pub fn contexts(index: u64, batch: &CommandBatch) -> impl Iterator<Item = Context> {
+pub fn contexts(index: u64, batch: &CommandBatch) -> impl Iterator<Item = Context> + use<> {
     let (time, default_min_isr) = (Timestamp(batch.time_ms), batch.default_min_isr);
     let seed = Seed::new(batch.seed_high, batch.seed_low);
     (0..).map(move |position| Context { index, time, seed: seed.of_command(position), default_min_isr })
@@ -336,9 +337,9 @@ fn install(
     let mut state = State::default();
     let (mut batch, mut batch_bytes) = (Batch::default(), 0);
     while let Some(bytes) = reader.next_record()? {
-        let record: Record = codec::decode(&bytes, "a record of the snapshot")?;
-        state.replay(&record).map_err(|cause| codec::invalid(cause.to_string()))?;
-        let ops = keys::ops(&record).map_err(|cause| codec::invalid(cause.to_string()))?;
+        let record = codec::decode_record(&bytes, "a record of the snapshot")?;
+        state.replay_record(&record).map_err(|cause| codec::invalid(cause.to_string()))?;
+        let ops = keys::store_ops_of(&record, &bytes).map_err(|cause| codec::invalid(cause.to_string()))?;
         batch.ops.extend(ops.into_iter().map(|op| (target, op)));
         batch_bytes += bytes.len();
         if batch.ops.len() >= INSTALL_BATCH || batch_bytes >= INSTALL_BATCH_BYTES {

@@ -1,15 +1,16 @@
 //! openraft's types, and ours in their place.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use openraft::declare_raft_types;
-use prost::{DecodeError, Message};
-use thalweg_proto::v1::command::Kind;
-use thalweg_proto::v1::{Command, CommandBatch};
+use prost::DecodeError;
+use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::metadata::{Command, CommandBatch};
+use thalweg_proto::v1;
 
-use crate::registry::Outcome;
+use crate::registry::outcome::Outcome;
 
 declare_raft_types!(
     /// How openraft sees this cluster.
@@ -38,28 +39,32 @@ pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>
 pub type Membership = openraft::Membership<u64, CoordinatorNode>;
 
 /// What one Raft entry carries. Encoded once, where it is proposed: logs and followers get these bytes. Cheap to clone.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Commands {
     bytes: Bytes,
     batch: Arc<CommandBatch>,
+    /// Stays empty unless another program calls the released `batch`, which returns a reference.
+    pub(crate) released: OnceLock<Arc<v1::CommandBatch>>,
 }
 
 impl Commands {
-    pub fn new(batch: CommandBatch) -> Commands {
-        let bytes = Bytes::from(batch.encode_to_vec());
+    /// `level`: one of `thalweg.version` that the cluster has reached.
+    pub(crate) fn encode(batch: CommandBatch, level: u32) -> Commands {
+        let bytes = Bytes::from(batch.encode_at(level));
+        // The state keeps byte fields for as long as a group lives. Decoded ones do not hold on to the request that they came in.
         let batch = if batch.commands.iter().all(has_no_bytes) {
             batch
         } else {
-            detached(&bytes).expect("what was just encoded can be decoded")
+            CommandBatch::decode(&bytes).expect("what was just encoded can be decoded")
         };
-        Commands { bytes, batch: Arc::new(batch) }
+        Commands { bytes, batch: Arc::new(batch), released: OnceLock::new() }
     }
 
     /// # Errors
     /// The bytes are damaged or not ours.
     pub fn decode(bytes: Bytes) -> Result<Commands, DecodeError> {
-        let batch = Arc::new(detached(&bytes)?);
-        Ok(Commands { bytes, batch })
+        let batch = Arc::new(CommandBatch::decode(&bytes)?);
+        Ok(Commands { bytes, batch, released: OnceLock::new() })
     }
 
     pub fn bytes(&self) -> &Bytes {
@@ -70,14 +75,14 @@ impl Commands {
     pub(super) fn may_take_long(&self) -> bool {
         let is_quick = |command: &Command| match &command.kind {
             Some(Kind::Share(share)) => {
-                matches!(share.action, Some(thalweg_proto::v1::share_command::Action::Write(_)))
+                matches!(share.action, Some(v1::share_command::Action::Write(_)))
             }
             kind => matches!(kind, Some(Kind::CommitOffsets(_) | Kind::Transaction(_))),
         };
         self.bytes.len() > QUICK_BYTES_MAX || !self.batch.commands.iter().all(is_quick)
     }
 
-    pub fn batch(&self) -> &CommandBatch {
+    pub(crate) fn decoded(&self) -> &CommandBatch {
         &self.batch
     }
 }
@@ -88,10 +93,10 @@ impl fmt::Display for Commands {
     }
 }
 
-/// Commands whose fields hold on to no message that they came in. The state keeps such fields for as long as a group lives.
-fn detached(mut bytes: &[u8]) -> Result<CommandBatch, DecodeError> {
-    // From a plain slice each field is copied, from `Bytes` it would share them.
-    CommandBatch::decode(&mut bytes)
+impl PartialEq for Commands {
+    fn eq(&self, other: &Commands) -> bool {
+        self.bytes == other.bytes
+    }
 }
 
 fn has_no_bytes(command: &Command) -> bool {

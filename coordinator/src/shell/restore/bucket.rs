@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use thalweg_model::{Timestamp, TopicId};
 use thalweg_proto::LEVEL_OF_TIERING;
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{BucketHead, BucketRecord, RecoveryRecord};
 
 use crate::registry::recovery::Source;
 pub use crate::registry::recovery::from_bucket::{Contents, Groups, Merged, Position};
-use crate::registry::recovery::from_bucket::{deleted_topics, extended_records, isolate};
+use crate::registry::recovery::from_bucket::{deleted_topics, fed_kinds, isolate};
 use crate::registry::{features, tokens};
 use crate::shell::backup::Registries;
 use crate::shell::membership::formation::CoordinatorPeer;
@@ -78,16 +78,16 @@ impl Restoration {
 
 /// The heads as of the backup.
 pub fn heads(backup: &Registries) -> impl Iterator<Item = BucketHead> {
-    extended_records(&backup.state).filter_map(|record| match record {
-        ExtendedRecord::BucketHead(head) => Some(head),
+    fed_kinds(&backup.state).filter_map(|record| match record {
+        Kind::BucketHead(head) => Some(head),
         _ => None,
     })
 }
 
 /// The cluster's claim on its bucket, as of the backup.
 pub fn record(backup: &Registries) -> BucketRecord {
-    let found = extended_records(&backup.state).find_map(|record| match record {
-        ExtendedRecord::Bucket(bucket) => Some(bucket),
+    let found = fed_kinds(&backup.state).find_map(|record| match record {
+        Kind::Bucket(bucket) => Some(bucket),
         _ => None,
     });
     found.unwrap_or_default()

@@ -1,7 +1,6 @@
 //! Cluster links: topics, promotion, offsets, ACLs and quotas.
 
 use bytes::Bytes;
-use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::link_change::Kind as Change;
 use thalweg_proto::v1::linked_partition_report::Kind as Report;
 
@@ -61,10 +60,8 @@ impl Cluster {
             replication_factor: 1,
             partitions_max: 10,
         };
-        match self.apply(ExtendedCommand::ChangeLink(Box::new(change)).into_kind()) {
-            (Outcome::AlteredIsr(decided), _) => {
-                Ok(decided.partitions.into_iter().map(|one| told(one.error).0).collect())
-            }
+        match self.apply(Kind::ChangeLink(Box::new(change))) {
+            (Outcome::ChangedLink(results), _) => Ok(results.into_iter().map(|one| one.code).collect()),
             (Outcome::Refused(refused), records) if records.is_empty() => Err(refused.message),
             other => panic!("{other:?}"),
         }
@@ -75,24 +72,24 @@ impl Cluster {
     }
 
     /// Also checks that a snapshot has the whole state.
-    fn link_records(&self) -> Vec<ExtendedRecord> {
+    fn link_records(&self) -> Vec<Record> {
         let mut copy = State::default();
-        self.state().records().for_each(|record| copy.replay(&record).unwrap());
+        self.state().all_records().for_each(|record| copy.replay_record(&record).unwrap());
         assert_eq!(copy, *self.state());
-        let extended = self.state().records().filter_map(|record| ExtendedRecord::of(&record.kind?));
-        extended.filter(|record| format!("{record:?}").starts_with("Link")).collect()
+        let kinds = self.state().all_records().filter_map(|record| record.kind);
+        kinds.filter(|record| format!("{record:?}").starts_with("Link")).collect()
     }
 
     fn linked_topic(&self, name: &str) -> LinkedTopicRecord {
         let named = |record| match record {
-            ExtendedRecord::LinkedTopic(topic) if topic.name == name => Some(topic),
+            Record::LinkedTopic(topic) if topic.name == name => Some(topic),
             _ => None,
         };
         self.link_records().into_iter().find_map(named).unwrap()
     }
 
     fn pause(&mut self, is_paused: bool) {
-        let ExtendedRecord::Link(before) = self.link_records().remove(0) else { panic!() };
+        let Record::Link(before) = self.link_records().remove(0) else { panic!() };
         let after = Some(LinkRecord { is_paused, ..before.clone() });
         let update = Change::Update(Box::new(LinkUpdate { before: Some(before), after }));
         self.link(update.clone()).unwrap();
@@ -218,7 +215,7 @@ fn a_completeness_time_from_a_clock_that_was_ahead_is_replaced() {
     for age_ms in [0, 7] {
         assert_eq!(cluster.report(0, Report::CaughtUpMsAgo(age_ms)), 0);
     }
-    let Some(ExtendedRecord::LinkedPartition(stored)) = cluster.link_records().pop() else { panic!() };
+    let Some(Record::LinkedPartition(stored)) = cluster.link_records().pop() else { panic!() };
     assert_eq!(stored.caught_up_at_ms, cluster.time_ms - 7);
 }
 
@@ -273,7 +270,7 @@ fn copied_offsets_expire_only_a_whole_retention_after_the_link_has_released_them
         cluster.time_ms += ms;
         cluster.expire(&groups, 50);
         let expiry = ShareExpiry { group_ids: vec!["queue".into()], retention_ms: 50 };
-        let is_overdue = !cluster.apply(ExtendedCommand::ExpireShareGroups(expiry).into_kind()).1.is_empty();
+        let is_overdue = !cluster.apply(Kind::ExpireShareGroups(expiry)).1.is_empty();
         (groups.map(|group| cluster.offsets(group)[1]), is_overdue)
     };
     assert_eq!(left_after(&mut cluster, 100), ([Some(4); 2], false));
@@ -292,7 +289,7 @@ fn a_share_group_is_copied_until_a_member_joins() {
     let update = ShareGroupUpdate { group_id: "queue".into(), member, member_count_max: 1, ..Default::default() };
     cluster.apply(Kind::Share(ShareCommand { action: Some(share_command::Action::Update(update)) }));
     assert_eq!(cluster.copy_offset("queue", true, 5), IN_USE);
-    let starts = cluster.state().records().filter_map(|record| match record.kind? {
+    let starts = cluster.state().all_records().filter_map(|record| match record.kind? {
         Record::SharePartition(partition) => Some(partition.state?.end_offset),
         _ => None,
     });
@@ -327,7 +324,7 @@ fn a_link_changes_only_the_acls_and_quotas_that_it_created() {
         let acls = ["local", "copied"].map(|name| acl(name, value.is_none())).to_vec();
         let quotas = ["local", "copied", "edited"].map(|user| quota(user, value)).to_vec();
         assert_eq!(cluster.link(Change::FollowItems(SourceItems { acls, quotas })).unwrap(), [0; 5]);
-        let items = cluster.state().records().filter_map(|record| match record.kind? {
+        let items = cluster.state().all_records().filter_map(|record| match record.kind? {
             Record::Acl(acl) => Some(acl.name),
             Record::Quota(quota) => Some(format!("{}={}", quota.user(), quota.value())),
             _ => None,

@@ -5,14 +5,15 @@ mod racks;
 mod tiering;
 
 use thalweg_coordinator::registry::context::{Context, Seed};
+use thalweg_coordinator::registry::features::command;
+use thalweg_coordinator::registry::outcome::Outcome;
 use thalweg_coordinator::registry::state::State;
-use thalweg_coordinator::registry::{ApplyError, Machine, Outcome, features};
-use thalweg_coordinator::session::command;
+use thalweg_coordinator::registry::{ApplyError, Machine, features};
 use thalweg_model::{NodeId, Timestamp};
-use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::Command;
+use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::metadata::record::Kind as Record;
 use thalweg_proto::v1::config_change::Op;
-use thalweg_proto::v1::record::Kind as Record;
 use thalweg_proto::v1::*;
 
 struct Cluster {
@@ -46,7 +47,7 @@ impl Cluster {
             seed: Seed::new(1, self.index),
             default_min_isr: 1,
         };
-        let (outcome, records) = self.machine.apply(&context, &command(kind)).unwrap();
+        let (outcome, records) = self.machine.execute(&context, &command(kind)).unwrap();
         self.machine.end_entry(self.index);
         (outcome, records.into_iter().filter_map(|record| record.kind).collect())
     }
@@ -312,8 +313,8 @@ fn deleting_a_topic_takes_its_partitions_configuration_and_offsets_along() {
             Record::OffsetRemoved(_),
             Record::Config(ConfigRecord { value: None, .. }),
             Record::TopicRemoved(_),
-            deleted
-        ] if matches!(ExtendedRecord::of(deleted), Some(ExtendedRecord::DeletedTopic(_)))
+            Record::DeletedTopic(_)
+        ]
     ));
     assert!(cluster.state().partitions().next().is_none());
     assert!(cluster.state().offset("g", "t", 0).is_none() && cluster.config("t", "retention.ms").is_none());
@@ -771,7 +772,7 @@ fn two_lives_in_one_entry_get_two_epochs() {
     let context = Context { index: 50, time: Timestamp(0), seed: Seed::new(0, 0), default_min_isr: 1 };
     let mut epoch = |incarnation| {
         let command = command(register(registration(1, incarnation)));
-        registered(cluster.machine.apply(&context, &command).unwrap().0).broker_epoch
+        registered(cluster.machine.execute(&context, &command).unwrap().0).broker_epoch
     };
     assert_eq!((epoch(2), epoch(3)), (50, 51));
 }
@@ -824,13 +825,13 @@ fn commands_above_the_level_are_refused_and_unknown_ones_below_it_stop_the_node(
     let mut machine = Machine::default();
     let context = |index| Context { index, time: Timestamp(0), seed: Seed::new(0, 0), default_min_isr: 1 };
     let delete = Kind::DeleteGroup(DeleteGroup { group_id: "g".into() });
-    let (outcome, _) = machine.apply(&context(1), &command(delete)).unwrap();
+    let (outcome, _) = machine.execute(&context(1), &command(delete)).unwrap();
     assert!(matches!(outcome, Outcome::Refused(error) if error.code == 35), "the cluster has no level yet");
-    machine.apply(&context(1), &command(features::first_command([1; 16]))).unwrap();
+    machine.execute(&context(1), &command(features::founding_command([1; 16]))).unwrap();
     let above = Command { level: features::LEVEL + 1, kind: None };
-    let (outcome, _) = machine.apply(&context(1), &above).unwrap();
+    let (outcome, _) = machine.execute(&context(1), &above).unwrap();
     assert!(matches!(outcome, Outcome::Refused(_)));
-    let stopped = machine.apply(&context(1), &Command { level: 1, kind: None });
+    let stopped = machine.execute(&context(1), &Command { level: 1, kind: None });
     assert_eq!(stopped, Err(ApplyError::UnknownCommand { index: 1, level: 1 }));
 }
 
@@ -844,8 +845,8 @@ fn a_node_whose_hash_differs_stops() {
     let hash = cluster.machine.progress().checked_hash.0;
     let verify = |hash| command(Kind::VerifyHash(VerifyHash { index: 1_000, hash }));
     let context = Context { index: 1_001, time: Timestamp(0), seed: Seed::new(0, 0), default_min_isr: 1 };
-    assert!(cluster.machine.apply(&context, &verify(hash)).is_ok());
-    let diverged = cluster.machine.apply(&context, &verify(hash ^ 1));
+    assert!(cluster.machine.execute(&context, &verify(hash)).is_ok());
+    let diverged = cluster.machine.execute(&context, &verify(hash ^ 1));
     assert_eq!(diverged, Err(ApplyError::Diverged { index: 1_000, ours: hash, leaders: hash ^ 1 }));
 }
 

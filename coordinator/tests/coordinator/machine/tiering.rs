@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use thalweg_proto::BUCKET_URL_KEY;
-use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::head_change::Kind as Change;
 
 use super::*;
@@ -48,7 +47,7 @@ impl Cluster {
 
     fn claim(&mut self, owner: u64, life: u64, url: &str) -> bool {
         let claim = BucketClaim { owner, life, url: url.into() };
-        self.apply(ExtendedCommand::ClaimBucket(claim).into_kind()).0 == Outcome::Done
+        self.apply(Kind::ClaimBucket(claim)).0 == Outcome::Done
     }
 
     /// As the leader of partition 0 of `t` would send them now.
@@ -62,9 +61,9 @@ impl Cluster {
 
     /// The error codes, and the number of records.
     fn send(&mut self, request: HeadChanges) -> (Vec<i32>, usize) {
-        let (outcome, records) = self.apply(ExtendedCommand::CommitHeads(request).into_kind());
+        let (outcome, records) = self.apply(Kind::CommitHeads(request));
         let codes = match outcome {
-            Outcome::AlteredIsr(decided) => decided.partitions.into_iter().map(|one| told(one.error).0).collect(),
+            Outcome::CommittedHeads(results) => results.into_iter().map(|one| one.code).collect(),
             Outcome::Refused(refusal) => vec![refusal.code],
             other => panic!("{other:?}"),
         };
@@ -84,12 +83,12 @@ impl Cluster {
         self.apply(Kind::DeleteTopics(DeleteTopics { topics }));
     }
 
-    fn extended(&self) -> impl Iterator<Item = ExtendedRecord> {
-        self.state().records().filter_map(|record| ExtendedRecord::of(&record.kind?))
+    fn stored(&self) -> impl Iterator<Item = Record> {
+        self.state().all_records().filter_map(|record| record.kind)
     }
 
     fn head(&self) -> Option<BucketHead> {
-        self.extended().find_map(|one| if let ExtendedRecord::BucketHead(head) = one { Some(head) } else { None })
+        self.stored().find_map(|one| if let Record::BucketHead(head) = one { Some(head) } else { None })
     }
 
     /// Log start, end, last epoch and trimmed bytes.
@@ -99,18 +98,18 @@ impl Cluster {
     }
 
     fn owner(&self) -> u64 {
-        self.extended().map(|one| if let ExtendedRecord::Bucket(bucket) = one { bucket.owner } else { 0 }).sum()
+        self.stored().map(|one| if let Record::Bucket(bucket) = one { bucket.owner } else { 0 }).sum()
     }
 
     fn pending_deletions(&self) -> Vec<BucketTopicRecord> {
-        let topic = |one| if let ExtendedRecord::BucketTopic(topic) = one { Some(topic) } else { None };
-        self.extended().filter_map(topic).collect()
+        let topic = |one| if let Record::BucketTopic(topic) = one { Some(topic) } else { None };
+        self.stored().filter_map(topic).collect()
     }
 
     /// Stores what only a recovery writes.
-    fn plant(&mut self, extended: ExtendedRecord) {
+    fn plant(&mut self, kind: Record) {
         let mut state = self.state().clone();
-        state.replay(&thalweg_proto::v1::Record { kind: Some(extended.into_kind()) }).unwrap();
+        state.replay_record(&thalweg_proto::metadata::Record { kind: Some(kind) }).unwrap();
         self.machine = Machine::restored(state, self.machine.progress());
     }
 }
@@ -217,15 +216,15 @@ fn a_trim_only_rises_and_survives_an_upload_that_it_overtook() {
 fn a_million_objects_take_one_record_and_expire_with_one_change_of_it() {
     let mut cluster = Cluster::tiered();
     assert_eq!(cluster.change_head(append(0, head(1, 10))), 0);
-    let record_count = cluster.state().records().count();
+    let record_count = cluster.state().all_records().count();
     let topic_id = cluster.topic_id("t");
-    cluster.plant(ExtendedRecord::BucketHead(BucketHead { topic_id, ..head(999_000, 9_990_000) }));
+    cluster.plant(Record::BucketHead(BucketHead { topic_id, ..head(999_000, 9_990_000) }));
     for commit in 999_001..=1_000_000 {
         let end = 10 * commit as i64;
         assert_eq!(cluster.send(cluster.request([append(end - 10, head(commit, end))])), (vec![0], 1));
     }
     assert_eq!(cluster.send(cluster.request([trim(10_000_000, 100_000_000)])), (vec![0], 1));
-    assert_eq!(cluster.state().records().count(), record_count);
+    assert_eq!(cluster.state().all_records().count(), record_count);
     assert_eq!(cluster.extent(), (10_000_000, 10_000_000, 0, 100_000_000));
 }
 
@@ -272,7 +271,7 @@ fn a_backup_is_replaced_by_a_copy_that_reaches_as_far() {
 fn an_unverified_head_takes_nothing_but_its_verification() {
     let mut cluster = Cluster::tiered();
     let stale = BucketHead { topic_id: cluster.topic_id("t"), is_unverified: true, ..head(1, 10) };
-    cluster.plant(ExtendedRecord::BucketHead(stale));
+    cluster.plant(Record::BucketHead(stale));
     let of_successor = Change::Verified(with_id(head(5, 50), |id| id.owner = 2));
     let early = cluster.request([append(0, head(1, 10)), append(10, head(2, 20)), trim(3, 0), of_successor]);
     assert_eq!(cluster.send(early), (vec![OUTDATED; 4], 0));
@@ -296,7 +295,7 @@ fn a_claim_names_the_present_url_and_life_and_never_lowers_the_owner() {
 #[test]
 fn a_read_only_cluster_changes_nothing_in_the_bucket() {
     let mut cluster = Cluster::tiered();
-    cluster.plant(ExtendedRecord::Bucket(BucketRecord { owner: 1, life: 0, is_read_only: true }));
+    cluster.plant(Record::Bucket(BucketRecord { owner: 1, life: 0, is_read_only: true }));
     assert!(!cluster.claim(2, 0, URL));
     assert_eq!(cluster.change_head(append(0, head(1, 10))), OUTDATED);
     cluster.delete("t");
@@ -320,8 +319,8 @@ fn a_deleted_topic_is_remembered_if_it_may_have_objects() {
     expected.sort_by_key(|topic| topic.topic_id.clone());
     assert_eq!(cluster.pending_deletions(), expected);
     let emptied = expected.remove(0).topic_id;
-    let forget = ExtendedCommand::ForgetTopics(EmptiedTopics { topic_ids: vec![emptied.clone(), emptied, "x".into()] });
-    assert_eq!([(); 2].map(|()| cluster.apply(forget.clone().into_kind()).1.len()), [1, 0]);
+    let forget = Kind::ForgetTopics(EmptiedTopics { topic_ids: vec![emptied.clone(), emptied, "x".into()] });
+    assert_eq!([(); 2].map(|()| cluster.apply(forget.clone()).1.len()), [1, 0]);
     assert_eq!(cluster.pending_deletions(), expected);
 }
 
@@ -344,7 +343,8 @@ fn below_level_12_topics_take_only_what_earlier_releases_take() {
     assert!(!cluster.claim(1, 0, URL));
     cluster.create_one(topic("inherits", 1, 1));
     cluster.delete("inherits");
-    assert_eq!(cluster.extended().count(), 0);
+    let of_level_12 = cluster.state().all_records().filter(|record| record.encode_at(12) != record.encode_at(13));
+    assert_eq!(of_level_12.count(), 0);
 }
 
 #[test]
@@ -355,7 +355,7 @@ fn tiering_needs_a_bucket_of_the_whole_cluster() {
     refused(cluster.set_defaults(&[(DEFAULT_ENABLE, "true")]), way_out);
     assert_eq!(cluster.create_one(configured("waiting", 1, &[(ENABLE, "true")])).0, 0);
     cluster.delete("waiting");
-    let to_empty = cluster.extended().filter(|record| matches!(record, ExtendedRecord::BucketTopic(_)));
+    let to_empty = cluster.stored().filter(|record| matches!(record, Record::BucketTopic(_)));
     assert_eq!(to_empty.count(), 0, "without a bucket the topic has no objects to delete");
     for value in [(BUCKET_URL_KEY, URL), ("log.local.retention.ms", "5")] {
         let one_broker = ConfigResource { kind: 4, name: "1".into(), changes: sets(&[value]), replace_all: false };
@@ -428,7 +428,7 @@ fn the_url_stays_while_objects_may_remain() {
         let topic_ids = vec![cluster.topic_id("t")];
         cluster.delete("t");
         refused(cluster.alter_one(removal.clone()), "deleted topic 't'");
-        cluster.apply(ExtendedCommand::ForgetTopics(EmptiedTopics { topic_ids }).into_kind());
+        cluster.apply(Kind::ForgetTopics(EmptiedTopics { topic_ids }));
         cluster.set_defaults(&[(BUCKET_URL_KEY, "file:///moved")]).unwrap();
         assert_eq!(cluster.owner(), 1);
         cluster.alter_one(removal).unwrap();

@@ -1,6 +1,6 @@
 //! Generates the changes of a cluster link.
 
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::record::Kind as RecordKind;
 use thalweg_proto::v1::link_change::Kind as Change;
 use thalweg_proto::v1::linked_partition_report::Kind as Report;
 
@@ -64,18 +64,18 @@ pub fn commands() -> impl Strategy<Value = Kind> {
     change.prop_map(|kind| {
         let (link_id, kind) = (vec![7; 16].into(), Some(kind));
         let change = LinkChange { link_id, kind, replication_factor: 1, partitions_max: 10, ..Default::default() };
-        ExtendedCommand::ChangeLink(Box::new(change)).into_kind()
+        Kind::ChangeLink(Box::new(change))
     })
 }
 
 /// Applies a change to the stored link and to all partitions, as sent by the leader of a linked one. Other kinds stay as they are.
 pub fn aim(state: &State, kind: Kind) -> Kind {
-    let Some(ExtendedCommand::ChangeLink(mut change)) = ExtendedCommand::of(&kind) else { return kind };
+    let Kind::ChangeLink(mut change) = kind else { return kind };
     let (mut link, mut linked) = (None, Vec::new());
-    for record in state.records().filter_map(|record| ExtendedRecord::of(&record.kind?)) {
+    for record in state.all_records().filter_map(|record| record.kind) {
         match record {
-            ExtendedRecord::Link(stored) => link = Some(stored),
-            ExtendedRecord::LinkedTopic(topic) if !topic.is_promoted() => linked.push(topic.topic_id),
+            RecordKind::Link(stored) => link = Some(stored),
+            RecordKind::LinkedTopic(topic) if !topic.is_promoted() => linked.push(topic.topic_id),
             _ => {}
         }
     }
@@ -108,7 +108,7 @@ pub fn aim(state: &State, kind: Kind) -> Kind {
         }
         _ => {}
     }
-    ExtendedCommand::ChangeLink(change).into_kind()
+    Kind::ChangeLink(change)
 }
 
 /// Goal: the recording fixes what links do, and not only how their changes are refused.
@@ -117,7 +117,7 @@ fn the_level_12_recording_copies_and_promotes_topics() {
     let (mut machine, mut text) = (Machine::default(), String::new());
     for (index, batch) in (1..).zip(entries(include_bytes!("../../golden/level-12.bin"))) {
         let records = apply(&mut machine, index, &batch).0;
-        text.extend(records.iter().filter_map(|one| Some(format!("{:?}", ExtendedRecord::of(one.kind.as_ref()?)?))));
+        text.extend(records.iter().filter_map(|one| Some(format!("{:?}", one.kind.as_ref()?))));
     }
     let wanted = ["LinkedGroup", "LinkedItem", "LinkedPartition", "Promoting", "Clearing", "Promoted"];
     assert_eq!(wanted.map(|name| text.contains(name)), [true; 6]);

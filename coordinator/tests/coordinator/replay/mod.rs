@@ -2,6 +2,7 @@
 
 mod links;
 mod racks;
+mod released;
 mod schemas;
 mod streams;
 mod tiering;
@@ -9,16 +10,15 @@ mod tiering;
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use prost::Message;
 use thalweg_coordinator::registry::context::{Context, Seed};
+use thalweg_coordinator::registry::features::command;
 use thalweg_coordinator::registry::hash::StateHash;
-use thalweg_coordinator::registry::keys::{Op, ops};
+use thalweg_coordinator::registry::keys::{Op, store_ops};
 use thalweg_coordinator::registry::state::State;
 use thalweg_coordinator::registry::{Machine, features};
-use thalweg_coordinator::session::command;
 use thalweg_model::Timestamp;
-use thalweg_proto::extension::ExtendedCommand;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::metadata::{CommandBatch, Record, record};
 use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::*;
 
@@ -33,7 +33,7 @@ fn apply(machine: &mut Machine, index: u64, batch: &CommandBatch) -> (Vec<Record
             seed: seed.of_command(position),
             default_min_isr: batch.default_min_isr,
         };
-        let (outcome, changes) = machine.apply(&context, command).unwrap();
+        let (outcome, changes) = machine.execute(&context, command).unwrap();
         outcomes += &format!("{outcome:?}\n");
         records.extend(changes);
     }
@@ -43,7 +43,7 @@ fn apply(machine: &mut Machine, index: u64, batch: &CommandBatch) -> (Vec<Record
 
 /// What a store would hold.
 fn store(map: &mut BTreeMap<Vec<u8>, Vec<u8>>, records: &[Record]) {
-    for op in records.iter().flat_map(|record| ops(record).unwrap()) {
+    for op in records.iter().flat_map(|record| store_ops(record, features::LEVEL).unwrap()) {
         match op {
             Op::Put { key, value } => drop(map.insert(key, value)),
             Op::Delete { key } => drop(map.remove(&key)),
@@ -55,14 +55,14 @@ fn store(map: &mut BTreeMap<Vec<u8>, Vec<u8>>, records: &[Record]) {
 fn rebuilt(map: &BTreeMap<Vec<u8>, Vec<u8>>) -> State {
     let mut state = State::default();
     for value in map.values() {
-        state.replay(&Record::decode(&value[..]).unwrap()).unwrap();
+        state.replay_record(&Record::decode(&value[..]).unwrap()).unwrap();
     }
     state
 }
 
 fn copied(state: &State) -> State {
     let mut copy = State::default();
-    state.records().for_each(|record| copy.replay(&record).unwrap());
+    state.all_records().for_each(|record| copy.replay_record(&record).unwrap());
     copy
 }
 
@@ -340,9 +340,9 @@ fn shares() -> impl Strategy<Value = Kind> {
             5 => return Kind::DeleteGroup(DeleteGroup { group_id }),
             6 => {
                 let expiry = ShareExpiry { group_ids: vec![group_id], retention_ms: number.into() };
-                return ExtendedCommand::ExpireShareGroups(expiry).into_kind();
+                return Kind::ExpireShareGroups(expiry);
             }
-            7 => return ExtendedCommand::ReportDrained(DrainedReport::default()).into_kind(),
+            7 => return Kind::ReportDrained(DrainedReport::default()),
             _ => Action::Write(ShareWrites { partitions }),
         };
         Kind::Share(ShareCommand { action: Some(action) })
@@ -350,7 +350,7 @@ fn shares() -> impl Strategy<Value = Kind> {
 }
 
 fn first_share_partition(state: &State) -> SharePartitionRecord {
-    let stored = state.records().find_map(|record| match record.kind? {
+    let stored = state.all_records().find_map(|record| match record.kind? {
         record::Kind::SharePartition(stored) => Some(stored),
         _ => None,
     });
@@ -360,7 +360,7 @@ fn first_share_partition(state: &State) -> SharePartitionRecord {
 fn drained_report(state: &State) -> Kind {
     let leader_id = state.partitions().find_map(|(.., partition)| partition.leader).map_or(0, |id| id.0);
     let partitions = vec![SharePartitionRecord { is_drained: true, ..first_share_partition(state) }];
-    ExtendedCommand::ReportDrained(DrainedReport { leader_id, partitions }).into_kind()
+    Kind::ReportDrained(DrainedReport { leader_id, partitions })
 }
 
 fn aim_share(state: &State, action: &mut share_command::Action) {
@@ -497,7 +497,7 @@ fn with_current_epochs(state: &State, kind: Kind) -> Kind {
     match kind {
         Kind::ChangeConsumerGroup(mut command) => {
             if let Some(group) = command.group.as_mut().filter(|group| group.version > 0) {
-                let stored = state.records().find_map(|record| match record.kind? {
+                let stored = state.all_records().find_map(|record| match record.kind? {
                     record::Kind::ConsumerGroup(stored) if stored.group_id == group.group_id => Some(stored.version),
                     _ => None,
                 });
@@ -571,7 +571,7 @@ fn with_current_epochs(state: &State, kind: Kind) -> Kind {
             command.broker_epoch = current(command.broker_id, command.broker_epoch);
             Kind::AlterIsr(command)
         }
-        _ if matches!(ExtendedCommand::of(&kind), Some(ExtendedCommand::ReportDrained(_))) => drained_report(state),
+        Kind::ReportDrained(_) => drained_report(state),
         Kind::Share(mut command) => {
             command.action.iter_mut().for_each(|action| aim_share(state, action));
             Kind::Share(command)
@@ -613,7 +613,7 @@ proptest! {
             let index = i as u64 + 1;
             let mut commands = Vec::new();
             if i == 0 {
-                commands.push(command(features::first_command([5; 16])));
+                commands.push(command(features::founding_command([5; 16])));
             }
             commands.extend(kinds.into_iter().map(|kind| command(with_current_epochs(nodes[0].state(), kind))));
             let batch = CommandBatch { time_ms: i as i64, seed_high, seed_low, default_min_isr: 1, commands };
@@ -637,21 +637,29 @@ proptest! {
 fn entries(mut bytes: &[u8]) -> Vec<CommandBatch> {
     let mut batches = Vec::new();
     while !bytes.is_empty() {
-        batches.push(CommandBatch::decode_length_delimited(&mut bytes).unwrap());
+        let length = prost::decode_length_delimiter(&mut bytes).unwrap();
+        batches.push(CommandBatch::decode(&bytes[..length]).unwrap());
+        bytes = &bytes[length..];
     }
     batches
 }
 
-/// Outcomes, records and final state of a recording, in one number.
+/// Outcomes, records and final state of a recording, in one number. It covers the records in the form of level 12, so that it
+/// changes only when a decision does. The machine's own hash must cover the stored form.
 fn digest(batches: &[CommandBatch]) -> u64 {
     let mut machine = Machine::default();
-    let mut digest = StateHash::default();
-    for (i, batch) in batches.iter().enumerate() {
-        let (records, _) = apply(&mut machine, i as u64 + 1, batch);
-        records.iter().for_each(|record| digest.feed(&record.encode_to_vec()));
+    let (mut digest, mut stored) = (StateHash::default(), StateHash::default());
+    for (index, batch) in (1..).zip(batches) {
+        let level = machine.state().feature_level(features::VERSION);
+        for record in apply(&mut machine, index, batch).0 {
+            digest.feed(&record.encode_at(12));
+            stored.feed(&record.encode_at(level));
+        }
     }
-    machine.state().records().for_each(|record| digest.feed(&record.encode_to_vec()));
-    digest.feed(&machine.progress().hash.0.to_be_bytes());
+    assert_eq!(machine.progress().hash, stored);
+    let of_changes = digest.0;
+    machine.state().all_records().for_each(|record| digest.feed(&record.encode_at(12)));
+    digest.feed(&of_changes.to_be_bytes());
     digest.0
 }
 
@@ -715,7 +723,7 @@ fn record_commands() {
         let commands = if i < 2_000 { kind().boxed() } else { schemas::commands().boxed() };
         let kind = commands.new_tree(&mut runner).unwrap().current();
         let kind = match i {
-            0 => features::founding([5; 16], features::LEVEL - 1),
+            0 => features::founding_at([5; 16], features::LEVEL - 1),
             RAISED_AT => raise(machine.state()),
             2_100.. => racks::command_at(machine.state(), i as usize - 2_100),
             // Not by chance before.
@@ -729,8 +737,10 @@ fn record_commands() {
             default_min_isr: 1,
             commands: vec![command(kind)],
         };
+        let entry = batch.encode_at(machine.state().feature_level(features::VERSION));
+        prost::encode_length_delimiter(entry.len(), &mut bytes).unwrap();
+        bytes.extend(entry);
         apply(&mut machine, i + 1, &batch);
-        batch.encode_length_delimited(&mut bytes).unwrap();
         batches.push(batch);
     }
     let dir = std::path::Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("tests/golden");

@@ -1,6 +1,6 @@
 //! Generates the changes of the schema registry.
 
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::record::Kind as RecordKind;
 use thalweg_proto::v1::schema_entry::Kind as Entry;
 
 use super::*;
@@ -21,18 +21,17 @@ pub fn commands() -> impl Strategy<Value = Kind> {
     ];
     let entry =
         (kind, prop::bool::weighted(0.3)).prop_map(|(kind, is_removed)| SchemaEntry { kind: Some(kind), is_removed });
-    (0..9u64, prop::collection::vec(entry, 0..4)).prop_map(|(nonce, entries)| {
-        ExtendedCommand::ChangeSchemas(SchemaChange { expected: None, nonce, entries }).into_kind()
-    })
+    (0..9u64, prop::collection::vec(entry, 0..4))
+        .prop_map(|(nonce, entries)| Kind::ChangeSchemas(SchemaChange { expected: None, nonce, entries }))
 }
 
 /// Makes a change expect the stored position, unless its nonce is 0. Other kinds stay as they are.
 pub fn aim(state: &State, kind: Kind) -> Kind {
-    let Some(ExtendedCommand::ChangeSchemas(mut change)) = ExtendedCommand::of(&kind) else { return kind };
-    let stored = state.records().find_map(|record| match ExtendedRecord::of(&record.kind?)? {
-        ExtendedRecord::SchemaHead(head) => head.position,
+    let Kind::ChangeSchemas(mut change) = kind else { return kind };
+    let stored = state.all_records().find_map(|record| match record.kind? {
+        RecordKind::SchemaHead(head) => head.position,
         _ => None,
     });
     change.expected = stored.filter(|_| change.nonce > 0);
-    ExtendedCommand::ChangeSchemas(change).into_kind()
+    Kind::ChangeSchemas(change)
 }

@@ -1,6 +1,6 @@
 //! Generates the changes of streams groups.
 
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::record::Kind as RecordKind;
 
 use super::*;
 
@@ -21,16 +21,16 @@ pub fn commands() -> impl Strategy<Value = Kind> {
     parts.prop_map(|(group_id, version, epoch, topology, members)| {
         let header = Some(StreamsHeader { version, assignment_epoch: epoch, ..Default::default() });
         let change = ChangeStreamsGroup { group_id, header, previous_epoch: 0, epoch, topology, members };
-        ExtendedCommand::ChangeStreamsGroup(change).into_kind()
+        Kind::ChangeStreamsGroup(change)
     })
 }
 
 /// Makes a change follow the stored group, unless its version is 0. Other kinds stay as they are.
 pub fn aim(state: &State, kind: Kind) -> Kind {
-    let Some(ExtendedCommand::ChangeStreamsGroup(mut change)) = ExtendedCommand::of(&kind) else { return kind };
+    let Kind::ChangeStreamsGroup(mut change) = kind else { return kind };
     if let Some(header) = change.header.as_mut().filter(|header| header.version > 0) {
-        let stored = state.records().find_map(|record| match ExtendedRecord::of(&record.kind?)? {
-            ExtendedRecord::Streams(StreamsRecord { group_id, part: Some(streams_record::Part::Header(stored)) }) => {
+        let stored = state.all_records().find_map(|record| match record.kind? {
+            RecordKind::Streams(StreamsRecord { group_id, part: Some(streams_record::Part::Header(stored)) }) => {
                 (group_id == change.group_id).then_some(stored.version)
             }
             _ => None,
@@ -38,5 +38,5 @@ pub fn aim(state: &State, kind: Kind) -> Kind {
         header.version = stored.unwrap_or(0) + 1;
         change.previous_epoch = state.group(&change.group_id).map_or(0, |stored| stored.generation_id);
     }
-    ExtendedCommand::ChangeStreamsGroup(change).into_kind()
+    Kind::ChangeStreamsGroup(change)
 }

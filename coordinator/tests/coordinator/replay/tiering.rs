@@ -1,7 +1,7 @@
 //! Generates the commands of tiered storage.
 
 use thalweg_proto::BUCKET_URL_KEY;
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::record::Kind as RecordKind;
 use thalweg_proto::v1::head_change::Kind as Change;
 
 use super::*;
@@ -46,23 +46,23 @@ pub fn commands() -> impl Strategy<Value = Kind> {
     prop_oneof![
         2 => (rarely(), of_cluster).prop_map(move |(deletes, (key, value))| setting(4, String::new(), deletes.into(), key, value)),
         2 => (name(), of_topic).prop_map(move |(name, (key, value))| setting(2, name, 0, key, value)),
-        1 => (0..3u64).prop_map(|owner| ExtendedCommand::ClaimBucket(BucketClaim { owner, life: 0, url: URL.into() }).into_kind()),
-        1 => Just(ExtendedCommand::ForgetTopics(EmptiedTopics::default()).into_kind()),
+        1 => (0..3u64).prop_map(|owner| Kind::ClaimBucket(BucketClaim { owner, life: 0, url: URL.into() })),
+        1 => Just(Kind::ForgetTopics(EmptiedTopics::default())),
         6 => prop::collection::vec(change, 1..3)
-            .prop_map(|changes| ExtendedCommand::CommitHeads(HeadChanges { changes, ..Default::default() }).into_kind()),
+            .prop_map(|changes| Kind::CommitHeads(HeadChanges { changes, ..Default::default() })),
     ]
 }
 
 /// Points a command at partitions, heads and deleted topics that exist. Other kinds stay as they are.
 pub fn aim(state: &State, kind: Kind) -> Kind {
-    let stored = || state.records().filter_map(|record| ExtendedRecord::of(&record.kind?));
-    match ExtendedCommand::of(&kind) {
-        Some(ExtendedCommand::ForgetTopics(_)) => {
-            let id = |one| if let ExtendedRecord::BucketTopic(topic) = one { Some(topic.topic_id) } else { None };
+    let stored = || state.all_records().filter_map(|record| record.kind);
+    match kind {
+        Kind::ForgetTopics(_) => {
+            let id = |one| if let RecordKind::BucketTopic(topic) = one { Some(topic.topic_id) } else { None };
             let topic_ids = stored().filter_map(id).take(1).collect();
-            ExtendedCommand::ForgetTopics(EmptiedTopics { topic_ids }).into_kind()
+            Kind::ForgetTopics(EmptiedTopics { topic_ids })
         }
-        Some(ExtendedCommand::CommitHeads(mut request)) => {
+        Kind::CommitHeads(mut request) => {
             let led: Vec<_> = state.partitions().filter(|(.., partition)| partition.leader.is_some()).collect();
             for change in &mut request.changes {
                 let Some(&(id, index, partition)) = led.get(change.partition as usize % led.len().max(1)) else {
@@ -75,16 +75,16 @@ pub fn aim(state: &State, kind: Kind) -> Kind {
                 let (mut now, mut owner) = (BucketHead::default(), 0);
                 for extended in stored() {
                     match extended {
-                        ExtendedRecord::BucketHead(head) if head.topic_id == id.0[..] && head.partition == index => {
+                        RecordKind::BucketHead(head) if head.topic_id == id.0[..] && head.partition == index => {
                             now = head
                         }
-                        ExtendedRecord::Bucket(bucket) => owner = bucket.owner,
+                        RecordKind::Bucket(bucket) => owner = bucket.owner,
                         _ => {}
                     }
                 }
                 change.kind.iter_mut().for_each(|kind| continue_from(&now, owner, kind));
             }
-            ExtendedCommand::CommitHeads(request).into_kind()
+            Kind::CommitHeads(request)
         }
         _ => kind,
     }
@@ -112,14 +112,12 @@ fn continue_from(now: &BucketHead, owner: u64, change: &mut Change) {
 fn the_level_12_recording_changes_heads_and_forgets_topics() {
     let (mut machine, mut all) = (Machine::default(), Vec::new());
     for (index, batch) in (1..).zip(entries(include_bytes!("../../golden/level-12.bin"))) {
-        all.extend(
-            apply(&mut machine, index, &batch).0.iter().filter_map(|one| ExtendedRecord::of(one.kind.as_ref()?)),
-        );
+        all.extend(apply(&mut machine, index, &batch).0.into_iter().filter_map(|one| one.kind));
     }
     let has_head = |wanted: fn(&BucketHead) -> bool| {
-        all.iter().any(|one| matches!(one, ExtendedRecord::BucketHead(head) if wanted(head)))
+        all.iter().any(|one| matches!(one, RecordKind::BucketHead(head) if wanted(head)))
     };
     assert!(has_head(|head| head.commit > 1 && head.trimmed_bytes > 0));
     assert!(has_head(|head| head.is_backup && head.commit > 0));
-    assert!(all.iter().any(|one| matches!(one, ExtendedRecord::BucketTopic(topic) if topic.removed)));
+    assert!(all.iter().any(|one| matches!(one, RecordKind::BucketTopic(topic) if topic.removed)));
 }

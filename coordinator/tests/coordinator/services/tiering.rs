@@ -1,9 +1,9 @@
 //! The Tiering service, and its records in the feed, the store and backups.
 
 use thalweg_coordinator::shell::backup::Registries;
-use thalweg_proto::BUCKET_URL_KEY;
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::tiering_client::TieringClient;
+use thalweg_proto::{BUCKET_URL_KEY, metadata};
 
 use super::*;
 
@@ -19,10 +19,10 @@ async fn set_bucket(channel: &Channel) -> KafkaError {
 }
 
 /// The log start of each head. Fails if a head precedes its topic.
-fn log_starts(records: impl IntoIterator<Item = Record>) -> Vec<i64> {
+fn log_starts(records: impl IntoIterator<Item = impl Into<metadata::Record>>) -> Vec<i64> {
     let (mut topic_ids, mut starts) = (Vec::new(), Vec::new());
-    for kind in records.into_iter().filter_map(|record| record.kind) {
-        if let Some(ExtendedRecord::BucketHead(head)) = ExtendedRecord::of(&kind) {
+    for kind in records.into_iter().filter_map(|record| record.into().kind) {
+        if let Kind::BucketHead(head) = &kind {
             assert!(topic_ids.contains(&head.topic_id));
             starts.push(head.log_start_offset);
         } else if let Kind::Topic(topic) = kind {
@@ -34,8 +34,18 @@ fn log_starts(records: impl IntoIterator<Item = Record>) -> Vec<i64> {
 
 #[tokio::test]
 async fn a_head_reaches_the_feed_a_backup_and_the_next_start() {
+    commit_a_head_at(Levels::ours().max).await;
+}
+
+#[tokio::test]
+async fn a_head_is_stored_for_the_earlier_release_at_level_12() {
+    commit_a_head_at(12).await;
+}
+
+async fn commit_a_head_at(level: u32) {
     let store = Arc::<MemStore>::default();
-    let (coordinator, channel) = start(&store).await;
+    let levels = Levels { max: level, ..Levels::ours() };
+    let (coordinator, channel) = start_with(&store, CoordinatorConfig { levels, ..config() }).await;
     let broker = join_broker(&channel, 1).await;
     assert_eq!(set_bucket(&channel).await, KafkaError::default());
     let topic_id = create(&channel, &["t"]).await.topics.remove(0).topic_id;
@@ -62,12 +72,25 @@ async fn a_head_reaches_the_feed_a_backup_and_the_next_start() {
         }
     })
     .await;
-    assert_eq!(log_starts(Registries::from_backup(&file[..]).unwrap().state().records()), [7]);
+    assert_eq!(log_starts(Registries::from_backup(&file[..]).unwrap().state().all_records()), [7]);
     drop((parts, tiering, channel));
     coordinator.shutdown().await;
+    let stored = [values(&store, Space::Log), values(&store, Space::StateA), file];
+    let has_carrier = stored.map(|bytes| String::from_utf8_lossy(&bytes).contains("thalweg.extension"));
+    assert_eq!(has_carrier, [level == 12; 3]);
 
     let (coordinator, channel) = start(&store).await;
     let image = read_feed(&channel, 0, index).await;
     assert_eq!(log_starts(image.into_iter().flat_map(|item| item.records)), [7]);
     coordinator.shutdown().await;
+}
+
+fn values(store: &MemStore, space: Space) -> Vec<u8> {
+    let mut all = Vec::new();
+    let mut append = |_: &[u8], value: &[u8]| {
+        all.extend_from_slice(value);
+        Ok(true)
+    };
+    store.scan(space, &[], &mut append).unwrap();
+    all
 }

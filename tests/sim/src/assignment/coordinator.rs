@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, VecDeque};
 
 use thalweg_coordinator::CoordinatorSettings;
 use thalweg_coordinator::registry::context::{Context, Seed};
-use thalweg_coordinator::registry::{Machine, Outcome, features};
+use thalweg_coordinator::registry::features::command;
+use thalweg_coordinator::registry::outcome::Outcome;
+use thalweg_coordinator::registry::{Machine, features};
 use thalweg_coordinator::session::events::{Call, Effect, Event, Reply};
-use thalweg_coordinator::session::{ProposalId, Session, Ticket, command};
+use thalweg_coordinator::session::{ProposalId, Session, Ticket};
 use thalweg_model::{MonoTime, Timestamp, TopicId};
-use thalweg_proto::extension::ExtendedCommand;
-use thalweg_proto::v1::command::Kind;
-use thalweg_proto::v1::{self, Assignor, Command, ConsumerSettings, OffsetRecord, Record};
+use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::metadata::{Command, Record, record};
+use thalweg_proto::v1::{self, Assignor, ConsumerSettings, OffsetRecord};
 
 use super::{FAULTS_END_MS, GROUP, SESSION_MS, TOPICS, Tp, slot};
 use crate::rng::Rng;
@@ -62,7 +64,7 @@ impl Coordinator {
             applied: None,
             ticket_count: 0,
         };
-        coordinator.apply(&command(features::first_command([9; 16])));
+        coordinator.apply(&command(features::founding_command([9; 16])));
         (1..=2).for_each(|id| coordinator.add_broker(id));
         coordinator.create(&[0, 1], 3);
         coordinator.fail_over(rng);
@@ -139,9 +141,7 @@ impl Coordinator {
         self.proposed.truncate(rng.index(self.proposed.len() + 1));
         self.applied = None;
         let is_late = |(_, command): &(_, Command)| {
-            let extended = command.kind.as_ref().and_then(ExtendedCommand::of);
-            matches!(command.kind, Some(Kind::ChangeConsumerGroup(_)))
-                || matches!(extended, Some(ExtendedCommand::ChangeStreamsGroup(_)))
+            matches!(command.kind, Some(Kind::ChangeConsumerGroup(_) | Kind::ChangeStreamsGroup(_)))
         };
         let late =
             if self.proposed.back().is_some_and(is_late) && rng.chance(700) { self.proposed.pop_back() } else { None };
@@ -198,8 +198,7 @@ impl Coordinator {
         let Some((id, command)) = self.proposed.pop_front() else { return Vec::new() };
         let (outcome, records) = self.apply(&command);
         self.applied = id.map(|proposal| Event::Settled { proposal, outcome, feed_index: self.machine.feed_index() });
-        let offset =
-            |record: Record| if let v1::record::Kind::Offset(offset) = record.kind? { Some(offset) } else { None };
+        let offset = |record: Record| if let record::Kind::Offset(offset) = record.kind? { Some(offset) } else { None };
         records.into_iter().filter_map(offset).collect()
     }
 
@@ -207,7 +206,7 @@ impl Coordinator {
         let index = self.machine.progress().next_index.max(1);
         let context =
             Context { index, time: Timestamp(self.now_ms as i64), seed: Seed::new(index, 7), default_min_isr: 1 };
-        let applied = self.machine.apply(&context, command).expect("the command is known");
+        let applied = self.machine.execute(&context, command).expect("the command is known");
         self.machine.end_entry(index);
         applied
     }

@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 
 use thalweg_broker::machine::share::partition::{Acknowledgement, DeadLetter, Rules};
 use thalweg_coordinator::registry::context::{Context, Seed};
+use thalweg_coordinator::registry::outcome::Outcome;
 use thalweg_coordinator::registry::state::State;
-use thalweg_coordinator::registry::{Machine, Outcome, features};
-use thalweg_coordinator::session;
+use thalweg_coordinator::registry::{Machine, features};
 use thalweg_model::{MonoTime, Timestamp};
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::metadata::{Record, command};
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::{self, SharePartitionRecord};
 
@@ -175,8 +176,8 @@ impl Scenario {
     /// Also rebuilds the registry from its records, as a coordinator does after a restart.
     fn store(&mut self, kind: Kind) {
         let mut state = State::default();
-        for record in self.registry.state().records().chain([v1::Record { kind: Some(kind) }]) {
-            state.replay(&record).expect("a well-formed record");
+        for record in self.registry.state().all_records().chain([Record { kind: Some(kind) }]) {
+            state.replay_record(&record).expect("a well-formed record");
         }
         self.registry = Machine::restored(state, self.registry.progress());
     }
@@ -184,15 +185,15 @@ impl Scenario {
     fn apply(&mut self, action: Action) -> v1::ShareResult {
         let context =
             Context { index: 0, time: Timestamp(0), seed: Seed::new(self.rng.next_u64(), 0), default_min_isr: 1 };
-        let command = session::command(v1::command::Kind::Share(v1::ShareCommand { action: Some(action) }));
-        match self.registry.apply(&context, &command) {
+        let command = features::command(command::Kind::Share(v1::ShareCommand { action: Some(action) }));
+        match self.registry.execute(&context, &command) {
             Ok((Outcome::Shares(mut results), _)) => results.remove(0),
             other => panic!("{other:?}"),
         }
     }
 
     fn is_drained(&self) -> bool {
-        self.registry.state().records().any(|record| match record.kind {
+        self.registry.state().all_records().any(|record| match record.kind {
             Some(Kind::SharePartition(SharePartitionRecord { state: Some(state), .. })) => {
                 state.ranges.is_empty() && state.end_offset == self.log.len() as i64
             }

@@ -6,15 +6,16 @@ use std::rc::Rc;
 
 use thalweg_broker::machine::image::PartitionImage;
 use thalweg_coordinator::registry::context::{Context, Seed};
+use thalweg_coordinator::registry::outcome::Outcome;
 use thalweg_coordinator::registry::state::{State, id_bytes};
-use thalweg_coordinator::registry::{Outcome, decide, features};
+use thalweg_coordinator::registry::{decide_command, features};
 use thalweg_model::topic_config::TierConfig;
 use thalweg_model::{LeaderEpoch, NodeId, PartitionEpoch, Timestamp, TopicId};
 use thalweg_proto::BUCKET_URL_KEY;
-use thalweg_proto::extension::{ExtendedCommand, ExtendedRecord};
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::metadata::{Record, command};
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{self, BucketHead, BucketRecord, command, head_change};
+use thalweg_proto::v1::{self, BucketHead, BucketRecord, head_change};
 
 use super::broker::Broker;
 use super::checker::History;
@@ -65,8 +66,8 @@ impl Registry {
 
     /// As a recovery or a restore writes them.
     pub fn replace(&mut self, head: Option<BucketHead>, bucket: BucketRecord) {
-        let head = head.map(|head| ExtendedRecord::BucketHead(BucketHead { topic_id: id_bytes(TOPIC_ID), ..head }));
-        head.into_iter().chain([ExtendedRecord::Bucket(bucket)]).for_each(|record| self.store(record.into_kind()));
+        let head = head.map(|head| Kind::BucketHead(BucketHead { topic_id: id_bytes(TOPIC_ID), ..head }));
+        head.into_iter().chain([Kind::Bucket(bucket)]).for_each(|record| self.store(record));
     }
 
     pub fn configure(&mut self, values: &[(&str, bool)]) {
@@ -87,23 +88,23 @@ impl Registry {
 
     pub fn claim(&mut self, owner: u64) {
         let claim = v1::BucketClaim { owner, life: self.bucket.life, url: URL.to_owned() };
-        assert_eq!(self.apply(&ExtendedCommand::ClaimBucket(claim).into_kind()), Outcome::Done);
+        assert_eq!(self.apply(&command::Kind::ClaimBucket(claim)), Outcome::Done);
     }
 
     fn apply(&mut self, command: &command::Kind) -> Outcome {
         let context = Context { index: 1, time: Timestamp(0), seed: Seed::new(0, 0), default_min_isr: 1 };
-        let (outcome, records) = decide(&self.state, &context, command);
+        let (outcome, records) = decide_command(&self.state, &context, command);
         records.into_iter().filter_map(|record| record.kind).for_each(|kind| self.store(kind));
         outcome
     }
 
     fn store(&mut self, kind: Kind) {
-        match ExtendedRecord::of(&kind) {
-            Some(ExtendedRecord::BucketHead(head)) => self.head = Some(head),
-            Some(ExtendedRecord::Bucket(bucket)) => self.bucket = bucket,
+        match &kind {
+            Kind::BucketHead(head) => self.head = Some(head.clone()),
+            Kind::Bucket(bucket) => self.bucket = *bucket,
             _ => {}
         }
-        self.state.replay(&v1::Record { kind: Some(kind) }).expect("a well-formed record");
+        self.state.replay_record(&Record { kind: Some(kind) }).expect("a well-formed record");
     }
 }
 
@@ -163,12 +164,12 @@ impl Cluster {
         let change =
             v1::HeadChange { topic_id: id_bytes(TOPIC_ID), partition: 0, leader_epoch: epoch.0, kind: Some(kind) };
         let changes = v1::HeadChanges { broker_id: sender as i32, broker_epoch: 0, changes: vec![change] };
-        let outcome = self.registry.apply(&ExtendedCommand::CommitHeads(changes).into_kind());
-        let Outcome::AlteredIsr(decided) = outcome else { panic!("{outcome:?}") };
+        let outcome = self.registry.apply(&command::Kind::CommitHeads(changes));
+        let Outcome::CommittedHeads(results) = outcome else { panic!("{outcome:?}") };
         if self.registry.head != self.image().head {
             self.publish();
         }
-        decided.partitions[0].error.as_ref().is_none_or(|error| error.code == 0)
+        results[0].code == 0
     }
 
     pub fn leader_id(&self) -> usize {

@@ -9,8 +9,9 @@ use thalweg_coordinator::registry::{Machine, features};
 use thalweg_coordinator::session::events::{Call, Effect, Reply};
 use thalweg_coordinator::session::{self, ProposalId, Session, Ticket};
 use thalweg_model::{MonoTime, Timestamp, TopicId};
-use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{Command, FeatureRecord, ProducerIdsRecord, Record, TopicRecord, TransactionalIdRecord};
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::metadata::{Command, Record};
+use thalweg_proto::v1::{FeatureRecord, ProducerIdsRecord, TopicRecord, TransactionalIdRecord};
 
 use super::partition::Batch;
 use super::producer::RequestId;
@@ -125,7 +126,7 @@ impl Scenario<'_> {
         let index = self.coordinator.machine.progress().next_index;
         let context = Context { index, time: Timestamp(self.now_ms as i64), seed: Seed::new(0, 0), default_min_isr: 1 };
         for (proposal, command) in std::mem::take(&mut self.coordinator.queued) {
-            let (outcome, records) = self.coordinator.machine.apply(&context, &command).expect("a known command");
+            let (outcome, records) = self.coordinator.machine.execute(&context, &command).expect("a known command");
             self.note(format_args!("applied {records:?}"));
             self.checker.applied(&records);
             self.coordinator.settled.extend(proposal.map(|proposal| session::events::Event::Settled {
@@ -183,8 +184,8 @@ impl Scenario<'_> {
 /// A copy made from records, as from a snapshot.
 fn rebuilt(machine: &Machine, added: impl IntoIterator<Item = Kind>) -> Machine {
     let mut state = State::default();
-    for record in machine.state().records().chain(added.into_iter().map(|kind| Record { kind: Some(kind) })) {
-        state.replay(&record).expect("a well-formed record");
+    for record in machine.state().all_records().chain(added.into_iter().map(|kind| Record { kind: Some(kind) })) {
+        state.replay_record(&record).expect("a well-formed record");
     }
     Machine::restored(state, machine.progress())
 }

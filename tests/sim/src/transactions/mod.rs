@@ -9,7 +9,7 @@ mod producer;
 
 use std::collections::BTreeMap;
 
-use thalweg_coordinator::registry::Outcome;
+use thalweg_coordinator::registry::outcome::Outcome;
 use thalweg_coordinator::session::Ticket;
 use thalweg_coordinator::session::events::Call;
 use thalweg_proto::v1::TransactionMarker;

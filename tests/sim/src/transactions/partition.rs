@@ -3,13 +3,14 @@
 use std::sync::LazyLock;
 
 use thalweg_broker::machine::transactions::gate::{BatchVerdict, MarkerStamp, TxnGate};
+use thalweg_coordinator::registry::error;
+use thalweg_coordinator::registry::outcome::Outcome;
 use thalweg_coordinator::registry::state::id_bytes;
 use thalweg_coordinator::registry::transactions::queries;
-use thalweg_coordinator::registry::{Outcome, error};
 use thalweg_coordinator::session::Ticket;
 use thalweg_coordinator::session::events::Call;
 use thalweg_model::{ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, Timestamp};
-use thalweg_proto::v1::record::Kind;
+use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::{
     AddToTransactionRequest, OpenTransaction, PartitionRecord, ReportMarkersRequest, TransactionMarker,

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use thalweg_coordinator::registry::Outcome;
+use thalweg_coordinator::registry::outcome::Outcome;
 use thalweg_coordinator::session::events::Call;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::transaction_command::Action;

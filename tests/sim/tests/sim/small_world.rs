@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::election::Partition;
+use thalweg_coordinator::registry::features::command;
 use thalweg_coordinator::registry::{Machine, features};
-use thalweg_coordinator::session::command;
 use thalweg_model::{NodeId, Timestamp, TopicId};
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
-use thalweg_proto::v1::command::Kind;
 
 /// A state: what the registries say, and what is true of the disks.
 #[derive(Clone)]
@@ -110,7 +110,7 @@ impl World {
             in_doubt: 0,
             damaged: 0,
         };
-        world.apply(features::first_command([1; 16]));
+        world.apply(features::founding_command([1; 16]));
         for id in 1..=3 {
             world.register(id);
             world.let_in(id);
@@ -240,7 +240,7 @@ impl World {
         let before = self.machine.state().partition(self.topic, 0).cloned();
         let index = self.machine.progress().next_index.max(1);
         let context = Context { index, time: Timestamp(0), seed: Seed::new(1, index), default_min_isr: 1 };
-        self.machine.apply(&context, &command(kind)).unwrap();
+        self.machine.execute(&context, &command(kind)).unwrap();
         self.machine.end_entry(index);
         let (Some(before), Some(now)) = (before, self.machine.state().partition(self.topic, 0)) else { return };
         if before != *now {

@@ -1,4 +1,4 @@
-use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::metadata::record;
 use thalweg_proto::v1;
 use thalweg_proto::v1::record::Kind;
 
@@ -24,7 +24,7 @@ fn topic() -> Kind {
 
 fn deletion(index: u64) -> Kind {
     let record = v1::BucketTopicRecord { topic_id: TOPIC.0.to_vec().into(), index, ..Default::default() };
-    ExtendedRecord::BucketTopic(record).into_kind()
+    record::Kind::BucketTopic(record).into()
 }
 
 /// Runs three brokers for an hour, in which the Raft index is the second. Returns the second and the rank of each backup.
@@ -128,7 +128,7 @@ fn topics_and_users_need_a_backup_and_heads_do_not() {
     let head = v1::BucketHead { topic_id: TOPIC.0.to_vec().into(), ..Default::default() };
     let user = v1::ScramCredentialRecord { user: "u".into(), ..Default::default() };
     for (kind, is_needed) in
-        [(topic(), true), (ExtendedRecord::BucketHead(head).into_kind(), false), (Kind::ScramCredential(user), true)]
+        [(topic(), true), (record::Kind::BucketHead(head).into(), false), (Kind::ScramCredential(user), true)]
     {
         let before = builder.image();
         assert_eq!(needs_backup(&before, &apply(&mut builder, kind)), is_needed);

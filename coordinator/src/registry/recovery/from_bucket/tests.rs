@@ -8,7 +8,8 @@ use thalweg_proto::v1::{
 use super::*;
 use crate::registry::context::{Context, Seed};
 use crate::registry::election::Partition;
-use crate::registry::{Outcome, adoption, brokers, features, recovery};
+use crate::registry::outcome::Outcome;
+use crate::registry::{adoption, brokers, features, recovery};
 
 const BACKUP_MS: i64 = 1_900_000_000_000;
 const NOW: Timestamp = Timestamp(BACKUP_MS + 60_000);
@@ -85,7 +86,7 @@ fn restored(broker_count: Option<usize>) -> State {
 }
 
 fn apply(state: &mut State, records: Vec<Record>) {
-    records.iter().for_each(|record| state.replay(record).unwrap());
+    records.iter().for_each(|record| state.replay_record(record).unwrap());
 }
 
 /// The first start of a broker with an empty disk; -1 asks for an id. Returns its id.
@@ -105,10 +106,12 @@ fn start(state: &mut State, broker_id: i32, host: i32) -> i32 {
         let (_, records) = adoption::adopt(state, &context, &AdoptLogs { reports, catalog: None });
         apply(state, records);
     }
-    let (Outcome::Registered(response), records) = brokers::register(state, &context, &request) else { panic!() };
+    let (Outcome::Registered(response), records) = brokers::register_broker(state, &context, &request) else {
+        panic!()
+    };
     assert!(response.broker_id >= 0, "{response:?}");
     apply(state, records);
-    let (_, records) = brokers::unfence(state, &context, NodeId(response.broker_id), response.broker_epoch);
+    let (_, records) = brokers::unfence_broker(state, &context, NodeId(response.broker_id), response.broker_epoch);
     apply(state, records);
     response.broker_id
 }
@@ -177,12 +180,13 @@ fn old_logs_are_set_aside() {
 #[test]
 fn the_registries_get_the_heads_the_owner_and_the_url_and_lose_the_coordinators_addresses() {
     let merged = merge(&backup(), vec![footer(ORDERS, "orders", 1)], None).unwrap();
-    let extended = Vec::from_iter(records(&merged).into_iter().filter_map(|record| ExtendedRecord::of(&record.kind?)));
-    let [ExtendedRecord::SchemaHead(_), ExtendedRecord::BucketHead(head), ExtendedRecord::Bucket(bucket)] =
-        &extended[..]
-    else {
-        panic!("{extended:?}")
+    let kinds = records(&merged).into_iter().filter_map(|record| record.kind);
+    let of_level_12 = |kind: &Kind| {
+        let record = Record { kind: Some(kind.clone()) };
+        record.encode_at(12) != record.encode_at(13)
     };
+    let added = Vec::from_iter(kinds.filter(of_level_12));
+    let [Kind::SchemaHead(_), Kind::BucketHead(head), Kind::Bucket(bucket)] = &added[..] else { panic!("{added:?}") };
     assert_eq!((head.end_offset, head.is_unverified, bucket.owner, merged.highest_epoch()), (10, false, 2, 4));
     assert_eq!(merged.state.config(Resource::Broker, "").unwrap()[BUCKET_URL_KEY], "file:///copy");
     let mut drill = backup();
@@ -198,7 +202,7 @@ fn newer_topics_and_partitions_are_adopted_and_deleted_topics_are_not() {
     assert_eq!((merged.heads.len(), merged.adopted), (2, BTreeSet::from([OTHER])));
     let mut backup = backup();
     let deleted = DeletedTopicRecord { topic_id: id_bytes(OTHER), ..DeletedTopicRecord::default() };
-    put(&mut backup, ExtendedRecord::DeletedTopic(deleted).into_kind());
+    put(&mut backup, Kind::DeletedTopic(deleted));
     let merged = merge(&backup, footers(), None).unwrap();
     assert_eq!((merged.state.topic("new"), merged.heads.len()), (None, 1));
 }

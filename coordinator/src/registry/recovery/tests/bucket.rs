@@ -1,11 +1,11 @@
 //! What a recovery does with the records of tiered storage.
 
 use thalweg_proto::BUCKET_URL_KEY;
-use thalweg_proto::v1::command::Kind as Command;
+use thalweg_proto::metadata::command::Kind as Command;
 use thalweg_proto::v1::{AlterConfigs, BucketTopicRecord, ConfigChange, ConfigResource, ReportedLog, TopicLogs};
 
 use super::*;
-use crate::registry::{decide, keys, limits};
+use crate::registry::{decide_command, keys, limits};
 
 const URL: &str = "file:///bucket";
 const OTHER: TopicId = TopicId([2; 16]);
@@ -33,13 +33,13 @@ fn plain(at_level: u32) -> Vec<Kind> {
 
 /// Partition 0 has a head, and the topic [`OTHER`] was deleted.
 fn tiered(is_read_only: bool) -> State {
-    let extended = [
-        ExtendedRecord::Bucket(BucketRecord { owner: 3, life: 0, is_read_only }),
-        ExtendedRecord::BucketHead(BucketHead { topic_id: id_bytes(TOPIC), commit: 5, ..Default::default() }),
-        ExtendedRecord::BucketTopic(BucketTopicRecord { topic_id: id_bytes(OTHER), ..Default::default() }),
+    let tiering = [
+        Kind::Bucket(BucketRecord { owner: 3, life: 0, is_read_only }),
+        Kind::BucketHead(BucketHead { topic_id: id_bytes(TOPIC), commit: 5, ..Default::default() }),
+        Kind::BucketTopic(BucketTopicRecord { topic_id: id_bytes(OTHER), ..Default::default() }),
     ];
     let configs = settings().into_iter().map(Kind::Config);
-    replayed(plain(12).into_iter().chain(configs).chain(extended.map(ExtendedRecord::into_kind)))
+    replayed(plain(12).into_iter().chain(configs).chain(tiering))
 }
 
 /// The commit of each head of `t`, and whether it is unverified.
@@ -49,7 +49,7 @@ fn heads(state: &State) -> Vec<(u64, bool)> {
 
 fn apply(state: &mut State, kind: &Command) {
     let context = Context { index: state.recovery_index() + 2, time: NOW, seed: Seed::new(1, 2), default_min_isr: 1 };
-    decide(state, &context, kind).1.iter().for_each(|record| state.replay(record).unwrap());
+    decide_command(state, &context, kind).1.iter().for_each(|record| state.replay_record(record).unwrap());
 }
 
 fn old_catalog() -> Catalog {
@@ -144,11 +144,11 @@ fn a_later_record_replaces_a_recovered_one_in_the_state_and_in_the_store() {
     let plan = plan(&source, Source::default(), NOW, &[]).unwrap();
     let claimed = BucketRecord { owner: 4, life: plan.index, is_read_only: false };
     let head = BucketHead { topic_id: id_bytes(TOPIC), commit: 9, ..Default::default() };
-    let later = [ExtendedRecord::BucketHead(head), ExtendedRecord::Bucket(claimed)].map(ExtendedRecord::into_kind);
+    let later = [Kind::BucketHead(head), Kind::Bucket(claimed)];
     let all: Vec<Kind> = records(&source, &plan, NOW).filter_map(|record| record.kind).chain(later).collect();
     let mut store = std::collections::BTreeMap::new();
     for kind in &all {
-        let ops = keys::ops(&Record { kind: Some(kind.clone()) }).unwrap();
+        let ops = keys::store_ops(&Record { kind: Some(kind.clone()) }, features::LEVEL).unwrap();
         let [keys::Op::Put { key, .. }] = &ops[..] else { panic!("{ops:?}") };
         store.insert(key.clone(), kind.clone());
     }

@@ -128,7 +128,7 @@ fn after_a_restore_decisions_stand_and_the_producer_id_is_not_used_again() {
         let now = Timestamp(1_800_000_000_000);
         let plan = recovery::plan(leader.machine.state(), recovery::Source::default(), now, &[]).unwrap();
         let mut state = State::default();
-        recovery::records(leader.machine.state(), &plan, now).for_each(|record| state.replay(&record).unwrap());
+        recovery::records(leader.machine.state(), &plan, now).for_each(|record| state.replay_record(&record).unwrap());
         leader.machine = Machine::restored(state, leader.machine.progress());
         leader.fail_over();
         elect(&mut leader, 1);

@@ -109,13 +109,13 @@ impl Leader {
 
     fn delete_topic(&mut self) {
         let topics = vec![TopicRef { name: "t".into(), ..TopicRef::default() }];
-        self.apply(&command(v1::command::Kind::DeleteTopics(DeleteTopics { topics })));
+        self.apply(&command(command::Kind::DeleteTopics(DeleteTopics { topics })));
     }
 
     fn recreate_topic(&mut self, partitions: i32) {
         self.delete_topic();
         let topics = vec![NewTopic { name: "t".into(), partitions, replication_factor: 1, ..NewTopic::default() }];
-        self.apply(&command(v1::command::Kind::CreateTopics(CreateTopics { topics, partitions_max: partitions })));
+        self.apply(&command(command::Kind::CreateTopics(CreateTopics { topics, partitions_max: partitions })));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Consumer offsets in transactions (KIP-447).
 
-use v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 
 use super::*;
 use crate::registry::offsets::is_unstable;
@@ -145,7 +145,7 @@ fn a_repeated_partition_does_not_multiply_records() {
         Kind::Transaction(TransactionCommand { action: Some(action.clone()) }),
     ] {
         let (_, records) =
-            crate::registry::decide(leader.machine.state(), &leader.session.context(&leader.machine), &kind);
+            crate::registry::decide_command(leader.machine.state(), &leader.session.context(&leader.machine), &kind);
         assert_eq!(records.iter().filter(|one| matches!(one.kind, Some(record::Kind::StagedOffset(_)))).count(), 1);
     }
     leader.transact(action).unwrap();

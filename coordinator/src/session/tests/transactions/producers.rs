@@ -172,14 +172,14 @@ fn verifying_adds_nothing_and_a_success_needs_no_entry() {
 
 #[test]
 fn at_level_12_new_producers_get_ids_of_the_clusters_own_range() {
-    use v1::command::Kind;
+    use thalweg_proto::metadata::command::Kind;
 
     use crate::registry::state::State;
 
     let first_id = |random, level| {
-        let Kind::InitCluster(command) = features::founding([random; 16], level) else { panic!() };
+        let Kind::InitCluster(command) = features::founding_at([random; 16], level) else { panic!() };
         let mut state = State::default();
-        features::init(&state, &command).1.iter().for_each(|record| state.replay(record).unwrap());
+        features::init_cluster(&state, &command).1.iter().for_each(|record| state.replay_record(record).unwrap());
         state.next_producer_id()
     };
     assert_eq!(first_id(9, 11), 0);
@@ -228,7 +228,7 @@ fn a_full_registry_refuses_new_ids_and_lists_in_pages() {
     for (idle_ms, id_count) in [(3_599_999, 4_097), (3_600_000, 4_096)] {
         leader.now = MonoTime::ZERO.plus_ms(idle_ms);
         let action = Some(Action::Expire(ExpireTransactionalIds { producer_ids: vec![7] }));
-        leader.apply(&command(v1::command::Kind::Transaction(TransactionCommand { action })));
+        leader.apply(&command(command::Kind::Transaction(TransactionCommand { action })));
         assert_eq!(leader.machine.state().transactions().id_count(), id_count);
     }
 }

@@ -2,9 +2,9 @@
 
 use openraft::async_runtime::WatchReceiver;
 use thalweg_model::{ErrorCode, NodeId, Timestamp};
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_server::Admin;
-use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     AddCoordinatorRequest, AddCoordinatorResponse, AlterConfigsRequest, AlterConfigsResponse,
     AlterReassignmentsRequest, AlterReassignmentsResponse, AlteredConfig, CoordinatorNode, CreatePartitionsRequest,
@@ -20,7 +20,8 @@ use tonic::{Request, Response, Status};
 use super::{Services, mismatch, refusal};
 use crate::planner::drains::check_drain;
 use crate::registry::context::{Context, Seed};
-use crate::registry::{Machine, Outcome, decide, error, limits, ok, topics};
+use crate::registry::outcome::Outcome;
+use crate::registry::{Machine, decide_command, error, limits, ok, topics};
 use crate::session::events::{Call, Reply};
 use crate::shell::grpc::access::{Caller, require_coordinator};
 use crate::shell::membership::contact::Contact;
@@ -314,7 +315,7 @@ impl Services {
                 seed: Seed::new(0, 0),
                 default_min_isr: self.settings.default_min_isr,
             };
-            (decide(machine.state(), &context, &kind).0, machine.feed_index())
+            (decide_command(machine.state(), &context, &kind).0, machine.feed_index())
         };
         self.sized_query(|_| row_count, validate).await
     }

@@ -1,12 +1,13 @@
 //! The gRPC service through which brokers change cluster links.
 
-use thalweg_proto::extension::ExtendedCommand;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::links_server::Links;
 use thalweg_proto::v1::{LinkChange, LinkResults, NewTopic};
 use tonic::{Request, Response, Status};
 
 use super::{Services, refusal};
-use crate::registry::{Outcome, limits, ok};
+use crate::registry::outcome::Outcome;
+use crate::registry::{limits, ok};
 use crate::shell::grpc::access::require_broker;
 
 #[tonic::async_trait]
@@ -24,11 +25,9 @@ impl Links for Services {
         if let Err(refused) = room {
             return Ok(Response::new(LinkResults { error: Some(refused), ..Default::default() }));
         }
-        let settled = self.propose(ExtendedCommand::ChangeLink(Box::new(change)).into_kind()).await?;
+        let settled = self.propose(Kind::ChangeLink(Box::new(change))).await?;
         let (error, results) = match settled.outcome {
-            Outcome::AlteredIsr(decided) => {
-                (ok(), decided.partitions.into_iter().map(|result| result.error.unwrap_or_default()).collect())
-            }
+            Outcome::ChangedLink(results) => (ok(), results),
             other => (refusal(other), Vec::new()),
         };
         Ok(Response::new(LinkResults { error: Some(error), index: settled.feed_index, results }))

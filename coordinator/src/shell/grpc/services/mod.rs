@@ -34,8 +34,9 @@ use tonic::{Code, Status};
 
 use super::connections::Connections;
 use crate::error::ProposeError;
-use crate::registry::{Outcome, error};
-use crate::session::command;
+use crate::registry::error;
+use crate::registry::features::command;
+use crate::registry::outcome::Outcome;
 use crate::session::events::{Call, Reply};
 use crate::settings::CoordinatorSettings;
 use crate::shell::leader::Sessions;
@@ -62,8 +63,8 @@ impl Services {
         self.sessions.call(call).await.map_err(|cause| self.status(cause))
     }
 
-    async fn propose(&self, kind: thalweg_proto::v1::command::Kind) -> Result<Settled, Status> {
-        self.batcher.propose(command(kind)).await.map_err(|cause| self.status(cause))
+    async fn propose(&self, kind: thalweg_proto::metadata::command::Kind) -> Result<Settled, Status> {
+        self.batcher.submit(command(kind)).await.map_err(|cause| self.status(cause))
     }
 
     /// See [`confirm_lead`].

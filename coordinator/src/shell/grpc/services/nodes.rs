@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::ErrorCode;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::nodes_server::Nodes;
 use thalweg_proto::v1::{
     AdmitNode, CreateToken, CreateTokenRequest, CreateTokenResponse, JoinClusterRequest, JoinClusterResponse,
@@ -15,8 +15,9 @@ use thalweg_security::certified::fingerprint;
 use tonic::{Request, Response, Status};
 
 use super::{Services, refusal};
+use crate::registry::outcome::Outcome;
 use crate::registry::tokens::Admitted;
-use crate::registry::{Outcome, error, ok};
+use crate::registry::{error, ok};
 use crate::shell::grpc::access::{Caller, require_coordinator};
 use crate::token::JoinToken;
 

@@ -1,12 +1,12 @@
 //! Blocks of producer ids for brokers (REPLICATION P1).
 
 use thalweg_proto::SKIPPED_PRODUCER_ID_COUNT;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{AllocateProducerIds, AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 use tonic::Status;
 
 use super::{Services, refusal};
-use crate::registry::Outcome;
+use crate::registry::outcome::Outcome;
 
 impl Services {
     /// A cluster that has no range of its own yet leaves the low ids, which imported logs use (REPLICATION P4). It discards one large

@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use futures_util::stream::{BoxStream, StreamExt};
 use openraft::async_runtime::WatchReceiver;
 use thalweg_model::TopicId;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::recovery_server::Recovery;
 use thalweg_proto::v1::{
     AdoptLogs, BackupPart, BackupRequest, Catalog, LogReport, ReportLogsRequest, ReportLogsResponse,
@@ -15,10 +15,10 @@ use tonic::{Request, Response, Status};
 use tracing::warn;
 
 use super::Services;
-use crate::registry::Outcome;
 use crate::registry::adoption::{
     awaited, complete_catalog, former_level, omit_deleted, omit_unstarted_copies, superseded, topic_ids,
 };
+use crate::registry::outcome::Outcome;
 use crate::registry::recovery::{Source, must_report};
 use crate::registry::state::State;
 use crate::shell::backup::Registries;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::stream::{self, Stream, StreamExt};
 use thalweg_model::NodeId;
 use thalweg_proto::headers;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::registry_server::Registry;
 use thalweg_proto::v1::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterIsrRequest, AlterIsrResponse, BrokerHeartbeatRequest,
@@ -16,7 +16,7 @@ use thalweg_proto::v1::{
 use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch, refusal};
-use crate::registry::Outcome;
+use crate::registry::outcome::Outcome;
 use crate::session::Life;
 use crate::session::events::{Call, Reply};
 use crate::shell::grpc::access::require_broker;

@@ -1,12 +1,13 @@
 //! The gRPC service for replicas that lack records.
 
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::replicas_server::Replicas;
 use thalweg_proto::v1::{ElectReplicaRequest, ReplicasResponse, WithdrawReplicasRequest};
 use tonic::{Request, Response, Status};
 
 use super::{Services, refusal};
-use crate::registry::{Outcome, ok};
+use crate::registry::ok;
+use crate::registry::outcome::Outcome;
 use crate::shell::grpc::access::require_broker;
 
 #[tonic::async_trait]

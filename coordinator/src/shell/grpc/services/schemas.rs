@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use prost::Message;
-use thalweg_proto::extension::ExtendedCommand;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::schemas_server::Schemas;
 use thalweg_proto::v1::{ReadSchemaPositionRequest, SchemaChange, SchemaChangeResult, SchemaPosition, SchemaUpdate};
 use tonic::{Request, Response, Status};
 
 use super::{Services, refusal};
-use crate::registry::{Outcome, limits, schemas};
+use crate::registry::outcome::Outcome;
+use crate::registry::{limits, schemas};
 use crate::shell::raft::blocking::blocking_if;
 use crate::shell::raft::proposer::confirm_lease;
 use crate::shell::raft::schema_feed::{self, Follower};
@@ -44,7 +45,7 @@ impl Schemas for Services {
             limits::schemas::check_room(self.shared.view().state(), &change)
         });
         let outcome = match checked {
-            Ok(()) => self.propose(ExtendedCommand::ChangeSchemas(change).into_kind()).await?.outcome,
+            Ok(()) => self.propose(Kind::ChangeSchemas(change)).await?.outcome,
             Err(refused) => Outcome::Refused(refused),
         };
         if outcome == Outcome::Done {

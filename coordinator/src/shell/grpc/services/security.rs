@@ -1,12 +1,13 @@
 //! The gRPC service that changes ACLs and users.
 
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::security_server::Security;
 use thalweg_proto::v1::{AlterSecurityRequest, AlterSecurityResponse};
 use tonic::{Request, Response, Status};
 
 use super::{Services, refusal};
-use crate::registry::{Outcome, ok};
+use crate::registry::ok;
+use crate::registry::outcome::Outcome;
 
 #[tonic::async_trait]
 impl Security for Services {

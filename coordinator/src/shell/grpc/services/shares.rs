@@ -1,8 +1,7 @@
 //! The gRPC service for share groups.
 
 use thalweg_model::NodeId;
-use thalweg_proto::extension::ExtendedCommand;
-use thalweg_proto::v1::command::Kind;
+use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::share_retention_server::ShareRetention;
 use thalweg_proto::v1::shares_server::Shares;
@@ -14,8 +13,9 @@ use thalweg_proto::v1::{
 use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch, refusal};
+use crate::registry::outcome::Outcome;
+use crate::registry::shares;
 use crate::registry::state::State;
-use crate::registry::{Outcome, shares};
 use crate::session::events::{Call, Reply};
 use crate::shell::grpc::access::require_broker;
 
@@ -88,7 +88,7 @@ impl ShareRetention for Services {
 
     async fn report_drained(&self, request: Request<DrainedReport>) -> Answer<ShareResults> {
         require_broker(&request, request.get_ref().leader_id)?;
-        propose(self, ExtendedCommand::ReportDrained(request.into_inner()).into_kind()).await
+        propose(self, Kind::ReportDrained(request.into_inner())).await
     }
 }
 

@@ -15,7 +15,7 @@ use thalweg_proto::v1::{
 use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch, refusal};
-use crate::registry::Outcome;
+use crate::registry::outcome::Outcome;
 use crate::registry::transactions::queries;
 use crate::session::events::{Call, Reply};
 use crate::shell::grpc::access::require_broker;

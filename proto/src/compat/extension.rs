@@ -1,7 +1,7 @@
-//! New kinds of commands and records, stored inside released kinds so that the released enums keep their variants.
+//! The commands and records of level 12 as release 0.3.0 reads and writes them. The tests of the codec compare it with this.
 //!
 //! A command is an `InitCluster` and a record an `AcceptedLoss` whose id field holds [`MARKER`] and then the encoded extension. Real
-//! ids have 16 bytes, so no id has that prefix. Code that decides by kind calls `of` before it matches the released kinds.
+//! ids have 16 bytes, so no id has that prefix.
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,0 +1,41 @@
+//! The result of applying a command.
+
+use thalweg_model::Timestamp;
+use thalweg_proto::v1::{
+    AddToTransactionResponse, AllocateProducerIdsResponse, AlterIsrResponse, AlteredConfig, CreatedTopic,
+    DeleteOffsetsResponse, DeletedTopic, ElectedPartition, GroupCommitResult, GrownTopic, KafkaError, ProducerResponse,
+    ReassignedPartition, RegisterBrokerResponse, SecurityResult, ShareResult,
+};
+
+use crate::registry::tokens::Admitted;
+
+/// What a command came to. Not stored; the node that proposed the command answers with it.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Outcome {
+    /// Done, or there was nothing to do.
+    Done,
+    /// Nothing happened, for this reason.
+    Refused(KafkaError),
+    Registered(RegisterBrokerResponse),
+    CreatedTopics(Vec<CreatedTopic>),
+    DeletedTopics(Vec<DeletedTopic>),
+    GrownTopics(Vec<GrownTopic>),
+    AlteredConfigs(Vec<AlteredConfig>),
+    ProducerIds(AllocateProducerIdsResponse),
+    AlteredIsr(AlterIsrResponse),
+    Committed(GroupCommitResult),
+    DeletedOffsets(DeleteOffsetsResponse),
+    ElectedLeaders(Vec<ElectedPartition>),
+    Reassigned(Vec<ReassignedPartition>),
+    AlteredSecurity(Vec<SecurityResult>),
+    Admitted(Admitted),
+    Producer(ProducerResponse),
+    Shares(Vec<ShareResult>),
+    AddedToTransaction(AddToTransactionResponse),
+    /// Transactional ids were checked for expiry at this time.
+    CheckedExpiry(Timestamp),
+    /// One result for each change of a head.
+    CommittedHeads(Vec<KafkaError>),
+    /// One result for each item of the change.
+    ChangedLink(Vec<KafkaError>),
+}

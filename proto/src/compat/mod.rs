@@ -1,0 +1,4 @@
+//! Released items that only other programs use.
+
+#[doc(hidden)]
+pub mod extension;
