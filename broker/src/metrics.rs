@@ -1,4 +1,4 @@
-//! What the broker counts. Names start with `thalweg_`; the registry belongs to whoever serves `/metrics`.
+//! The broker's metrics. Names start with `thalweg_`. The server of `/metrics` owns the registry.
 
 mod cleaner;
 mod shares;

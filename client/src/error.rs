@@ -1,4 +1,4 @@
-//! What can go wrong, told so that the reader knows the next step.
+//! The client's errors. Their messages name the next step.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Request and response headers: what stands between the frame's size and the body.
+//! Request and response headers, which lie between a frame's size and its body.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use thalweg_model::limits::{STRING_BYTES_MAX, prefix};

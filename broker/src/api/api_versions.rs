@@ -1,4 +1,4 @@
-//! ApiVersions (key 18, versions 0-5): what this broker speaks.
+//! ApiVersions (key 18, versions 0-5): lists the APIs and versions that this broker serves.
 //!
 //! - A version above ours is answered in version 0 with error 35 and the one entry of key 18, so that the client can come
 //!   down (KIP-511); see [`unsupported`].

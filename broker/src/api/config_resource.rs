@@ -1,4 +1,4 @@
-//! What can be configured, and what of it a client may change while the broker runs.
+//! The resources that have a configuration, and the keys that a client may change while the broker runs.
 
 use thalweg_model::limits::prefix;
 use thalweg_model::{ErrorCode, NodeId};

@@ -1,4 +1,4 @@
-//! What docs/ says of the broker, compared with what the broker says of itself.
+//! Checks that docs/ agrees with the broker's own tables.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! What the cluster looks like: the coordinator's committed records, folded into one value.
+//! The broker's copy of the cluster's metadata, built from the coordinators' committed records.
 //!
 //! [`ImageBuilder::apply`] takes feed items in index order and says what changed; handlers read the [`Image`] snapshots
 //! that it hands out. A snapshot never changes; parts that did not change are shared with the one before.

@@ -1,4 +1,4 @@
-//! What the logins of one secured listener share.
+//! The authentication state that all logins on one secured listener share.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What `/metrics` shows beyond the sums of a node: by topic and group, and by partition when it is asked for.
+//! Metrics by topic and group, and on request by partition.
 //!
 //! Read when somebody asks, so that a broker with many partitions keeps no counter for each. Everything here is of partitions
 //! that this broker leads: over all brokers each partition is there once.

@@ -1,4 +1,4 @@
-//! Brings about what the image says: logs that should exist do, leaders lead, what is gone goes.
+//! Reconciles the local replicas with the image: creates logs, applies leadership changes and removes logs.
 //!
 //! One task owns the [`Reconciler`]. It gives open logs their roles at once. Logs are opened and deleted in the background, so no
 //! election waits for that; a log takes its role from the image that is current when it has opened.

@@ -1,3 +1,3 @@
-//! How a broker's requests about share partitions are known to the others.
+//! Identifies the requests that brokers send each other about share partitions.
 
 pub const CLIENT_ID: &str = "thalweg-share";

@@ -1,4 +1,4 @@
-//! What only Thalweg tells: its brokers have an API of their own for it, Apache Kafka's do not.
+//! Diagnostics through Thalweg's Inspect API, which Apache Kafka does not have.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What is set on topics, brokers and groups.
+//! The stored configuration of topics, brokers and groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 

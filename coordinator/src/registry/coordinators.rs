@@ -1,4 +1,4 @@
-//! Which ids coordinators have had, and whose data each stands for (REPLICATION R5).
+//! Records every coordinator id ever used, and the store that it is bound to (REPLICATION R5).
 //!
 //! A coordinator that lost its disk has forgotten how it voted and what it acknowledged. Under its old id it could help to
 //! elect a leader that lacks what was answered, so an id is bound to the data that it was given to.

@@ -1,4 +1,4 @@
-//! When a replica counts a record as stored: the same for the coordinators and for every broker.
+//! The `durability` of each topic, on which the coordinators and all brokers must agree.
 //!
 //! A replica that may have lost what was not flushed stays eligible where topics are `flushed`, and not where they are
 //! `replicated`. Did a broker take a topic for `replicated` that the coordinators take for `flushed`, one loss of power could

@@ -1,4 +1,4 @@
-//! The cluster's name and what it may do: levels that only rise, agreed on by all nodes (REPLICATION R4).
+//! The cluster id and the feature levels. A level only rises, and only if every node supports it (REPLICATION R4).
 
 use thalweg_model::{ErrorCode, NodeId, TopicId};
 use thalweg_proto::metadata::command::Kind;

@@ -1,4 +1,4 @@
-//! Where records lie in the store: one key a record, in an order that keeps a topic's partitions together.
+//! Maps each record to its key in the store. The order of keys keeps a topic's partitions together.
 
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;

@@ -1,4 +1,4 @@
-//! Elections that somebody asks for: of preferred leaders, and of whoever is left (KIP-460).
+//! Preferred and unclean leader elections on request (KIP-460).
 
 use thalweg_model::{ErrorCode, TopicId};
 use thalweg_proto::metadata::Record;

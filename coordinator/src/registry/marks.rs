@@ -1,4 +1,4 @@
-//! What operators say of brokers: cordoned, draining, gone.
+//! Cordons, drains and unregisters brokers.
 
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::metadata::Record;

@@ -1,4 +1,4 @@
-//! How many replicas must be in sync: the same number for the coordinator and for every leader.
+//! The `min.insync.replicas` of each topic, on which the coordinators and all leaders must agree.
 //!
 //! A leader acknowledges with as few replicas as its `min.insync.replicas` allows; the coordinator keeps as eligible whom
 //! its own number allows. Were the coordinator's larger, it could elect a replica that lacks what was acknowledged. So the

@@ -1,4 +1,4 @@
-//! A plan: moves that belong together, begun a few at a time by whoever leads the coordinators.
+//! Rebalance plans. A plan is a set of moves, which the leading coordinator starts a few at a time.
 //!
 //! Only the plan itself is stored. How far it has come is read off the partitions, so nothing is forgotten with a leader.
 

@@ -1,4 +1,4 @@
-//! Everything that survives: the sum of all records.
+//! The replicated state of the registries, which results from replaying all records.
 
 mod offsets;
 mod partitions;

@@ -1,4 +1,4 @@
-//! Which levels of thalweg.version brokers can do, as far as this leader has heard; raising the cluster's (REPLICATION R4).
+//! Tracks the levels of `thalweg.version` that brokers support, and raises the cluster's level (REPLICATION R4).
 
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{BrokerLevels, NodeLevels, RaiseLevel, RaiseLevelResponse};

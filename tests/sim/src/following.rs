@@ -1,4 +1,4 @@
-//! Copying between replicas: fetches of followers, what their leaders answer, and what they make of it.
+//! Simulates the fetches of followers and the responses of their leaders.
 
 use thalweg_broker::machine::replication::follower::{FetchAnswer, FetchId, FetchPosition, FollowerAction};
 use thalweg_broker::machine::replication::leader::{FetchVerdict, FollowerId};

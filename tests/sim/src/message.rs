@@ -1,4 +1,4 @@
-//! What travels between nodes, and what time brings.
+//! The simulator's network messages and timer events.
 
 use thalweg_broker::machine::replication::follower::{FetchAnswer, FetchId, FetchPosition};
 use thalweg_broker::machine::replication::isr::IsrProposal;

@@ -1,4 +1,4 @@
-//! What goes wrong, when, and how it ends.
+//! Schedules, injects and heals faults.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Holds the tree to its walls: which crate may use which, and what pure code must not touch.
+//! Checks the source tree's rules, such as the allowed dependencies and the absence of I/O in pure code.
 //!
 //! Prints each breach as `path:line: what` and exits 1 if there is any.
 

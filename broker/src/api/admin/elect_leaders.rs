@@ -1,4 +1,4 @@
-//! ElectLeaders (key 43, versions 0-2): elects preferred leaders, or whoever is left (KIP-460).
+//! ElectLeaders (key 43, versions 0-2): runs preferred and unclean elections (KIP-460).
 //!
 //! Partitions null asks for all; of those, only where something happened or could not happen is answered. Version 0 knows
 //! preferred elections only, and has no error of the whole.

@@ -1,4 +1,4 @@
-//! What a broker says of itself, for whoever looks after it.
+//! Answers the Inspect questions about this broker's own state.
 
 use std::sync::Arc;
 

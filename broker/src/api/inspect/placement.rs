@@ -1,4 +1,4 @@
-//! Where replicas lie and where they are on their way to, and what operators order about it.
+//! Answers the Inspect questions about replica placement and moves, and passes on operators' changes.
 
 use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicId};
 use thalweg_proto::v1;

@@ -1,4 +1,4 @@
-//! What a fetcher keeps of its partitions: where each stands, and what the leader has not been told yet.
+//! A fetcher's partitions: their positions, and the changes not yet sent to the leader.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The barrier: when it opens, when it closes, and what comes of it.
+//! Opens and closes the join barrier of a classic group's rebalance.
 
 use std::collections::BTreeMap;
 

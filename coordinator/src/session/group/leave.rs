@@ -1,4 +1,4 @@
-//! How members go: by their own word, or by their silence.
+//! Removes the members of a classic group that leave or time out.
 
 use thalweg_proto::v1::{LeaveRequest, LeaveResponse, LeftMember};
 

@@ -1,4 +1,4 @@
-//! What a topology comes to with the present topics: the number of tasks, and the partitions of its internal topics.
+//! Derives a topology's task counts and the partition counts of its internal topics from the existing topics.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

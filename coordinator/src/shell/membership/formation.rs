@@ -1,4 +1,4 @@
-//! How a cluster comes about, and how a node becomes and stays part of one.
+//! Founds a cluster, or joins this coordinator to one and keeps it a member.
 //!
 //! A cluster is founded once, by the node with the lowest id among the configured peers, and only when every one of them
 //! has answered, has the same list, and belongs to no cluster. So nobody founds a second one: not in another order, not with

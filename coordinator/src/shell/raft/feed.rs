@@ -1,4 +1,4 @@
-//! What brokers follow: committed records as one stream, from an index on.
+//! The metadata feed: streams committed records to brokers, starting at a given index.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};

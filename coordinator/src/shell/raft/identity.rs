@@ -1,4 +1,4 @@
-//! Who this node is among coordinators: its id, its data, its life, its cluster (REPLICATION R5).
+//! Identifies this coordinator to the others: its id, store, process and cluster (REPLICATION R5).
 //!
 //! An id names a node in configuration; an identity is made at random with an empty store and names the data. Calls between
 //! coordinators carry both, so a node that lost its data, or has another's, is told apart from the one that it stands for.

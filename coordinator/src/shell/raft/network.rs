@@ -1,4 +1,4 @@
-//! How a coordinator calls the others: gRPC, with connections that are kept.
+//! The gRPC client for calls to other coordinators. It reuses its connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;

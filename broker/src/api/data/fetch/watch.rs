@@ -1,4 +1,4 @@
-//! Incremental fetches that cost what changed, not the size of their session.
+//! Tracks the changed partitions of a fetch session, so that an incremental fetch examines only those.
 
 use thalweg_model::ErrorCode;
 use tokio::time::Instant;

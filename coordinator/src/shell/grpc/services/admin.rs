@@ -1,4 +1,4 @@
-//! What operators and admin clients change.
+//! The gRPC service for operators and admin clients.
 
 use openraft::async_runtime::WatchReceiver;
 use thalweg_model::{ErrorCode, NodeId, Timestamp};

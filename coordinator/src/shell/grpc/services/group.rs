@@ -1,4 +1,4 @@
-//! What brokers call for members of groups.
+//! The gRPC service to which brokers forward the requests of group members.
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::group_server::Group;

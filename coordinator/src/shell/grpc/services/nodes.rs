@@ -1,4 +1,4 @@
-//! How machines become nodes: tokens are made, shown, listed and revoked.
+//! The gRPC service that admits nodes, and creates, lists and revokes their join tokens.
 
 use std::collections::BTreeSet;
 

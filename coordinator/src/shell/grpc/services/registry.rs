@@ -1,4 +1,4 @@
-//! What brokers call: registration, heartbeats, the feed, producer ids.
+//! The gRPC service for brokers' registrations, heartbeats, metadata feed and producer ids.
 
 use std::pin::Pin;
 use std::sync::Arc;
