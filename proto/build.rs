@@ -44,6 +44,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".thalweg.v1.ConsumerHeartbeatResults.streams")
         .type_attribute(".thalweg.v1.CommandExtension", "#[doc(hidden)]")
         .type_attribute(".thalweg.v1.RecordExtension", "#[doc(hidden)]")
+        .type_attribute(".thalweg.v1.ProbeVotersRequest", "#[doc(hidden)]")
+        .type_attribute(".thalweg.v1.ProbeVotersResponse", "#[doc(hidden)]")
+        .client_attribute("Reachability", "#[doc(hidden)]")
         .boxed(".thalweg.v1.CommandExtension.kind.change_link")
         .boxed(".thalweg.metadata.Command.kind.change_link")
         .boxed(".thalweg.v1.LinkChange.kind.update")
@@ -57,6 +60,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .build_client(false)
         .extern_path(".thalweg.v1", "crate::v1")
         .codec_path("crate::codec::ServerCodec")
+        .server_attribute("Reachability", "#[doc(hidden)]")
+        .trait_attribute("Reachability", "#[doc(hidden)]")
         .out_dir(servers)
         .compile_fds(descriptors)?;
     Ok(())
