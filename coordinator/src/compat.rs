@@ -31,14 +31,17 @@ pub mod batcher {
     }
 
     impl Batcher {
-        /// Writes entries in the oldest form, which every level reads.
         pub fn new(
             raft: Raft,
             clock: Clock,
             default_min_isr: i32,
             metrics: Arc<CoordinatorMetrics>,
         ) -> (Batcher, impl Future<Output = ()> + Send) {
-            Batcher::start(raft, || 0, clock, default_min_isr, metrics)
+            let asked = raft.clone();
+            let shared = async move {
+                asked.with_state_machine(|machine| Box::pin(std::future::ready(machine.shared()))).await.ok()
+            };
+            Batcher::start(raft, shared, clock, default_min_isr, metrics)
         }
 
         pub async fn propose(&self, command: Command) -> Result<Settled, ProposeError> {

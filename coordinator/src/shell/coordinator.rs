@@ -41,7 +41,6 @@ use super::raft::state_machine::{Shared, StateMachine};
 use super::raft::timers;
 use crate::error::CoordinatorError;
 use crate::metrics::CoordinatorMetrics;
-use crate::registry::features;
 use crate::store::KvStore;
 use crate::timing::RaftTiming;
 
@@ -162,10 +161,9 @@ impl Coordinator {
         let metrics = Arc::new(CoordinatorMetrics::default());
         let stop = CancellationToken::new();
         let settings = config.settings;
-        let applied = Arc::clone(&shared);
-        let level = move || applied.machine().state().feature_level(features::VERSION);
+        let applied = std::future::ready(Some(Arc::clone(&shared)));
         let (batcher, batching) =
-            Batcher::start(raft.clone(), level, clock.clone(), settings.default_min_isr, Arc::clone(&metrics));
+            Batcher::start(raft.clone(), applied, clock.clone(), settings.default_min_isr, Arc::clone(&metrics));
         let members = Members {
             me: Arc::clone(&me),
             raft: raft.clone(),

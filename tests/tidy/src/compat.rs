@@ -160,9 +160,14 @@ fn names_carrier(word: &str) -> bool {
 }
 
 /// The files that convert between released shapes and the product's. In `wire`, `Message` and `EncodeError` are
-/// released with an `ApiKey` in them.
-const CODEC: &[&str] =
-    &["proto/src/metadata/codec.rs", "wire/src/codec/error.rs", "wire/src/codec/macros.rs", "wire/src/codec/mod.rs"];
+/// released with an `ApiKey` in them, and the response type of Raft is released with an `Outcome`.
+const CODEC: &[&str] = &[
+    "proto/src/metadata/codec.rs",
+    "coordinator/src/shell/raft/responses.rs",
+    "wire/src/codec/error.rs",
+    "wire/src/codec/macros.rs",
+    "wire/src/codec/mod.rs",
+];
 const CARRIED: &[&str] = &[
     "CommandExtension",
     "RecordExtension",

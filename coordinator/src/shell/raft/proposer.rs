@@ -21,13 +21,13 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::blocking::blocking_if;
 use super::entry_time::EntryTime;
-use super::state_machine::StateMachine;
+use super::state_machine::{Shared, StateMachine};
 use super::timers::election_timeout;
 use super::types::{Answers, Commands, TypeConfig};
 use crate::error::ProposeError;
 use crate::metrics::CoordinatorMetrics;
 use crate::registry::outcome::Outcome;
-use crate::registry::{error, limits};
+use crate::registry::{error, features, limits};
 use crate::timing::append_timeout;
 
 pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
@@ -106,17 +106,16 @@ struct Waiting {
 impl Batcher {
     /// The batcher and the task that it needs; the task ends when every batcher is gone.
     ///
-    /// `level` gives the applied level of `thalweg.version`, which selects the form of an entry. It may lag, because
-    /// older forms stay readable.
+    /// `shared` belongs to the state machine of `raft`; `None` if Raft has stopped.
     pub(crate) fn start(
         raft: Raft,
-        level: impl Fn() -> u32 + Send,
+        shared: impl Future<Output = Option<Arc<Shared>>> + Send,
         clock: Clock,
         default_min_isr: i32,
         metrics: Arc<CoordinatorMetrics>,
     ) -> (Batcher, impl Future<Output = ()> + Send) {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
-        (Batcher { queue }, run(raft, level, clock, default_min_isr, metrics, waiting))
+        (Batcher { queue }, run(raft, shared, clock, default_min_isr, metrics, waiting))
     }
 
     /// Replicates a command; answers once it is applied here.
@@ -198,12 +197,13 @@ fn split(commands: Vec<Command>) -> Vec<Piece> {
 
 async fn run(
     raft: Raft,
-    level: impl Fn() -> u32,
+    shared: impl Future<Output = Option<Arc<Shared>>>,
     clock: Clock,
     default_min_isr: i32,
     metrics: Arc<CoordinatorMetrics>,
     mut queue: mpsc::Receiver<Waiting>,
 ) {
+    let Some(shared) = shared.await else { return };
     let mut left_over = None;
     // How many commands are there again when nobody has to be waited for.
     let (mut wanted, mut answered_at) = (0, Instant::now());
@@ -236,9 +236,12 @@ async fn run(
             commands.iter().filter(|one| !matches!(one.kind, Some(Kind::Transaction(_) | Kind::Share(_)))).count();
         let stamped = stamp(commands, &clock, default_min_isr);
         let start = Instant::now();
-        let applied_level = level();
+        // The level selects the form of the entry. It may lag, because older forms stay readable.
+        let applied_level = shared.machine().state().feature_level(features::VERSION);
         let entry = blocking_if(bytes > BYTES_MAX, || Commands::encode(stamped, applied_level));
-        let result = write(&raft, entry).await;
+        shared.responses.expect(&entry);
+        let written = write(&raft, &entry).await;
+        let result = written.and(shared.responses.take(&entry).ok_or(ProposeError::Unknown));
         metrics.commit_latency.record(start.elapsed());
         // Counted first: whoever was just answered and comes again must not pass for somebody else.
         wanted = COMMANDS_ENOUGH.min(answered_count + queue.len());
@@ -286,7 +289,7 @@ fn stamp(commands: Vec<Command>, clock: &Clock, default_min_isr: i32) -> Command
     CommandBatch { time_ms: time.0, seed_high: rng.random(), seed_low: rng.random(), default_min_isr, commands }
 }
 
-async fn write(raft: &Raft, commands: Commands) -> Result<Answers, ProposeError> {
+async fn write(raft: &Raft, commands: &Commands) -> Result<(), ProposeError> {
     if !may_be_asked(raft) {
         return Err(ProposeError::NotLeader { leader: None });
     }
@@ -306,7 +309,7 @@ async fn write(raft: &Raft, commands: Commands) -> Result<Answers, ProposeError>
         }
     };
     match tokio::time::timeout(wait, writing).await {
-        Ok(Ok(written)) => Ok(written.data),
+        Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
             Err(ProposeError::not_leader(forward))
         }

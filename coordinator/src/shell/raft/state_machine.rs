@@ -36,6 +36,7 @@ pub struct Shared {
     pub(crate) schema_feed: Arc<SchemaFeed>,
     pub(crate) transaction_metrics: TransactionMetrics,
     pub(crate) queries: QueryPool,
+    pub(super) responses: super::responses::Responses,
     pub(crate) disk_reports: super::disk_reports::DiskReports,
     pub(crate) turns: super::turns::Turns,
     /// Set by the process that hosts this coordinator. Wrapped because this type was released as unwind safe.
@@ -90,6 +91,7 @@ impl StateMachine {
         Ok(StateMachine {
             shared: Arc::new(Shared {
                 disk_reports: Default::default(),
+                responses: Default::default(),
                 turns: Default::default(),
                 diagnostics: Default::default(),
                 machine: RwLock::new(machine),
@@ -225,7 +227,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let is_quick = self.shared.machine.try_write().is_ok_and(|machine| is_small(&machine));
             let answers = blocking_if(is_long || !is_quick, || self.apply_entry(&entry))?;
             if let Some(responder) = responder {
-                responder.send(answers);
+                let commands = if let EntryPayload::Normal(commands) = &entry.payload { Some(commands) } else { None };
+                responder.send(self.shared.responses.deliver(commands, answers));
             }
         }
         Ok(())

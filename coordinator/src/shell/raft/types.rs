@@ -16,7 +16,7 @@ declare_raft_types!(
     /// How openraft sees this cluster.
     pub TypeConfig:
         D = Commands,
-        R = Answers,
+        R = super::responses::RaftResponse,
         NodeId = u64,
         Node = CoordinatorNode,
         Term = u64,
