@@ -19,7 +19,7 @@ impl FileFault {
     pub fn of(text: &str) -> Option<FileFault> {
         if NOT_DAMAGE.iter().any(|reason| text.contains(reason)) {
             Some(FileFault::Inaccessible)
-        } else if text.contains("LOCK") {
+        } else if text.contains("While lock file") || text.contains("lock hold by current process") {
             Some(FileFault::Locked)
         } else {
             text.contains("No such file or directory").then_some(FileFault::Missing)
@@ -49,3 +49,15 @@ pub(super) fn follows_earlier_error(error: &io::Error) -> bool {
 
 const NOT_DAMAGE: [&str; 5] =
     ["quota exceeded", "Too many open files", "Permission denied", "No space left", "Cannot allocate memory"];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_does_not_make_a_store_locked() {
+        let locked = "IO error: While lock file: /mnt/db/LOCK: Resource temporarily unavailable";
+        assert_eq!(FileFault::of(locked), Some(FileFault::Locked));
+        assert_eq!(FileFault::of("Corruption: block checksum mismatch in /mnt/BLOCK/000009.sst"), None);
+    }
+}
