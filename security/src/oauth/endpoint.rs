@@ -147,7 +147,17 @@ impl Endpoint {
             return Err(FetchError { is_transient, ..self.error(format!("HTTP status {status}")) });
         }
         let mut document = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|error| self.transient(&error))? {
+        let is_framed = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING]
+            .iter()
+            .any(|name| response.headers().contains_key(name));
+        loop {
+            let chunk = match response.chunk().await {
+                Ok(Some(chunk)) => chunk,
+                Ok(None) => break,
+                // Some servers end the body by closing without TLS's close_notify. Truncated JSON does not parse.
+                Err(error) if !is_framed && !error.is_timeout() => break,
+                Err(error) => return Err(self.transient(&error)),
+            };
             if (document.len() + chunk.len()) as u64 > BYTES_MAX {
                 return Err(FetchError { is_transient: true, ..self.error("the response is longer than 1 MiB") });
             }
@@ -233,6 +243,37 @@ mod tests {
             let error = serve(status, 0).0.fetch().unwrap_err();
             assert!(error.to_string().ends_with(status), "{error}");
             assert_eq!(error.is_transient, is_transient, "{error}");
+        }
+    }
+
+    #[test]
+    fn a_close_without_close_notify_ends_only_a_body_without_a_length() {
+        let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        let ca = tempfile::NamedTempFile::new().unwrap();
+        fs::write(ca.path(), own.cert.pem()).unwrap();
+        let config = rustls::ServerConfig::builder_with_provider(tls::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![own.cert.der().clone()], own.signing_key.serialize_der().try_into().unwrap())
+            .unwrap();
+        for (rest, expected) in [
+            ("\r\n{}", Ok(b"{}".to_vec())),
+            ("Content-Length: 3\r\n\r\n{}", Err(true)),
+            ("Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n", Err(true)),
+        ] {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let endpoint: Endpoint = format!("https://{}/", listener.local_addr().unwrap()).parse().unwrap();
+            let session = rustls::ServerConnection::new(Arc::new(config.clone())).unwrap();
+            let server = thread::spawn(move || {
+                let mut stream = rustls::StreamOwned::new(session, listener.accept().unwrap().0);
+                stream.read_exact(&mut [0]).unwrap();
+                stream.write_all(format!("HTTP/1.1 200 OK\r\n{rest}").as_bytes()).unwrap();
+                stream.flush().unwrap();
+            });
+            let fetched = endpoint.with_ca(ca.path()).unwrap().fetch();
+            assert_eq!(fetched.map_err(|error| error.is_transient), expected, "{rest:?}");
+            server.join().unwrap();
         }
     }
 
