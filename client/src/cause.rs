@@ -11,6 +11,8 @@ use crate::ClientError;
 /// Why a connection failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnectionFault {
+    /// The identity provider failed, not the broker.
+    NoToken,
     NothingListens,
     UnknownHost,
     NoAnswer,
@@ -78,12 +80,14 @@ impl ClientError {
     }
 }
 
+pub(crate) const NO_TOKEN: &str = "no access token from";
 pub(crate) const NOTHING_LISTENS: &str = "connection refused, nothing listens there";
 pub(crate) const NO_ANSWER: &str = "got no answer";
 pub(crate) const HANDSHAKE_FAILED: &str = "TLS handshake failed";
 pub(crate) const CLOSED_BY_BROKER: &str = "closed by the broker";
 
-const PHRASES: [(&str, ConnectionFault); 10] = [
+const PHRASES: [(&str, ConnectionFault); 11] = [
+    (NO_TOKEN, ConnectionFault::NoToken),
     (NOTHING_LISTENS, ConnectionFault::NothingListens),
     // The standard library has no error kind for it.
     ("failed to lookup", ConnectionFault::UnknownHost),
@@ -122,6 +126,13 @@ mod tests {
                 ClientError::Unreachable { addresses: "a:1".to_owned(), cause: format!("{HANDSHAKE_FAILED}: {error}") };
             assert_eq!(error.connection_fault(), Some(fault), "{error}");
         }
+    }
+
+    #[test]
+    fn the_certificate_of_an_identity_provider_is_not_taken_for_the_brokers() {
+        let cause = format!("{NO_TOKEN} https://b/: {}", Error::InvalidCertificate(CertificateError::UnknownIssuer));
+        let error = ClientError::Unreachable { addresses: "a:1".to_owned(), cause };
+        assert_eq!(error.connection_fault(), Some(ConnectionFault::NoToken));
     }
 
     #[test]

@@ -42,6 +42,9 @@ impl Failure {
     /// Nobody answers at `addresses`. `tried` says for how long, and who named them.
     pub fn unreachable(addresses: &str, cause: &str, fault: Option<ConnectionFault>, tried: &str) -> Failure {
         let remedy = match fault {
+            Some(ConnectionFault::NoToken) => {
+                "check the identity provider at that URL; SSL_CERT_FILE names a private CA for it"
+            }
             Some(ConnectionFault::NothingListens) => "start a node with `thalweg dev`, or name another with -b",
             Some(ConnectionFault::UnknownHost) => "check the name's spelling, or use an IP address",
             Some(ConnectionFault::NoAnswer) => "check that the machine is up and that no firewall blocks this port",

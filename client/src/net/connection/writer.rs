@@ -17,6 +17,7 @@ use super::{
     Outgoing, Pending, Waiting, close, decode, describe_io, disconnected, encode, lock, throttled_until,
     timeout_unthrottled,
 };
+use crate::cause::NO_TOKEN;
 use crate::error::{ClientError, Result};
 use crate::net::stream::WriteHalf;
 use crate::security::SaslCredentials;
@@ -125,11 +126,11 @@ impl Writer {
 async fn access_token(source: TokenSource, address: &str) -> Result<Secret> {
     match tokio::task::spawn_blocking(move || source.token()).await.map_err(|_| ClientError::Closed)? {
         Ok(token) => Ok(token),
-        Err(error) if error.is_transient => Err(disconnected(address, format!("no access token from {error}"))),
+        Err(error) if error.is_transient => Err(disconnected(address, format!("{NO_TOKEN} {error}"))),
         Err(error) => Err(ClientError::Broker {
             code: ErrorCode::SaslAuthenticationFailed,
             subject: format!("login at {address}"),
-            detail: Some(format!("no access token from {error}")),
+            detail: Some(format!("{NO_TOKEN} {error}")),
         }),
     }
 }
