@@ -143,7 +143,11 @@ impl PartitionWriter {
         if wanted == FollowerRestart::No {
             return false;
         }
-        request.lacks_room = request.lacks_room && self.log.check_room().is_err_and(|error| error.shortage().is_some());
+        if request.lacks_room {
+            request.lacks_room = self.log.check_room().is_err_and(|error| error.shortage().is_some());
+            // A change of leader clears the mark, and a follower that does not fetch has no response to update it.
+            self.partition.publish_stalled(request.lacks_room);
+        }
         if request.lacks_room {
             request.is_paused = wanted == FollowerRestart::BeforeFetching;
             return request.is_paused;

@@ -350,9 +350,13 @@ fn a_follower_without_room_waits_for_it_and_then_restarts_from_the_bucket() {
         replica.disk.inject(Fault { operation: Operation::Write, skip: 0, error: ErrorKind::StorageFull, short: 0 });
     }
     replica.writer.restart_follower(&restart.head, &ObjectFooter::default()).unwrap();
+    // As a change of leader does.
+    replica.writer.partition.publish_stalled(false);
     replica.writer.footer_tick();
     assert_eq!((replica.offsets(), replica.asked(), replica.writer.wanted_restart()), (0..0, None, None));
+    assert!(replica.writer.partition.is_stalled());
     replica.writer.footer_tick();
+    assert!(!replica.writer.partition.is_stalled());
     assert_eq!((replica.asked(), replica.writer.wanted_restart()), (None, Some(restart.clone())));
     replica.writer.restart_follower(&restart.head, &ObjectFooter::default()).unwrap();
     assert_eq!(replica.asked().unwrap().fetch_offset, Offset(6));
