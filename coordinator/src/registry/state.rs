@@ -100,7 +100,7 @@ pub struct CommittedOffset {
 /// Why a record cannot be part of a state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
-    #[error("a stored record is of a kind that this version does not know")]
+    #[error("a stored record is of a kind that this version does not know; use the newer version that wrote it")]
     UnknownKind,
     #[error("a stored record has a topic id of {length} bytes instead of 16")]
     TopicId { length: usize },

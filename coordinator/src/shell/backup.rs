@@ -189,4 +189,14 @@ mod tests {
             assert!(Registries::from_backup(&whole[..bit / 8]).is_err(), "cut at {}", bit / 8);
         }
     }
+
+    /// `coordinator recover` replaces a store whose error is `InvalidData`.
+    #[test]
+    fn a_record_of_a_newer_version_is_not_taken_for_damage() {
+        let mut record = Vec::new();
+        prost::encoding::string::encode(9_999, &String::new(), &mut record);
+        let refused = replay(&mut State::default(), &record).unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::Unsupported);
+        assert!(refused.to_string().contains("use the newer version"), "{refused}");
+    }
 }
