@@ -198,10 +198,15 @@ test-bucket: build
 test-upgrade: test-packages build
 	tests/releases/upgrade
 
-# Both build their tool into the user's cache, once.
-.PHONY: semver deny
-semver: packages
+.PHONY: semver
+semver: test-packages
+	python3 tests/releases/test_rust_api.py
 	tests/releases/semver
+
+# Both build their tool into the user's cache, once.
+.PHONY: semver-full deny
+semver-full: packages
+	tests/releases/semver-full
 
 deny: packages
 	tests/tidy/cargo-tool cargo-deny 0.19.0

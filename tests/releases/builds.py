@@ -10,6 +10,8 @@ from pathlib import Path
 
 import sandbox
 
+# The commit of each release, and its highest feature level.
+RELEASES = {"a486749": 7, "147c77e": 11, "40f7143": 12}
 # What makes Cargo link the RocksDB of the user's cache.
 ROCKSDB_FILES = (".cargo", "deploy/rocksdb", "coordinator/rocks/build.rs")
 
@@ -18,20 +20,25 @@ def build_release(release: str) -> Path:
     binary = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "thalweg/releases" / release
     if binary.exists():
         return binary
-    archive = subprocess.run(["git", "archive", release], cwd=sandbox.ROOT, stdout=subprocess.PIPE, check=False)
-    if archive.returncode:
-        sys.exit(f"commit {release} is not in this clone: run `git fetch --unshallow`, or name a binary of that release")
     print(f"building {release} into {binary}", flush=True)
     binary.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=binary.parent) as source:
-        subprocess.run(["tar", "-x"], input=archive.stdout, cwd=source, check=True)
-        target = Path(source, "target")
-        adopt_build_settings(Path(source))
-        copy_dependencies(target)
+        target = check_out(release, Path(source))
         words = ["cargo", "build", "--locked", "--workspace", "--bin", "thalweg", "--test", "binary"]
         subprocess.run(words, cwd=source, env=os.environ | {"CARGO_TARGET_DIR": str(target)}, check=True)
         (target / "debug/thalweg").rename(binary)
     return binary
+
+
+def check_out(release: str, source: Path) -> Path:
+    """Returns a target directory for the release."""
+    archive = subprocess.run(["git", "archive", release], cwd=sandbox.ROOT, stdout=subprocess.PIPE, check=False)
+    if archive.returncode:
+        sys.exit(f"commit {release} is not in this clone: run `git fetch --unshallow`, or name a binary of that release")
+    subprocess.run(["tar", "-x"], input=archive.stdout, cwd=source, check=True)
+    adopt_build_settings(source)
+    copy_dependencies(source / "target")
+    return source / "target"
 
 
 def adopt_build_settings(source: Path) -> None:
