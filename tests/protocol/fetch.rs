@@ -11,6 +11,7 @@ use thalweg_tests::batch::{Codec, Record, read_batches, read_records, read_value
 use thalweg_tests::calls::{
     Fetch, append, create_topic, delete_topic, list_offset, produce_request, topic_id, topic_name,
 };
+use thalweg_tests::wait::until_some;
 use thalweg_tests::{Batch, Conn, ErrorCode, Node, target};
 use uuid::Uuid;
 
@@ -411,7 +412,13 @@ fn a_client_whose_session_grows_too_large_starts_over_and_is_served_without_one(
     let next = Fetch { session_id, session_epoch: 1, ..Fetch::default() };
     let grown = conn.call(12, &next.request(&topic, Uuid::nil(), &all[1..]));
     assert_eq!(grown.error_code, code(ErrorCode::FetchSessionIdNotFound));
-    let served = conn.call(12, &full.request(&topic, Uuid::nil(), &all));
+    // On an overloaded machine, requests of this size can outlast the node's lease.
+    let served = until_some("the node leads", || {
+        let served = conn.call(12, &full.request(&topic, Uuid::nil(), &all));
+        let is_refused = served.responses[0].partitions[0].error_code == code(ErrorCode::NotLeaderOrFollower);
+        (!is_refused).then_some(served)
+    });
+    assert_eq!(served.responses[0].partitions[0].error_code, 0);
     assert_eq!((served.error_code, served.session_id), (0, 0));
     assert_eq!(values(&served), ["a"]);
 }

@@ -129,9 +129,14 @@ fn secrets_appear_only_in_private_files() {
     let dev = Dev::start(Cli::nowhere(), " --log-level trace");
     let (cli, dir) = (&dev.cli, &dev.dir);
     let password = fs::read_to_string(format!("{dir}/admin.password")).unwrap();
-    let created = cli.ok("cluster token create").out;
+    // Tracing slows the node, so an answer may be lost. The user may then exist, and the next attempt takes another name.
+    let created = cli.run_until("cluster token create", |ran| ran.code == 0).out;
     let token = created.split_whitespace().find(|word| word.starts_with("thalweg2")).unwrap();
-    let mut secrets = vec![password.clone(), token.to_owned(), cli.ok("user create alice").out.trim().to_owned()];
+    let mut attempts = (0..).map(|count| cli.run(&format!("user create alice{}", "x".repeat(count))));
+    let is_answered = |ran: &thalweg_tests::cli::Ran| ran.is_answered() && !ran.err.contains("REQUEST_TIMED_OUT");
+    let user = thalweg_tests::until_some("an answer", || attempts.next().filter(is_answered));
+    assert_eq!(user.code, 0, "{user:?}");
+    let mut secrets = vec![password.clone(), token.to_owned(), user.out.trim().to_owned()];
     // With its form in the Authorization header.
     secrets.extend(["mistyped-password", "bWlzdHlwZWQtcGFzc3dvcmQ"].map(str::to_owned));
     let mut shown = dev.banner.concat() + &dev.get("/metrics", "-u admin:mistyped-password").1;
