@@ -94,10 +94,10 @@ impl LeaderCheck {
         self.deadline.take_if(|deadline| *deadline <= now);
     }
 
-    /// Where the log ends, if that is below `uploaded_end` and an eligible replica may have later records.
+    /// Whether the log lacks uploaded records, or has others in their place, while an eligible replica may have later ones.
     /// Uploaded records are committed, so the loss is certain, and no deadline may end the wait for that replica.
-    pub fn loss_shown_by_bucket(&self, uploaded_end: Offset) -> Option<Offset> {
-        (self.log_end_offset < uploaded_end && !self.unheard.is_empty()).then_some(self.log_end_offset)
+    pub fn is_loss_shown_by_bucket(&self, uploaded_end: Offset, conflicts: bool) -> bool {
+        (conflicts || self.log_end_offset < uploaded_end) && !self.unheard.is_empty()
     }
 
     /// The leader waited for the bucket, so no follower could fetch, and its log may have been replaced.
@@ -197,9 +197,10 @@ mod tests {
     #[test]
     fn a_log_that_lacked_uploaded_records_leads_only_as_the_last_eligible_one() {
         let mut check = check();
-        assert_eq!([10, 11].map(|end| check.loss_shown_by_bucket(Offset(end))), [None, Some(Offset(10))]);
+        assert_eq!([10, 11].map(|end| check.is_loss_shown_by_bucket(Offset(end), false)), [false, true]);
+        assert!(check.is_loss_shown_by_bucket(Offset(10), true));
         check.elr_changed(&[]);
-        assert_eq!(check.loss_shown_by_bucket(Offset(11)), None);
+        assert!(!check.is_loss_shown_by_bucket(Offset(11), true));
     }
 
     #[test]

@@ -104,11 +104,11 @@ impl PartitionWriter {
     }
 
     /// Takes a leader out of service that must not restart at the bucket's `end`. A restart would erase the evidence of its loss.
-    pub(super) fn refuses_restart(&mut self, end: Offset) -> bool {
-        let Some(from) = self.guard.check.as_ref().and_then(|check| check.loss_shown_by_bucket(end)) else {
+    pub(super) fn refuses_restart(&mut self, end: Offset, conflicts: bool) -> bool {
+        if !self.guard.check.as_ref().is_some_and(|check| check.is_loss_shown_by_bucket(end, conflicts)) {
             return false;
-        };
-        let cause = format!("its log ends at offset {from}, and the bucket has committed records up to {end}");
+        }
+        let cause = format!("its log lacks committed records below offset {end}, which the bucket has");
         self.take_out_of_service(Cause::Damage(cause));
         true
     }

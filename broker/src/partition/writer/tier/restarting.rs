@@ -384,7 +384,7 @@ impl PartitionWriter {
         let uploaded_epoch = footer.epochs.iter().rfind(|entry| entry.start_offset <= last.0).map(|entry| entry.epoch);
         let conflicts = self.tier_view().is_some_and(|tier| tier.agreement(self.log_facts()) == Agreement::Conflicts)
             || self.last_epoch().zip(uploaded_epoch).is_some_and(|(own, uploaded)| own.0 != uploaded);
-        if !conflicts && self.refuses_restart(self.head().map_or(start, |head| Offset(head.end_offset))) {
+        if self.refuses_restart(self.head().map_or(start, |head| Offset(head.end_offset)), conflicts) {
             return Err(StepError::Outdated);
         }
         let is_kept = conflicts || (keeps_files && self.last_epoch().is_some());

@@ -197,14 +197,16 @@ async fn a_short_leader_serves_only_after_it_has_restarted_at_the_uploaded_end()
 }
 
 #[test]
-fn a_short_leader_keeps_its_log_and_goes_offline_while_another_replica_is_eligible() {
-    let mut replica = Fixture::with_log(3, 1);
-    replica.writer.set_unverified(std::time::Duration::from_secs(1));
-    let alone = PartitionImage { isr: vec![NodeId(2)], elr: vec![NodeId(3)], ..registration(2, 5) };
-    replica.hear_of(metadata(Some(head(0..6))), &alone);
-    let restart = replica.writer.wanted_restart().unwrap();
-    assert_eq!(replica.restart_leader(&restart), Err(StepError::Outdated));
-    assert!(replica.writer.partition.is_offline() && replica.offsets() == (0..3));
+fn a_leader_that_lacks_uploaded_records_keeps_its_log_and_goes_offline_while_another_replica_is_eligible() {
+    for (end, epoch) in [(3, 1), (3, 0), (8, 0)] {
+        let mut replica = Fixture::with_log(end, epoch);
+        replica.writer.set_unverified(std::time::Duration::from_secs(1));
+        let alone = PartitionImage { isr: vec![NodeId(2)], elr: vec![NodeId(3)], ..registration(2, 5) };
+        replica.hear_of(metadata(Some(head(0..6))), &alone);
+        let restart = replica.writer.wanted_restart().unwrap();
+        assert_eq!(replica.restart_leader(&restart), Err(StepError::Outdated));
+        assert!(replica.writer.partition.is_offline() && replica.offsets() == (0..end));
+    }
 }
 
 #[test]
