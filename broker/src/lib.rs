@@ -31,6 +31,10 @@ pub use cluster::schema_client::SchemaClient;
 pub use compat::{services, shell, tiers, tiers::Tier};
 pub use config::{Advertised, BrokerConfig, ListenerConfig};
 pub use error::BrokerError;
+#[doc(hidden)]
+pub use link::schemas::{LinkedRegistry, SchemaFollower, SchemaPass, SchemaReport};
+#[doc(hidden)]
+pub use machine::link::subjects::SubjectUse;
 pub use metrics::Metrics;
 pub use network::http_gate;
 #[doc(hidden)]

@@ -83,6 +83,10 @@ pub const LEVEL_OF_LINKS: u32 = 12;
 /// The level of the schema registry.
 pub const LEVEL_OF_SCHEMAS: u32 = 12;
 
+/// The level at which schemas follow links, and imported schemas keep their GUIDs.
+#[doc(hidden)]
+pub const LEVEL_OF_LINKED_SCHEMAS: u32 = 13;
+
 /// The refusal of a change of schemas below that level.
 pub const SCHEMAS_NEED_LEVEL: &str =
     "schemas need level 12 of thalweg.version; upgrade every node, then run `thalweg cluster upgrade finalize`";

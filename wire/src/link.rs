@@ -61,6 +61,9 @@ pub struct LinkSettings {
     pub copies_acls: bool,
     pub copies_quotas: bool,
     pub follows_trims: bool,
+    pub skips_schemas: bool,
+    /// Empty: the source cluster's own registry, if it is Thalweg.
+    pub schema_registry_url: String,
 }
 
 /// `None` keeps a setting.
@@ -75,6 +78,8 @@ pub struct LinkChanges {
     pub copies_quotas: Option<bool>,
     pub follows_trims: Option<bool>,
     pub is_paused: Option<bool>,
+    pub skips_schemas: Option<bool>,
+    pub schema_registry_url: Option<String>,
 }
 
 /// The TLS and SASL settings for the source. It holds contents, never paths. `Debug` shows none of it.
@@ -94,6 +99,7 @@ pub struct LinkLogin {
     pub password: String,
     pub token_url: Option<String>,
     pub token_scope: Option<String>,
+    pub registry: Option<Box<RegistryLogin>>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -112,6 +118,17 @@ pub struct CreatedLink {
     pub plan: LinkPlan,
 }
 
+/// The TLS settings and the basic authentication for the schema registry at `url`, and for no other.
+#[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct RegistryLogin {
+    pub url: String,
+    pub ca_pem: Option<String>,
+    pub identity_pem: Option<String>,
+    pub user: Option<String>,
+    pub password: String,
+}
+
 /// What a link would copy now.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
@@ -121,6 +138,8 @@ pub struct LinkPlan {
     pub groups: Vec<String>,
     pub acl_count: u64,
     pub quota_count: u64,
+    /// A summary for the operator.
+    pub schemas: String,
     pub warnings: Vec<LinkWarning>,
 }
 
@@ -256,6 +275,8 @@ pub struct SupervisorStatus {
     pub groups: Vec<LinkedGroupStatus>,
     pub waits: Vec<PromotionWait>,
     pub late_writes: Vec<LateWrite>,
+    /// A summary for the operator; empty until the registries were compared.
+    pub schemas: String,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]

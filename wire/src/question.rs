@@ -76,6 +76,8 @@ questions! {
     TopicLink = 62,
     /// Between brokers. The subject is a `LoginOffer`. Returns whether the broker has the login now.
     LoginOffer = 63,
+    /// From the link of another cluster. The schema registry defines the subject and the answer.
+    LinkedSchemas = 67,
     /// The subject is a `CompactionRequest`, which names its answer.
     Compaction = 70,
     /// The subject is an `AccessRequest`. Returns an `AccessReport`.

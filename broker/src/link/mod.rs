@@ -6,20 +6,23 @@ pub(crate) mod login_sharing;
 pub(crate) mod logins;
 pub(crate) mod orders;
 pub(crate) mod report;
+pub(crate) mod schemas;
 pub(crate) mod source;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use thalweg_client::Client;
 use thalweg_proto::v1;
 
 use self::logins::Logins;
+use self::schemas::LinkedRegistry;
 use crate::partition::manager::ReplicaManager;
 
 /// One per broker.
 pub(crate) struct Links {
     pub manager: Arc<ReplicaManager>,
     pub logins: Logins,
+    pub registry: OnceLock<Weak<dyn LinkedRegistry>>,
     pub copy: copy::Progress,
     pub follow: follow::Progress,
 }
@@ -27,7 +30,18 @@ pub(crate) struct Links {
 impl Links {
     pub fn new(manager: Arc<ReplicaManager>) -> Links {
         let logins = Logins::new(manager.config.log_dirs.clone());
-        Links { manager, logins, copy: copy::Progress::default(), follow: follow::Progress::default() }
+        Links {
+            manager,
+            logins,
+            registry: OnceLock::new(),
+            copy: copy::Progress::default(),
+            follow: follow::Progress::default(),
+        }
+    }
+
+    /// `None` in a program that runs a broker without a node.
+    pub fn registry(&self) -> Option<Arc<dyn LinkedRegistry>> {
+        self.registry.get()?.upgrade()
     }
 
     /// A new client of the source, whose cluster id has been checked. Connect again when the link's record changes.

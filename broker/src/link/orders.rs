@@ -14,7 +14,7 @@ use thalweg_wire::re2::{Alphabet, translate};
 use tokio::time::timeout;
 
 use super::report::summary;
-use super::{Links, follow, source};
+use super::{Links, follow, schemas, source};
 use crate::cluster::link_client;
 use crate::cluster::rpc::kafka_code;
 use crate::config::Advertised;
@@ -22,7 +22,7 @@ use crate::machine::link::follow::Selection;
 
 pub(super) type Refused = (ErrorCode, String);
 
-pub(crate) async fn carry_out(links: &Links, subject: &str) -> Result<Value, Refused> {
+pub(crate) async fn carry_out(links: &Arc<Links>, subject: &str) -> Result<Value, Refused> {
     // The parser's message could quote a secret.
     let order =
         serde_json::from_str(subject).map_err(|_| invalid("this order about a link is unknown or malformed"))?;
@@ -55,7 +55,7 @@ pub(crate) async fn carry_out(links: &Links, subject: &str) -> Result<Value, Ref
 }
 
 async fn create(
-    links: &Links,
+    links: &Arc<Links>,
     name: String,
     settings: LinkSettings,
     login: Option<LinkLogin>,
@@ -67,8 +67,17 @@ async fn create(
             format!("link '{name}' exists already; see `thalweg link status {name}`"),
         ));
     }
-    let LinkSettings { bootstrap, topics, excluded_topics, groups, copies_acls, copies_quotas, follows_trims } =
-        settings;
+    let LinkSettings {
+        skips_schemas,
+        schema_registry_url,
+        bootstrap,
+        topics,
+        excluded_topics,
+        groups,
+        copies_acls,
+        copies_quotas,
+        follows_trims,
+    } = settings;
     let mut link = checked(LinkRecord {
         link_id: rand::random::<[u8; 16]>().to_vec().into(),
         name,
@@ -79,9 +88,12 @@ async fn create(
         copies_acls,
         copies_quotas,
         follows_trims,
+        skips_schemas,
+        schema_registry_url,
         has_login: login.is_some(),
         ..LinkRecord::default()
     })?;
+    schemas::check_settings(links, &link).map_err(invalid)?;
     let source = try_source(&link, login.as_ref()).await?;
     link.source_cluster_id = source.metadata().cluster_id.clone().unwrap_or_default();
     if link.source_cluster_id.is_empty() {
@@ -94,7 +106,10 @@ async fn create(
         )));
     }
     let plan = timeout(PLAN_TIMEOUT, follow::plan(links, &source, &link)).await;
-    let plan = plan.map_err(|_| silent(&link, PLAN_TIMEOUT))?.map_err(invalid)?;
+    let mut plan = plan.map_err(|_| silent(&link, PLAN_TIMEOUT))?.map_err(invalid)?;
+    let schemas = schemas::plan(links, &link, &source, login.as_ref()).await.map_err(invalid)?;
+    plan.schemas = schemas.summary;
+    plan.warnings.extend(schemas.missing.into_iter().chain(schemas.warnings));
     if !is_dry_run {
         change(links, &link, Kind::Create(link.clone())).await?;
     }
@@ -103,7 +118,7 @@ async fn create(
 }
 
 async fn update(
-    links: &Links,
+    links: &Arc<Links>,
     name: &str,
     changes: LinkChanges,
     login: Option<LinkLogin>,
@@ -118,10 +133,15 @@ async fn update(
         copies_acls: changes.copies_acls.unwrap_or(kept.copies_acls),
         copies_quotas: changes.copies_quotas.unwrap_or(kept.copies_quotas),
         follows_trims: changes.follows_trims.unwrap_or(kept.follows_trims),
+        skips_schemas: changes.skips_schemas.unwrap_or(kept.skips_schemas),
+        schema_registry_url: changes.schema_registry_url.unwrap_or(kept.schema_registry_url),
         is_paused: changes.is_paused.unwrap_or(kept.is_paused),
         ..kept
     })?;
-    let has_moved = after.bootstrap != before.bootstrap;
+    schemas::check_settings(links, &after).map_err(invalid)?;
+    let has_registry = !after.schema_registry_url.is_empty();
+    let has_moved = after.bootstrap != before.bootstrap
+        || (has_registry && after.schema_registry_url != before.schema_registry_url);
     // Otherwise an operator who does not know the password could have it sent to any address.
     if has_moved && before.has_login && login.is_none() {
         return Err(invalid("a stored login is never sent to a new address; give --command-config again"));
@@ -130,6 +150,9 @@ async fn update(
         let login = login.filter(is_needed);
         let source = try_source(&after, login.as_ref()).await?;
         source::check_cluster_id(&after, source.metadata().cluster_id.as_deref()).map_err(invalid)?;
+        if has_registry {
+            schemas::plan(links, &after, &source, login.as_ref()).await.map_err(invalid)?;
+        }
         // An unchanged login keeps its version, so that brokers which are down keep theirs.
         if links.login(&before).await.as_ref() != Ok(&login) {
             (after.has_login, after.login_version) = (login.is_some(), before.login_version.wrapping_add(1));
@@ -184,7 +207,7 @@ fn find(links: &Links, name: &str) -> Result<Arc<LinkRecord>, Refused> {
 }
 
 fn is_needed(login: &LinkLogin) -> bool {
-    login.uses_tls || login.mechanism.is_some()
+    login.uses_tls || login.mechanism.is_some() || login.registry.is_some()
 }
 
 fn silent(link: &LinkRecord, waited: Duration) -> Refused {

@@ -56,6 +56,8 @@ pub(super) fn summary(link: &LinkRecord) -> LinkSummary {
             copies_acls,
             copies_quotas,
             follows_trims,
+            skips_schemas: link.skips_schemas,
+            schema_registry_url: link.schema_registry_url.clone(),
         },
         has_login,
         login_version,

@@ -37,7 +37,7 @@ impl Admin {
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; the order is refused.
     pub async fn order_link<T: DeserializeOwned>(&self, node: Option<NodeId>, order: &LinkOrder) -> Result<T> {
         let request = Question::LinkOrder.about(json!(order).to_string());
-        let reads_source = matches!(order, LinkOrder::Create { .. } | LinkOrder::Update { login: Some(_), .. });
+        let reads_source = matches!(order, LinkOrder::Create { .. } | LinkOrder::Update { .. });
         let extra = if reads_source { SOURCE_TIME_MAX } else { self.timeout() };
         let response = match node {
             Some(node) => self.client.call_node(node, Lane::Control, &request, extra).await?,

@@ -3,3 +3,4 @@
 pub mod catalog;
 pub mod fetch;
 pub mod groups;
+pub mod schemas;

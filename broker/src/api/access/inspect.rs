@@ -1,6 +1,6 @@
 //! Authorization of Inspect requests.
 
-use std::ops::ControlFlow::Break;
+use std::ops::ControlFlow::{Break, Continue};
 
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
@@ -19,6 +19,7 @@ impl Guarded for InspectRequest {
         let refuse = |error_code, error_message| InspectResponse { error_code, error_message, ..Default::default() };
         let (row, resource_type, name) = match classify(self) {
             Some(Need::Permission { row, resource_type, name }) => (row, resource_type, name),
+            Some(Need::EachItem) => return Continue(InspectResponse::default()),
             Some(Need::Broker) => return whole(access.follower_denial(), |code| refuse(code, None)),
             None => {
                 let message = format!("this request of kind {} is unknown or malformed", self.kind);
@@ -62,6 +63,8 @@ pub(super) fn change(request: &InspectRequest) -> Option<String> {
 
 /// What the caller of a question needs.
 enum Need {
+    /// The handler leaves out what the caller may not read.
+    EachItem,
     /// It must be another broker.
     Broker,
     /// `row` is the question's name in the permission table.
@@ -94,6 +97,7 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::Links => on_cluster("links"),
         Question::LinkOrder => on_cluster("link-order"),
         Question::TopicLink => on("topic-link", ResourceType::Topic, subject.clone()),
+        Question::LinkedSchemas => Need::EachItem,
         Question::DeleteStray => on_cluster("delete-stray"),
         Question::Access => on_cluster("access"),
         Question::Exposure => on_cluster("exposure"),

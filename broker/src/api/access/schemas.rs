@@ -70,6 +70,12 @@ impl SchemaAccess {
         self.services.authorizer.decide(&self.services.next_image(), self.query(operation, subject)).is_allowed()
     }
 
+    /// For a caller on a Kafka listener.
+    pub(crate) fn may_read(services: &Services, principal: &str, host: IpAddr, subject: &str) -> bool {
+        let query = SchemaAccess::query_of(principal, host.to_canonical(), SchemaOperation::Read, Some(subject));
+        services.authorizer.decide(&services.next_image(), query).is_allowed()
+    }
+
     /// Audits a denial, and returns the missing permission. That names no topic, because the client may only have given an id.
     pub fn deny(&self, operation: SchemaOperation, subject: Option<&str>) -> String {
         let (services, query) = (&self.services, self.query(operation, subject));
@@ -88,6 +94,15 @@ impl SchemaAccess {
     }
 
     fn query<'a>(&'a self, operation: SchemaOperation, subject: Option<&'a str>) -> Query<'a> {
+        SchemaAccess::query_of(&self.principal, self.host, operation, subject)
+    }
+
+    fn query_of<'a>(
+        principal: &'a str,
+        host: IpAddr,
+        operation: SchemaOperation,
+        subject: Option<&'a str>,
+    ) -> Query<'a> {
         let verb = match (operation, subject) {
             (SchemaOperation::Read, None) => "read-registry",
             (_, None) => "configure-registry",
@@ -98,7 +113,7 @@ impl SchemaAccess {
         };
         let (resource_type, operation) = Row::of(Action::Schemas(verb)).expect("each verb has a row").needs[0];
         let name = subject.filter(|_| resource_type == ResourceType::Topic).map_or(CLUSTER_NAME, topic_of);
-        Query { principal: &self.principal, host: self.host, operation, resource_type, name }
+        Query { principal, host, operation, resource_type, name }
     }
 }
 

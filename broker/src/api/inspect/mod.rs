@@ -13,6 +13,7 @@ mod local_retention;
 mod node;
 mod placement;
 mod replicas;
+mod schemas;
 mod tier;
 
 use serde_json::{Value, json};
@@ -115,6 +116,7 @@ async fn answer(
             taken.map_err(explained)
         }
         Question::LinkOrder => Box::pin(link::orders::carry_out(&services.links, &subject)).await.map_err(explained),
+        Question::LinkedSchemas => Box::pin(schemas::answer(services, cx, subject)).await.map_err(explained),
         Question::DeleteStray => health::delete_stray(services, subject).await.map(|()| json!({})).map_err(explained),
     }
 }

@@ -3,3 +3,4 @@
 #[doc(hidden)]
 pub mod copy;
 pub(crate) mod follow;
+pub(crate) mod subjects;

@@ -54,7 +54,7 @@ pub(super) fn check(change: &LinkChange) -> Checked {
 fn check_link(link: &LinkRecord) -> Checked {
     check_ids([link.link_id.len()])?;
     let lists = [&link.bootstrap, &link.topics, &link.excluded_topics, &link.groups];
-    check_strings(lists.into_iter().flatten().chain([&link.name, &link.source_cluster_id]))
+    check_strings(lists.into_iter().flatten().chain([&link.name, &link.source_cluster_id, &link.schema_registry_url]))
 }
 
 fn check_ids(lengths: impl IntoIterator<Item = usize>) -> Checked {

@@ -15,6 +15,7 @@ pub(crate) fn check(change: &SchemaChange) -> Checked {
             Kind::Schema(schema) => {
                 check_length("a schema", schema.text.len(), TEXT_BYTES_MAX)?;
                 check_length("a digest", schema.digest.len(), WORD_BYTES_MAX)?;
+                check_length("a GUID", schema.guid.len(), WORD_BYTES_MAX)?;
                 for reference in &schema.references {
                     check_length("a reference's name", reference.name.len(), NAME_BYTES_MAX)?;
                     check_length("a subject", reference.subject.len(), NAME_BYTES_MAX)?;

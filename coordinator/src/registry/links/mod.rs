@@ -76,11 +76,16 @@ fn try_decide(
 ) -> Result<(Vec<Checked>, Vec<Record>), KafkaError> {
     let id = topic_id(&request.link_id).map_err(|_| invalid("a link's id has 16 bytes"))?;
     let kind = request.kind.as_ref().ok_or_else(|| invalid("the change is of an unknown kind"))?;
+    // Also at a promotion, because the link may come from an earlier level.
+    let needs_own_ids = matches!(kind, Kind::Create(_) | Kind::Promote(_));
+    let mut records =
+        Vec::from_iter(super::schemas::enter_own_range(state, id.0).filter(|_| needs_own_ids).map(record));
     if let Kind::Create(link) = kind {
-        return Ok((Vec::new(), vec![create(state, context, id, link)?]));
+        records.push(create(state, context, id, link)?);
+        return Ok((Vec::new(), records));
     }
     let link = state.links.link(id).ok_or_else(|| error(ErrorCode::ResourceNotFound, "the link was deleted"))?;
-    let mut change = Change { state, context, id, link, records: Vec::new() };
+    let mut change = Change { state, context, id, link, records };
     let sender = || check_sender(state, request);
     // What was read before a pause must not arrive after it.
     let supervisor = || sender().and_then(|_| check_running(link));

@@ -6,10 +6,10 @@ pub(crate) mod table;
 mod tests;
 
 use thalweg_model::ErrorCode;
-use thalweg_proto::LEVEL_OF_SCHEMAS;
 use thalweg_proto::metadata::{Record, record};
 use thalweg_proto::v1::schema_entry::Kind;
 use thalweg_proto::v1::{KafkaError, RecoveryRecord, SchemaChange, SchemaEntry, SchemaHead, SchemaPosition};
+use thalweg_proto::{LEVEL_OF_LINKED_SCHEMAS, LEVEL_OF_SCHEMAS};
 
 use self::table::{Digest, SchemaTable, removal};
 use super::outcome::Outcome;
@@ -45,7 +45,8 @@ pub(super) fn decide(state: &State, change: &SchemaChange) -> (Outcome, Vec<Reco
         Some(Kind::Schema(schema)) => Some(schema.id),
         Some(_) | None => None,
     });
-    let head = SchemaHead { position: Some(position_after(change)), last_id: ids.fold(head(state).last_id, i32::max) };
+    let last_id = change.last_id.or(ids.max()).unwrap_or(0).max(head(state).last_id);
+    let head = SchemaHead { position: Some(position_after(change)), last_id };
     let records = entries.into_iter().map(record::Kind::SchemaEntry).chain([record::Kind::SchemaHead(head)]);
     (Outcome::Done, records.map(|kind| Record { kind: Some(kind) }).collect())
 }
@@ -88,7 +89,32 @@ fn effect(table: &SchemaTable, entry: &SchemaEntry) -> Result<Option<SchemaEntry
         let message = format!("id {} {verb} to another schema, and records may carry it; use another id", schema.id);
         return Err(error(ErrorCode::PolicyViolation, message));
     }
-    Ok((!is_stored).then(|| entry.clone()))
+    Ok((!is_stored || !schema.guid.is_empty()).then(|| entry.clone()))
+}
+
+/// Moves the ids of new schemas far from those that copied records carry, even if the source's registry is never read.
+///
+/// Other registries count from 1 or 100,001. The link's random id separates clusters that have all made this move.
+pub(super) fn enter_own_range(state: &State, link_id: [u8; 16]) -> Option<record::Kind> {
+    if state.feature_level(features::VERSION) < LEVEL_OF_LINKED_SCHEMAS || head(state).last_id >= OWN_RANGES_START {
+        return None;
+    }
+    let random = u128::from_be_bytes(link_id);
+    let position = SchemaPosition { revision: position(state).revision.saturating_add(1), nonce: random as u64 };
+    let last_id = OWN_RANGES_START + (random % OWN_RANGES_WIDTH) as i32;
+    Some(record::Kind::SchemaHead(SchemaHead { position: Some(position), last_id }))
+}
+
+/// Leaves out what earlier releases would not store. The answer to an import then shows another GUID.
+pub(crate) fn fit_level(state: &State, change: &mut SchemaChange) {
+    if state.feature_level(features::VERSION) < LEVEL_OF_LINKED_SCHEMAS {
+        change.last_id = None;
+        for entry in &mut change.entries {
+            if let Some(Kind::Schema(schema)) = &mut entry.kind {
+                schema.guid.clear();
+            }
+        }
+    }
 }
 
 pub(super) fn recovered_head(source: &State, recovery: &RecoveryRecord) -> Option<record::Kind> {
@@ -105,6 +131,8 @@ fn skipped_ids(last_epoch_floor: i32, recovery: &RecoveryRecord) -> i32 {
     recovery.epoch_floor.saturating_sub(last_epoch_floor).saturating_add(ID_MARGIN + scatter)
 }
 
+const OWN_RANGES_START: i32 = 1_000_000_000;
+const OWN_RANGES_WIDTH: u128 = 500_000_000;
 /// Twice the schemas that a registry holds.
 const ID_MARGIN: i32 = 1_000_000;
 const SCATTER_RANGE: i64 = 10_000_000;

@@ -29,7 +29,7 @@ fn version(subject: &str, is_soft_deleted: bool) -> SchemaEntry {
 }
 
 fn next(state: &State, entries: Vec<SchemaEntry>) -> SchemaChange {
-    SchemaChange { expected: Some(position(state)), nonce: 7, entries }
+    SchemaChange { expected: Some(position(state)), nonce: 7, entries, last_id: None }
 }
 
 fn submit(state: &mut State, change: &SchemaChange) -> Result<(), KafkaError> {

@@ -21,8 +21,9 @@ pub fn commands() -> impl Strategy<Value = Kind> {
     ];
     let entry =
         (kind, prop::bool::weighted(0.3)).prop_map(|(kind, is_removed)| SchemaEntry { kind: Some(kind), is_removed });
-    (0..9u64, prop::collection::vec(entry, 0..4))
-        .prop_map(|(nonce, entries)| Kind::ChangeSchemas(SchemaChange { expected: None, nonce, entries }))
+    (0..9u64, prop::collection::vec(entry, 0..4)).prop_map(|(nonce, entries)| {
+        Kind::ChangeSchemas(SchemaChange { expected: None, nonce, entries, last_id: None })
+    })
 }
 
 /// Makes a change expect the stored position, unless its nonce is 0. Other kinds stay as they are.

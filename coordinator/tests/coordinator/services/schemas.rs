@@ -31,7 +31,8 @@ async fn a_follower_gets_each_change_or_else_the_whole_registry_in_parts() {
     let mut live = client.follow(start).await.unwrap().into_inner();
     assert_eq!(live.message().await.unwrap(), Some(SchemaUpdate { position: Some(start), ..Default::default() }));
 
-    let change = SchemaChange { expected: Some(start), nonce: 7, entries: (1..=3).map(schema).collect() };
+    let change =
+        SchemaChange { expected: Some(start), nonce: 7, last_id: None, entries: (1..=3).map(schema).collect() };
     let position = Some(SchemaPosition { revision: 1, nonce: 7 });
     for (nonce, is_applied) in [(7, true), (7, true), (8, false)] {
         let result = client.change(SchemaChange { nonce, ..change.clone() }).await.unwrap().into_inner();

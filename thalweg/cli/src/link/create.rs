@@ -44,6 +44,8 @@ impl Create {
             excluded_topics: changes.excluded_topics.unwrap_or_default(),
             groups: changes.groups.unwrap_or_else(|| vec![".*".to_owned()]),
             copies_acls: changes.copies_acls.unwrap_or(true),
+            skips_schemas: changes.skips_schemas.unwrap_or(false),
+            schema_registry_url: changes.schema_registry_url.unwrap_or_default(),
             copies_quotas: changes.copies_quotas.unwrap_or(true),
             follows_trims: changes.follows_trims.unwrap_or(false),
         };
@@ -127,6 +129,9 @@ fn print_plan(plan: &LinkPlan) -> Result<(), Failure> {
     table.print()?;
     let (groups, acls, quotas) = (plan.groups.len(), plan.acl_count, plan.quota_count);
     print_line(&format!("\nAlso copied: the offsets of {groups} group(s), {acls} ACL(s) and {quotas} quota(s)."))?;
+    if !plan.schemas.is_empty() {
+        print_line(&format!("Schemas: {}.", plan.schemas))?;
+    }
     print_warnings(&plan.warnings)
 }
 

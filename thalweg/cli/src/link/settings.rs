@@ -2,11 +2,13 @@
 
 use clap::{Arg, Args};
 use thalweg_admin::failure::Failure;
+use thalweg_schema_registry::client as registry;
 use thalweg_wire::link::{LinkChanges, LinkLogin};
 
 use super::patterns::split;
 use crate::shared::connection::credentials::properties::ClientProperties;
 use crate::shared::connection::split_listener_names;
+use crate::shared::registry_endpoint::Endpoint;
 
 #[derive(Debug, Args)]
 pub struct Settings {
@@ -31,6 +33,12 @@ pub struct Settings {
     /// Delete records here when the source's log start passes them [a new link: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     follow_trims: Option<bool>,
+    /// Copy schemas with their ids [a new link: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    schemas: Option<bool>,
+    /// The source's schema registry, with its login in --command-config; '' for a Thalweg source's own [a new link: '']
+    #[arg(long, value_name = "URL")]
+    from_schema_registry: Option<String>,
     /// A client.properties file with the TLS and SASL settings for the source; every broker stores them
     #[arg(long = "command-config", alias = "source-config", value_name = "FILE")]
     #[arg(value_parser = |path: &str| ClientProperties::read(path).map(Box::new))]
@@ -40,6 +48,10 @@ pub struct Settings {
 impl Settings {
     pub fn changes(&self) -> Result<LinkChanges, Failure> {
         let addresses = self.from.as_deref().map(split_listener_names).transpose()?;
+        if let Some(url) = self.registry_url() {
+            // Before a URL with a password can reach the audit log.
+            registry::Client::check_url(url).map_err(|error| Failure::usage(error.to_string()))?;
+        }
         Ok(LinkChanges {
             bootstrap: addresses.map(|(addresses, _)| addresses.split(',').map(str::to_owned).collect()),
             topics: self.topics.as_deref().map(split),
@@ -49,7 +61,16 @@ impl Settings {
             copies_quotas: self.quotas,
             follows_trims: self.follow_trims,
             is_paused: None,
+            skips_schemas: self.schemas.map(|copies| !copies),
+            schema_registry_url: self
+                .from_schema_registry
+                .clone()
+                .or_else(|| (self.schemas == Some(false)).then(String::new)),
         })
+    }
+
+    fn registry_url(&self) -> Option<&str> {
+        self.from_schema_registry.as_deref().filter(|url| !url.is_empty())
     }
 
     /// A new link may take its address from the file.
@@ -72,7 +93,10 @@ impl Settings {
         let no_user = |_| Failure::usage("SASL needs a login for the source; add a username to sasl.jaas.config");
         let credentials = file.credentials.clone().for_protocols(&protocols).map_err(no_user);
         let login = credentials.and_then(|credentials| credentials.for_link());
-        login.map(Some).map_err(|failure| failure.at(&file.path.display().to_string()))
+        let registry = self.registry_url().map(|url| Endpoint::for_link(url, file)).transpose()?.flatten();
+        login
+            .map(|login| Some(LinkLogin { registry, ..login }))
+            .map_err(|failure| failure.at(&file.path.display().to_string()))
     }
 }
 

@@ -1,13 +1,14 @@
 //! The address, login and CA of one schema registry, from flags, variables or a properties file.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use thalweg_admin::failure::Failure;
 use thalweg_common::{file_argument, values};
 use thalweg_schema_registry::client::Options;
 use thalweg_security::Secret;
-use thalweg_security::tls::{Identity, client_config};
+use thalweg_security::tls::{Identity, client_config, read_pem};
+use thalweg_wire::link::RegistryLogin;
 
 use super::connection::credentials::properties::ClientProperties;
 use super::connection::credentials::read_password_file;
@@ -58,6 +59,26 @@ impl Endpoint {
             ca: pem(&["ssl.truststore.location", "ssl.ca.location"])?,
             identity,
         })
+    }
+
+    /// The file's settings for the registry at `url`, by content. `None` if it has none, or names another registry.
+    pub fn for_link(url: &str, file: &ClientProperties) -> Result<Option<Box<RegistryLogin>>, Failure> {
+        let Endpoint { urls, user, password, ca, identity, .. } = Endpoint::from_properties(file)?;
+        let is_meant = |named: &str| named.trim().trim_end_matches('/') == url.trim_end_matches('/');
+        if urls.is_some_and(|urls| !urls.split(',').any(is_meant))
+            || (user.is_none() && ca.is_none() && identity.is_none())
+        {
+            return Ok(None);
+        }
+        let read = |path: &Path| read_pem(path).map_err(|error| Failure::usage(error.to_string()));
+        let identity_pem = match identity {
+            Some(Identity { certificate, key }) if key != certificate => Some(read(&certificate)? + &read(&key)?),
+            Some(Identity { certificate, .. }) => Some(read(&certificate)?),
+            None => None,
+        };
+        let password = password.map(|password| password.expose().to_owned()).unwrap_or_default();
+        let ca_pem = ca.as_deref().map(read).transpose()?;
+        Ok(Some(Box::new(RegistryLogin { url: url.to_owned(), ca_pem, identity_pem, user, password })))
     }
 
     /// Fills the gaps from `fallback`, but never with the login for another URL or another user's password.

@@ -37,9 +37,10 @@ impl Schemas for Services {
     }
 
     async fn change(&self, request: Request<SchemaChange>) -> Result<Response<SchemaChangeResult>, Status> {
-        let change = request.into_inner();
+        let mut change = request.into_inner();
         let (after, is_large) = (schemas::position_after(&change), change.entries.len() > QUICK_ENTRIES_MAX);
         self.barrier().await?;
+        schemas::fit_level(self.shared.machine().state(), &mut change);
         let checked = blocking_if(is_large, || {
             limits::schemas::check(&change)?;
             limits::schemas::check_room(self.shared.view().state(), &change)

@@ -269,6 +269,7 @@ impl Credentials {
         let identity = self.tls_cert.iter().chain(&self.tls_key).map(read).collect::<Result<String, _>>()?;
         let mechanism = self.mechanism()?;
         Ok(LinkLogin {
+            registry: None,
             uses_tls: self.uses_tls(),
             ca_pem: self.tls_ca.as_ref().map(read).transpose()?,
             identity_pem: Some(identity).filter(|text| !text.is_empty()),
