@@ -190,11 +190,17 @@ impl Bucket {
 
     /// The keys that lie in no folder, in any order. A directory's folders are not read, as they may belong to other users.
     pub async fn top_keys(&self) -> Result<Vec<String>, BucketError> {
+        Ok(self.top_objects().await?.into_iter().map(|object| object.key).collect())
+    }
+
+    /// As [`Bucket::top_keys`], with the sizes.
+    #[doc(hidden)]
+    pub async fn top_objects(&self) -> Result<Vec<Listed>, BucketError> {
         let objects = match self.children("").await? {
             Some(children) => children.objects,
             None => self.list("", None).await?,
         };
-        Ok(objects.into_iter().map(|object| object.key).filter(|key| !key.contains('/')).collect())
+        Ok(objects.into_iter().filter(|object| !object.key.contains('/')).collect())
     }
 
     /// The names of the folders directly in `folder`, in order. Some stores also name folders that have become empty.
