@@ -91,6 +91,10 @@ pub struct LinkLogin {
     pub ca_pem: Option<String>,
     /// A client certificate, its issuers and its key.
     pub identity_pem: Option<String>,
+    /// Host names are not verified. Applies only with `ca_pem`.
+    pub accepts_any_name: bool,
+    /// IANA numbers. `None`: all.
+    pub cipher_suites: Option<Vec<u16>>,
     /// `None`: no SASL.
     pub mechanism: Option<String>,
     /// With `token_url`, the client id.
