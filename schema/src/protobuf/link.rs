@@ -10,7 +10,7 @@ use prost_types::source_code_info::Location;
 use super::descriptor::{self, Field, File, Message, Target, join};
 use super::model::{Facts, Model};
 use super::source::{self, Parsed};
-use super::{builtin, excerpt, invalid};
+use super::{builtin, excerpt, invalid, similar_names};
 use crate::{Error, Result, Source};
 
 #[derive(Clone, Default)]
@@ -106,6 +106,7 @@ impl Imports {
         let root = self.pool.get_file_by_name("").expect("the file was just added");
         let resolved = File::decode(&root.encode_to_vec()[..]).map_err(|error| invalid(error.to_string()))?;
         let mut file = File { imports, public_imports, weak_imports, ..resolved };
+        visit_fields(&mut file.messages, &mut [], &mut similar_names::remove_suffix);
         file.visit_options(&mut |_, _, bytes| {
             *bytes = options.next().unwrap_or_default();
             Ok(())
@@ -129,6 +130,8 @@ impl Imports {
             options.push(taken);
             Ok(())
         })?;
+        let is_proto3 = file.is_proto3();
+        similar_names::add_suffixes(&mut file.messages, is_proto3)?;
 
         // The library follows public imports only one step, or else in exponential time. It gets a flat list.
         let (mut visible, mut exports) = (BTreeSet::new(), BTreeSet::new());

@@ -16,6 +16,7 @@ mod options;
 mod print;
 mod record;
 mod scan;
+mod similar_names;
 mod source;
 #[cfg(test)]
 mod tests;

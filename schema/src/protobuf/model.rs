@@ -6,6 +6,7 @@ use std::ops::Range;
 use prost_reflect::{Cardinality, EnumDescriptor, FileDescriptor, Kind as Declared, MessageDescriptor, Syntax};
 
 use super::invalid;
+use super::similar_names::without_suffix;
 use crate::Result;
 
 #[derive(PartialEq)]
@@ -218,15 +219,15 @@ impl Builder<'_> {
     fn message(&self, message: &MessageDescriptor) -> Result<Message> {
         let is_packed = |name: &str, by_default: bool| self.facts.packed.get(name).copied().unwrap_or(by_default);
         let fields = message.fields().map(|field| Field {
-            name: field.name().to_owned(),
-            json_name: field.json_name().to_owned(),
+            name: without_suffix(field.name(), field.name()).to_owned(),
+            json_name: without_suffix(field.json_name(), field.name()).to_owned(),
             number: field.number(),
             kind: self.kind(&field.kind(), field.is_group()),
             label: self.label(field.cardinality(), field.supports_presence(), &field.kind()),
             oneof: (field.containing_oneof())
                 .filter(|_| !field.field_descriptor_proto().proto3_optional())
                 .map(|oneof| oneof.name().to_owned()),
-            is_packed: is_packed(field.full_name(), field.is_packed()),
+            is_packed: is_packed(without_suffix(field.full_name(), field.name()), field.is_packed()),
         });
         let extensions = message.extensions().map(|field| Field {
             name: field.json_name().to_owned(),

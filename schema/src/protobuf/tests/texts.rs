@@ -153,3 +153,17 @@ fn a_descriptor_that_no_source_code_gives_is_refused() {
     refuse(|file| file.message_type[0].field[1].default_value = Some("\\777".to_owned()), "default value");
     refuse(|file| file.public_dependency = vec![3], "list of imports");
 }
+
+#[test]
+fn similar_field_names_are_accepted_where_protoc_accepts_them() {
+    let row = |one: &str, other: &str| format!("message A {{ optional int32 {one} = 1; optional int32 {other} = 2; }}");
+    for (syntax, one, other) in [(3, "_id", "id"), (3, "ID", "id"), (3, "user_id", "userid"), (2, "a_b", "aB")] {
+        let schema = parse(&format!("syntax = 'proto{syntax}'; {}", row(one, other)));
+        let json = format!(r#"{{"{one}":5,"{other}":6}}"#);
+        assert_eq!(schema.encode(&json, None).unwrap(), [0, 8, 5, 16, 6]);
+        assert_eq!(schema.to_json(&[0, 8, 5, 16, 6]).unwrap(), json);
+        assert_same_lines(&parse(&schema.serialized().unwrap()).identity(), &schema.identity());
+    }
+    assert_refused(&proto3(&row("a_b", "aB")), &[], "one JSON name");
+    assert_refused(&row("a", "a"), &[], "A.a");
+}
