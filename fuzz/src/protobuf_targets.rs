@@ -32,6 +32,9 @@ pub fn protobuf_record(schema: &Schema, record: &[u8]) {
         let Ok(json) = schema.to_json(payload) else { continue };
         let name = &schema.message_names()[schema.message_of(payload).unwrap()];
         let again = schema.encode(&json, Some(&format!(".{name}"))).unwrap_or_else(|error| panic!("{error}: {json}"));
-        assert_eq!(schema.to_json(&again), Ok(json));
+        // The index of a nested message after a map can be ambiguous.
+        if again[0] <= 2 || schema.message_of(&again).is_ok() {
+            assert_eq!(schema.to_json(&again), Ok(json));
+        }
     }
 }

@@ -149,6 +149,13 @@ impl Schema {
         in_any_format!(self, parsed => parsed.identity())
     }
 
+    /// Replaces [`Schema::identity`] for a Protobuf text whose declared map entries shift the indexes of nested messages.
+    /// Java's serializers number the same file with `map<>` differently, so the two need separate ids.
+    #[doc(hidden)]
+    pub fn numbered_identity(&self) -> Option<Vec<u8>> {
+        if let Parsed::Protobuf(parsed) = &self.0 { parsed.numbered_identity() } else { None }
+    }
+
     /// Like [`Schema::text`], with everything whose order has no meaning sorted.
     pub fn normalized_text(&self) -> String {
         in_any_format!(self, parsed => parsed.normalized_text())

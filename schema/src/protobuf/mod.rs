@@ -8,6 +8,7 @@ mod check;
 mod compatibility;
 mod descriptor;
 mod from_json;
+mod indexes;
 mod link;
 mod literal;
 mod model;
@@ -31,6 +32,7 @@ use base64::prelude::BASE64_STANDARD;
 use prost::Message;
 
 use self::descriptor::File;
+use self::indexes::CountedEntries;
 use self::link::Imports;
 use self::model::Model;
 use self::options::OptionTexts;
@@ -44,6 +46,7 @@ pub(crate) struct ProtobufSchema {
     file: File,
     options: OptionTexts,
     model: Model,
+    counted: CountedEntries,
     /// One for each message of the file.
     types: Vec<OnceLock<Type>>,
 }
@@ -57,7 +60,7 @@ impl ProtobufSchema {
             return ProtobufSchema::compile(text.to_owned(), parsed, imports);
         }
         let given = ProtobufSchema::compile(String::new(), parsed, imports.clone())?;
-        let text = print::source(&given.file, &given.options);
+        let text = print::source(&given.file, &given.options, &given.counted);
         drop((given.file, given.options));
         let printed = source::parse(&text, &mut words_left)
             .and_then(|parsed| ProtobufSchema::compile(text, parsed, imports))
@@ -69,10 +72,11 @@ impl ProtobufSchema {
     }
 
     fn compile(text: String, parsed: Parsed, imports: Imports) -> Result<ProtobufSchema> {
+        let counted = indexes::counted_entries(&parsed);
         let (mut file, pool, model) = imports.link(parsed)?;
         let options = options::interpret(&mut file, &pool)?;
         let types = vec![OnceLock::new(); model.own().len()];
-        Ok(ProtobufSchema { text, file, options, model, types })
+        Ok(ProtobufSchema { text, file, options, model, counted, types })
     }
 
     pub(crate) fn text(&self) -> String {
@@ -80,11 +84,15 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn identity(&self) -> Vec<u8> {
-        print::source(&self.file, &self.options).into_bytes()
+        print::source(&self.file, &self.options, &CountedEntries::new()).into_bytes()
+    }
+
+    pub(crate) fn numbered_identity(&self) -> Option<Vec<u8>> {
+        (!self.counted.is_empty()).then(|| print::source(&self.file, &self.options, &self.counted).into_bytes())
     }
 
     pub(crate) fn normalized_text(&self) -> String {
-        let text = print::source(&normalize::sorted(self.file.clone()), &self.options);
+        let text = print::source(&normalize::sorted(self.file.clone()), &self.options, &self.counted);
         // Full type names can take a text past the limit, and a stored text must parse.
         if text.len() > SCHEMA_BYTES_MAX { self.text() } else { text }
     }
@@ -101,20 +109,20 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn to_json(&self, payload: &[u8]) -> Result<String> {
-        let (message, body) = record::split_indexes(&self.model, payload)?;
+        let (message, body) = indexes::split(&self.model, &self.counted, payload)?;
         to_json::lenient(&self.model, message, body).map_err(|fault| fault.into_error(&self.model, message))
     }
 
     pub(crate) fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
         let message = record::message_named(&self.model, message)?;
-        let mut payload = record::indexes(&self.model, message);
+        let mut payload = indexes::encode(&self.model, &self.counted, message);
         from_json::encode(&self.model, message, json, &mut payload)
             .map_err(|fault| fault.into_error(&self.model, message))?;
         Ok(payload)
     }
 
     pub(crate) fn message_of(&self, payload: &[u8]) -> Result<usize> {
-        Ok(record::split_indexes(&self.model, payload)?.0 - self.model.own().start)
+        Ok(indexes::split(&self.model, &self.counted, payload)?.0 - self.model.own().start)
     }
 
     pub(crate) fn message_names(&self) -> Vec<String> {
@@ -126,7 +134,7 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn to_value<'a>(&'a self, payload: &'a [u8]) -> Result<Value<'a>> {
-        let (message, body) = record::split_indexes(&self.model, payload)?;
+        let (message, body) = indexes::split(&self.model, &self.counted, payload)?;
         let kind = self.types[message - self.model.own().start].get_or_init(|| to_value::type_of(&self.model, message));
         to_value::decode(&self.model, message, kind, body).map_err(|fault| fault.into_error(&self.model, message))
     }

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, VecDeque};
 use prost_types::field_descriptor_proto::{Label, Type};
 
 use super::descriptor::{Enum, Field, File, Message, Oneof, Range, Service, Target, join};
+use super::indexes::CountedEntries;
 use super::literal::quote;
 use super::options::OptionTexts;
 
-pub(super) fn source(file: &File, options: &OptionTexts) -> String {
-    let mut printer = Printer { text: String::new(), depth: 0, is_proto3: file.is_proto3(), options };
+pub(super) fn source(file: &File, options: &OptionTexts, counted: &CountedEntries) -> String {
+    let mut printer = Printer { text: String::new(), depth: 0, is_proto3: file.is_proto3(), options, counted };
     printer.line(if file.is_proto3() { "syntax = \"proto3\";" } else { "syntax = \"proto2\";" });
     if !file.package().is_empty() {
         printer.line(&format!("package {};", file.package()));
@@ -33,6 +34,8 @@ struct Printer<'a> {
     depth: usize,
     is_proto3: bool,
     options: &'a OptionTexts,
+    /// These are printed as messages.
+    counted: &'a CountedEntries,
 }
 
 /// A field, a `oneof` or an `extend`. A map or group field comes with the message that it declares.
@@ -150,6 +153,7 @@ impl<'a> Printer<'a> {
         field.label() == Label::Repeated
             && entry.name() == camel_case(&format!("_{}_Entry", field.name()))
             && entry.is_map_entry()
+            && !self.counted.contains(field.type_name().trim_start_matches('.'))
             && self.options(Target::Message, &entry.options).len() == 1
             && entry.fields.iter().all(|field| self.field_options(field).is_empty())
             && entry.messages.is_empty()

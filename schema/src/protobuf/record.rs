@@ -1,56 +1,15 @@
-//! What reading and writing records share: message indexes, limits and errors.
-
-use prost::encoding::{decode_varint, encode_varint};
+//! What reading and writing records share: message names, limits and errors.
 
 use super::excerpt;
 use super::model::{Model, Shape};
 use crate::limits::DEPTH_MAX;
 use crate::{Error, Result};
 
-/// Returns the message and its bytes. A payload starts with a count and that many positions, all zigzag varints.
-pub(super) fn split_indexes<'a>(model: &Model, mut payload: &'a [u8]) -> Result<(usize, &'a [u8])> {
-    let mut next = || {
-        let number = decode_varint(&mut payload).ok().filter(|zigzag| zigzag % 2 == 0);
-        number.and_then(|zigzag| usize::try_from(zigzag / 2).ok()).ok_or_else(|| {
-            Error::InvalidRecord("the record does not start with valid Protobuf message indexes".to_owned())
-        })
-    };
-    let count = next()?;
-    let (mut message, mut candidates) = (0, &model.top);
-    for _ in 0..count.max(1) {
-        let index = if count == 0 { 0 } else { next()? };
-        let is_declared = |message: &&usize| model.messages[**message].shape != Shape::MapEntry;
-        // Some clients do not count the entries of maps, and no record is such an entry.
-        let found =
-            candidates.get(index).filter(is_declared).or_else(|| candidates.iter().filter(is_declared).nth(index));
-        message = *found.ok_or_else(|| Error::InvalidRecord(format!("the schema has no message at index {index}")))?;
-        candidates = &model.messages[message].nested;
-    }
-    Ok((message, payload))
-}
-
-pub(super) fn indexes(model: &Model, message: usize) -> Vec<u8> {
-    let mut path = Vec::new();
-    let mut candidates = &model.top;
-    // A message comes before its nested messages, and those before its next sibling.
-    while let Some(index) = candidates.iter().rposition(|candidate| *candidate <= message) {
-        path.push(index);
-        candidates = &model.messages[candidates[index]].nested;
-    }
-    if path == [0] {
-        return vec![0];
-    }
-    let mut bytes = Vec::new();
-    [path.len()].iter().chain(&path).for_each(|number| encode_varint(*number as u64 * 2, &mut bytes));
-    bytes
-}
-
 /// The name may omit the package.
 pub(super) fn message_named(model: &Model, name: Option<&str>) -> Result<usize> {
     let declared = || model.own().filter(|message| model.messages[*message].shape != Shape::MapEntry);
     let Some(name) = name else {
-        let first = split_indexes(model, &[0]).map(|(message, _)| message);
-        return first.map_err(|_| Error::InvalidRecord("the schema declares no message".to_owned()));
+        return declared().next().ok_or_else(|| Error::InvalidRecord("the schema declares no message".to_owned()));
     };
     let by_full_name = declared().find(|message| model.messages[*message].name == name.trim_start_matches('.'));
     by_full_name.or_else(|| declared().find(|message| model.short_name(*message) == name)).ok_or_else(|| {

@@ -19,18 +19,37 @@ fn records_match_the_reference_implementation() {
 }
 
 #[test]
-fn message_indexes_are_zigzag_positions_that_count_map_entries() {
+fn message_indexes_are_zigzag_positions() {
     let schema = parse(PROTO3);
     assert_eq!(schema.encode("{}", None).unwrap(), [0]);
     assert_eq!(schema.encode("{}", Some("Known")).unwrap(), [2, 4]);
-    assert_eq!(schema.encode("{}", Some("Order.Line")).unwrap(), [4, 2, 2]);
+    assert_eq!(schema.encode("{}", Some("Order.Line")).unwrap(), [4, 2, 0]);
     assert_eq!(schema.message_of(&[2, 0]), Ok(0));
-    assert_eq!(schema.message_of(&[4, 2, 0]), schema.message_of(&[4, 2, 2]), "a client that does not count the entry");
+    assert_eq!(schema.message_of(&[4, 2, 0]), schema.message_of(&[4, 2, 2]), "a client that counts the entry");
     for invalid in [&[][..], &[1], &[2], &[2, 6], &[4, 0, 0], &[0xfe, 0xff, 0xff, 0x7f, 0]] {
         assert!(schema.message_of(invalid).is_err(), "{invalid:?}");
     }
     assert!(schema.encode("{}", Some("Nope")).unwrap_err().to_string().ends_with("Scalars, Order, Order.Line, Known"));
     assert_eq!(schema.value_type(schema.message_names().len()), None);
+}
+
+#[test]
+fn a_message_after_a_map_is_never_read_as_its_neighbour() {
+    let nested = "message A { int32 a = 1; } message B { int32 b = 1; } message C { string c = 2; }";
+    let source = parse(&proto3(&format!("message E {{ map<string, string> m = 1; {nested} }}")));
+    assert_eq!(source.encode("{}", Some("E.B")).unwrap(), [4, 0, 2]);
+    assert!(source.to_json(&[4, 0, 2, 8, 5]).unwrap_err().to_string().contains("E.B or E.A"));
+    assert_eq!(source.to_json(&[4, 0, 4, 8, 5]).unwrap(), r#"{"b":5}"#);
+    assert_eq!(source.to_json(&[4, 0, 4, 18, 1, b'x']).unwrap(), r#"{"c":"x"}"#);
+    assert_eq!(source.numbered_identity(), None);
+
+    let generated = parse(&source.serialized().unwrap());
+    for schema in [parse(&generated.text()), parse(&generated.normalized_text())] {
+        assert!(schema.text().contains("message MEntry"), "{}", schema.text());
+        assert_eq!(schema.encode("{}", Some("E.B")).unwrap(), [4, 0, 4]);
+        assert_eq!(schema.to_json(&[4, 0, 2, 8, 5]).unwrap(), r#"{"a":5}"#);
+        assert!(schema.numbered_identity().is_some() && schema.identity() == source.identity());
+    }
 }
 
 #[test]
