@@ -56,7 +56,7 @@ impl<'a> Decoder<'a> {
             (Node::Float, _) => Value::Float(f32::from_le_bytes(self.input.array()?)),
             (Node::Double, _) => Value::Double(f64::from_le_bytes(self.input.array()?)),
             (Node::String, _) => Value::String(Cow::Borrowed(self.input.string()?)),
-            (Node::Bytes(content), _) => content_value(self.input.bytes()?, *content, kind)?,
+            (Node::Bytes(content), _) => content_value(self.bytes()?, *content, kind)?,
             (Node::Fixed(_), Type::Json) => Value::Json(Cow::Owned(self.json(id, depth)?)),
             (Node::Fixed(fixed), _) => content_value(self.input.take(fixed.size)?, fixed.content, kind)?,
             (Node::Enum(enumeration), _) => {
@@ -103,6 +103,10 @@ impl<'a> Decoder<'a> {
         })
     }
 
+    fn bytes(&mut self) -> Decoded<&'a [u8]> {
+        if self.model.is_bare_bytes() { Ok(std::mem::take(&mut self.input.0)) } else { self.input.bytes() }
+    }
+
     fn tagged_value(&mut self, union: &Union, columns: &[Field], depth: usize) -> Decoded<Value<'a>> {
         let position = self.input.position(union.branches.len(), "branch")?;
         if union.null_position == Some(position) {
@@ -135,7 +139,7 @@ impl<'a> Decoder<'a> {
             Node::Float => put_real(out, f32::from_le_bytes(self.input.array()?)),
             Node::Double => put_real(out, f64::from_le_bytes(self.input.array()?)),
             Node::String => put(out, self.input.string()?),
-            Node::Bytes(content) => put_content(out, self.input.bytes()?, *content)?,
+            Node::Bytes(content) => put_content(out, self.bytes()?, *content)?,
             Node::Fixed(fixed) => put_content(out, self.input.take(fixed.size)?, fixed.content)?,
             Node::Enum(enumeration) => {
                 put(out, &enumeration.symbols[self.input.position(enumeration.symbols.len(), "symbol")?]);

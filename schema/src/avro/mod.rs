@@ -66,7 +66,11 @@ impl AvroSchema {
 
     pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>> {
         let record = json::parse(json).map_err(|reason| Error::InvalidRecord(format!("the record {reason}")))?;
-        let payload = encode::record(&self.model, &record, json.len()).map_err(|fault| self.invalid_record(&fault))?;
+        let mut payload =
+            encode::record(&self.model, &record, json.len()).map_err(|fault| self.invalid_record(&fault))?;
+        if self.model.is_bare_bytes() {
+            payload = binary::Input(&payload).bytes().map_err(|fault| self.invalid_record(&fault))?.to_vec();
+        }
         // Defaults can make a record deeper or larger than the decoder's limits.
         self.to_json(&payload)?;
         Ok(payload)

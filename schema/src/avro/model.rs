@@ -12,6 +12,11 @@ pub(super) struct Model {
 }
 
 impl Model {
+    /// Registry serializers write the value of the schema `"bytes"` without its length.
+    pub(super) fn is_bare_bytes(&self) -> bool {
+        matches!(self[self.root], Node::Bytes(_))
+    }
+
     /// The start of the paths in messages. Empty if the top level has no name.
     pub(super) fn root_name(&self) -> &str {
         self[self.root].name().map_or("", Name::short)

@@ -14,6 +14,9 @@ fn records_of_apache_avro_are_decoded_and_encoded_alike() {
         let mut generator = Generator::new(seed);
         let sketch = generator.sketch();
         let (ours, theirs) = (schema(&sketch.text()), apache_avro::Schema::parse_str(&sketch.text()).unwrap());
+        if matches!(theirs, apache_avro::Schema::Bytes) {
+            continue;
+        }
         let writer = GenericDatumWriter::builder(&theirs).validate(false).build().unwrap();
         let reader = GenericDatumReader::builder(&theirs).build().unwrap();
         for datum in (0..4).filter_map(|_| generator.datum(&sketch)) {
@@ -26,6 +29,18 @@ fn records_of_apache_avro_are_decoded_and_encoded_alike() {
         }
     }
     assert!(checked > 500, "{checked}");
+}
+
+#[test]
+fn only_bytes_at_the_top_level_have_no_length() {
+    for (text, payload) in
+        [("'bytes'", &b"\x04hi"[..]), ("{'type':'bytes'}", b"\x04hi"), ("['null','bytes']", b"\x02\x06\x04hi")]
+    {
+        let schema = schema(text);
+        assert_eq!(schema.to_json(payload).unwrap(), json("'BGhp'"));
+        assert_eq!(schema.encode(&json("'BGhp'"), None).unwrap(), payload);
+        assert_eq!(schema.to_value(payload).unwrap(), Value::Bytes(b"\x04hi".to_vec().into()));
+    }
 }
 
 fn is_same(value: &Value<'_>, kind: &Type, datum: &Datum) -> bool {
@@ -92,19 +107,19 @@ fn logical_types_are_readable_and_exact() {
         ),
         ("'long'", "'timestamp-nanos'", long(i64::MAX), nanos, timestamp(i64::MAX, TimeUnit::Nanos, true)),
         ("'long'", "'local-timestamp-micros'", long(0), "'1970-01-01T00:00:00'", timestamp(0, TimeUnit::Micros, false)),
-        ("'bytes'", cents, vec![4, 0, 0x80], "'1.28'", decimal(128, 2)),
-        ("'bytes'", cents, vec![2, 0x80], "'-1.28'", decimal(-128, 2)),
-        ("'bytes'", cents, vec![2, 0], "'0.00'", decimal(0, 2)),
+        ("'bytes'", cents, vec![0, 0x80], "'1.28'", decimal(128, 2)),
+        ("'bytes'", cents, vec![0x80], "'-1.28'", decimal(-128, 2)),
+        ("'bytes'", cents, vec![0], "'0.00'", decimal(0, 2)),
         ("'fixed','size':3", cents, vec![0xff; 3], "'-0.01'", decimal(-1, 2)),
         (
             "'bytes'",
             "'decimal','precision':39",
-            [&[34, 0xff][..], &[0; 16]].concat(),
+            [&[0xff][..], &[0; 16]].concat(),
             &format!("'{power}'"),
             Value::String(power.into()),
         ),
-        ("'bytes'", "'big-decimal'", vec![6, 2, 120, 4], "'1.20'", Value::String("1.20".into())),
-        ("'bytes'", "'big-decimal'", vec![6, 2, 12, 5], "'12e3'", Value::String("12e3".into())),
+        ("'bytes'", "'big-decimal'", vec![2, 120, 4], "'1.20'", Value::String("1.20".into())),
+        ("'bytes'", "'big-decimal'", vec![2, 12, 5], "'12e3'", Value::String("12e3".into())),
         ("'fixed','size':16", "'uuid'", (0..16).collect(), &format!("'{uuid}'"), Value::String(uuid.into())),
         (
             "'fixed','size':12",
@@ -116,7 +131,7 @@ fn logical_types_are_readable_and_exact() {
         // Invalid and unknown logical types are ignored.
         ("'long'", "'date'", long(1), "1", Value::Int(1)),
         ("'int'", "'unknown'", long(1), "1", Value::Int(1)),
-        ("'bytes'", "'decimal','precision':1,'scale':2", vec![2, 1], "'AQ=='", Value::Bytes(vec![1].into())),
+        ("'bytes'", "'decimal','precision':1,'scale':2", vec![1], "'AQ=='", Value::Bytes(vec![1].into())),
         ("'fixed','size':1", "'decimal','precision':3", vec![1], "'AQ=='", Value::Bytes(vec![1].into())),
     ] {
         let schema = logical(base, rest);
@@ -138,7 +153,7 @@ fn decimals_of_any_length_keep_their_digits() {
     let longest = format!("'-{}'", "9".repeat(1_000));
     assert_eq!(again(&wide, &longest).unwrap(), longest);
     assert_fails(narrow.to_value(&wide.encode("1e38", None).unwrap()), "precision of 38");
-    assert_fails(wide.to_json(&[long(5_000), vec![1; 5_000]].concat()), "more than 1000 digits");
+    assert_fails(wide.to_json(&[1; 5_000]), "more than 1000 digits");
 }
 
 #[test]
