@@ -49,3 +49,13 @@ fn a_failing_registry_stops_a_group_at_the_record_that_needs_it() {
         assert_eq!(cli.ok(&format!("{line} -n 1")).out, "{\"b\":\"x\"}\n");
     }
 }
+
+#[test]
+fn blank_lines_between_json_values_are_no_records() {
+    let node = Node::start_with_registry(&[]);
+    let cli = user_of(&node);
+    register(&cli, "t-value", r#""int""#);
+    cli.ok("topic create t -p 1");
+    cli.ok_with("topic produce t --value-schema topic", b"1\n \r\n2\n\n");
+    assert_eq!(cli.ok("topic consume t -e --decode").out, "1\n2\n");
+}

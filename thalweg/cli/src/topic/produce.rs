@@ -211,8 +211,13 @@ impl Produce {
                 Ok(())
             }),
             Input::Lines(lines) => input::spawn(move |sink| {
-                let convert =
-                    |line| encoder.encode(record_of_line(line, delimiter.as_deref(), &template, null_empty)).map(Some);
+                let convert = |line: Bytes| {
+                    // With -Z, an empty line is a null value.
+                    if encoder.encodes_values() && line.trim_ascii().is_empty() && !(null_empty && line.is_empty()) {
+                        return Ok(None);
+                    }
+                    encoder.encode(record_of_line(line, delimiter.as_deref(), &template, null_empty)).map(Some)
+                };
                 splitter.read(lines, None, sink, convert)
             }),
             Input::Saved(sources) => {
