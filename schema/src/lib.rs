@@ -10,6 +10,8 @@ mod frame;
 mod json;
 mod json_budget;
 pub mod limits;
+#[doc(hidden)]
+pub mod naming;
 mod protobuf;
 mod schema;
 mod value;

@@ -33,11 +33,11 @@ def framed(schema_id, payload):
     return b"\0" + schema_id.to_bytes(4, "big") + payload
 
 
-def write(node, topic, values, keys=()):
+def write(node, topic, values, keys=(), headers=()):
     node.cli("topic", "create", topic, "-p1")
     producer = Producer({"bootstrap.servers": node.kafka})
     for index, value in enumerate(values):
-        producer.produce(topic, value, keys[index] if index < len(keys) else None)
+        producer.produce(topic, value, keys[index] if index < len(keys) else None, headers=list(headers))
     assert producer.flush(60) == 0
 
 

@@ -1,5 +1,6 @@
 """Schemas: the routes and pages on an open node, the permissions of users, and outside registries."""
 
+import hashlib
 import json
 import subprocess
 import unittest
@@ -66,6 +67,13 @@ class OwnRegistry(unittest.TestCase):
         self.assertIn(f"do not fit schema {self.id}", broken["error"])
         self.assertIn("no schema with id 999", unknown["error"])
         self.assertEqual(records[4]["value"]["base64"], "AAAAA+f/")
+
+    def test_a_header_names_a_schema_and_a_number_does_not(self):
+        guid = hashlib.md5(b'"string"').digest()
+        write(self.node, "guids", [avro("text")], [framed(self.key, avro("ab"))], [("__value_schema_id", b"\1" + guid)])
+        (record,) = consume(self.node, "guids")["data"]["records"]
+        self.assertEqual(record["value"]["schema"], {"id": self.key, "json": '"text"', "error": None})
+        self.assertIn("plain number", record["key"]["schema"]["error"])
 
     def test_a_search_sees_the_json_and_selects_what_its_command_does(self):
         for query, offsets in [
@@ -180,7 +188,7 @@ class Permissions(unittest.TestCase):
         register(address, "secret-value", record_of(*FIELDS, name="secret"))
         public = register(address, "public-value", record_of(*FIELDS, name="public"), references=[reference])
         ids = [public, register(address, "secret-value", record_of(FIELDS[0], {**FIELDS[1], "default": ""}, name="secret"))]
-        write(node, "public", [framed(one, avro(1, "x")) for one in ids])
+        write(node, "public", [framed(one, avro(1, "text")) for one in ids])
         node.cli("user", "create", "admin", "--password-stdin", stdin="password")
         common += ["--listen", f"PLAINTEXT://{node.kafka},SASL_PLAINTEXT://{node.secured}", "--set", "authorizer.enable=true"]
         for flags in [[], ["--console-schema-registry", outside.url]]:
@@ -231,10 +239,10 @@ class OutsideRegistry(unittest.TestCase):
         self.outside.requests.clear()
 
     def test_requests_do_not_grow_with_the_records(self):
-        write(self.node, "known", [framed(1 + number % 2, avro(number, "x")) for number in range(200)])
+        write(self.node, "known", [framed(1 + number % 2, avro(number, "text")) for number in range(200)])
         found = consume(self.node, "known", contains='"id":198')
         self.assertEqual((len(values(found)), len(self.outside.requests)), (1, 2))
-        self.assertEqual(json.loads(self.node.paste(found["command"]))["payload"], {"id": 198, "note": "x"})
+        self.assertEqual(json.loads(self.node.paste(found["command"]))["payload"], {"id": 198, "note": "text"})
 
     def test_binary_values_that_resemble_schema_ids_are_all_shown(self):
         write(self.node, "binary", [framed(1_000 + number, b"\xff") for number in range(150)])

@@ -4,3 +4,4 @@ mod commands;
 mod copying;
 mod following;
 mod promotion;
+mod schemas;

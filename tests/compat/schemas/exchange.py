@@ -62,16 +62,24 @@ def call(command, environment, text=""):
     return done.stdout
 
 
-def exchange(clients, environment):
-    jobs = [job for writer in clients for job in jobs_of(writer)]
+def create_topics(jobs, environment):
     call([node.binary(), "topic", "create", "-b", environment["BROKERS"], "-p", "1", *(job["topic"] for job in jobs)], environment)
-    for writer in clients:
-        call([*PROGRAMS[writer], "write"], environment, json.dumps(list(jobs_of(writer))))
+
+
+def differences(clients, jobs, environment):
     for reader in clients:
         read = json.loads(call([*PROGRAMS[reader], "read"], environment, json.dumps(jobs)))
         for job in jobs:
             if read[job["topic"]] != job["records"]:
                 yield f"{reader} reads {job['topic']} as {read[job['topic']]}, not {job['records']}"
+
+
+def exchange(clients, environment):
+    jobs = [job for writer in clients for job in jobs_of(writer)]
+    create_topics(jobs, environment)
+    for writer in clients:
+        call([*PROGRAMS[writer], "write"], environment, json.dumps(list(jobs_of(writer))))
+    yield from differences(clients, jobs, environment)
     for file in RECORDS:
         ids = {}
         for writer in clients:
@@ -79,6 +87,15 @@ def exchange(clients, environment):
                 ids[writer] = json.load(response)["id"]
         if len(set(ids.values())) > 1:
             yield f"{file} has several ids: {ids}"
+
+
+def exchange_guids(environment):
+    """Python names each schema by its GUID in a header."""
+    # Its Avro deserializer refuses values of under 6 bytes, such as an empty address, although they need no prefix.
+    jobs = [job | {"has_guid": True} for job in jobs_of("guid") if job["file"] != "address.avsc"]
+    create_topics(jobs, environment)
+    call([*PROGRAMS["python"], "write"], environment, json.dumps(jobs))
+    yield from differences(["python", "thalweg"], jobs, environment)
 
 
 def check():
@@ -92,5 +109,7 @@ def check():
                 environment |= {"GENERATED": generated, "NODE_PATH": str(node.CACHE / "clients/schemas-javascript/node_modules")}
                 order = clients[first:] + clients[:first]
                 problems += [f"with {order[0]} first: {problem}" for problem in exchange(order, environment)]
+                if first == 0:
+                    problems += exchange_guids(environment)
     print(f"exchange: {len(clients)} writers, {len(clients)} readers, {len(RECORDS)} schemas: {len(problems)} differences")
     return problems

@@ -6,7 +6,7 @@ import os
 import sys
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
-from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient
+from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
@@ -23,8 +23,9 @@ def message_class(job):
 
 
 def serializer(job):
+    conf = {"schema.id.serializer": header_schema_id_serializer} if job.get("has_guid") else None
     if job["format"] == "PROTOBUF":
-        serialize = ProtobufSerializer(message_class(job), REGISTRY)
+        serialize = ProtobufSerializer(message_class(job), REGISTRY, conf)
         return lambda record, context: serialize(json_format.ParseDict(record, message_class(job)()), context)
     references = []
     for reference in job["references"]:
@@ -33,7 +34,7 @@ def serializer(job):
         version = REGISTRY.lookup_schema(reference["subject"], schema).version
         references.append(SchemaReference(reference["name"], reference["subject"], version))
     schema = Schema(job["schema"], job["format"], references)
-    return AvroSerializer(REGISTRY, schema) if job["format"] == "AVRO" else JSONSerializer(schema, REGISTRY)
+    return AvroSerializer(REGISTRY, schema, conf=conf) if job["format"] == "AVRO" else JSONSerializer(schema, REGISTRY, conf=conf)
 
 
 def deserializer(job):
@@ -51,7 +52,8 @@ def write(jobs):
     for job in jobs:
         serialize = serializer(job)
         for record in job["records"]:
-            producer.produce(job["topic"], serialize(record, SerializationContext(job["topic"], MessageField.VALUE)))
+            context = SerializationContext(job["topic"], MessageField.VALUE, [])
+            producer.produce(job["topic"], serialize(record, context), headers=context.headers)
     assert producer.flush(60) == 0
 
 
@@ -61,7 +63,7 @@ def read(jobs):
     deserializers, records = {job["topic"]: deserializer(job) for job in jobs}, {job["topic"]: [] for job in jobs}
     for message in consumer.consume(sum(len(job["records"]) for job in jobs), 60):
         topic = message.topic()
-        records[topic].append(deserializers[topic](message.value(), SerializationContext(topic, MessageField.VALUE)))
+        records[topic].append(deserializers[topic](message.value(), SerializationContext(topic, MessageField.VALUE, message.headers())))
     consumer.close()
     print(json.dumps(records))
 

@@ -6,6 +6,7 @@ pub mod file_argument;
 pub mod format;
 pub mod password_file;
 pub mod record_json;
+pub mod record_schema;
 pub mod redact;
 pub mod text;
 pub mod text_file;

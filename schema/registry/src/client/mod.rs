@@ -33,14 +33,22 @@ impl Client {
     /// # Errors
     /// `url` is not an HTTP address, or holds a login. The message does not repeat it.
     pub fn new(url: &str, options: Options) -> Result<Client> {
+        let base = Client::check_url(url)?;
+        let name = format!("the schema registry at {}", base.as_str().trim_end_matches('/'));
+        Ok(Client { transport: Transport::http(&base, options)?, base, name })
+    }
+
+    /// # Errors
+    /// As [`Client::new`].
+    #[doc(hidden)]
+    pub fn check_url(url: &str) -> Result<Url> {
         let base = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let base =
             base.ok_or_else(|| Error::Invalid("a schema registry's URL looks like http://HOST:8081".to_owned()))?;
         if !base.username().is_empty() || base.password().is_some() || base.query().is_some() {
             return Err(Error::Invalid("a schema registry's URL must not hold a login or a query".to_owned()));
         }
-        let name = format!("the schema registry at {}", base.as_str().trim_end_matches('/'));
-        Ok(Client { transport: Transport::http(&base, options)?, base, name })
+        Ok(base)
     }
 
     /// Calls a registry in this process with the permissions of `caller`.

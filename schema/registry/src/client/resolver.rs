@@ -1,5 +1,7 @@
 //! Fetches and parses the schemas that records name, and keeps them.
 
+mod names;
+
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -15,6 +17,7 @@ use crate::threads;
 pub struct Resolver {
     client: Client,
     cache: Mutex<Cache>,
+    ids: names::Ids,
 }
 
 #[derive(Default)]
@@ -43,7 +46,7 @@ pub enum Decoded {
 
 impl Resolver {
     pub fn new(client: Client) -> Resolver {
-        Resolver { client, cache: Mutex::default() }
+        Resolver { client, cache: Mutex::default(), ids: Mutex::default() }
     }
 
     pub fn client(&self) -> &Client {
@@ -55,10 +58,7 @@ impl Resolver {
     pub async fn decode(&self, bytes: &[u8]) -> Result<Decoded> {
         let Some(Frame { id, payload, .. }) = Frame::parse(bytes) else { return Ok(Decoded::Unframed) };
         Ok(match self.by_id(id).await {
-            Ok(schema) => match schema.to_json(payload) {
-                Ok(json) => Decoded::Json { id, json },
-                Err(error) => Decoded::Raw { id, reason: format!("the bytes do not fit schema {id}: {error}") },
-            },
+            Ok(schema) => Decoded::of(id, &schema, payload),
             Err(error) if error.concerns_one_schema() => Decoded::Raw { id, reason: error.to_string() },
             Err(error) => return Err(error),
         })

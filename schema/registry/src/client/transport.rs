@@ -73,7 +73,10 @@ impl Transport {
     ) -> Result<(StatusCode, Bytes), String> {
         match self {
             Transport::Http { client, login, tokens } => {
-                let mut request = client.request(method, url).header(header::ACCEPT, MEDIA_TYPE);
+                let mut request = client
+                    .request(method, url)
+                    .header(header::ACCEPT, MEDIA_TYPE)
+                    .header("confluent-accept-unknown-properties", "true");
                 if let Some((user, password)) = login {
                     request = request.basic_auth(user, Some(password.expose()));
                 } else if let Some(tokens) = tokens.clone() {

@@ -2,6 +2,8 @@
 
 mod cache;
 mod error;
+#[doc(hidden)]
+pub mod link;
 mod parser;
 mod replica;
 mod routes;
@@ -83,13 +85,20 @@ impl Registry {
 }
 
 async fn serve(State(Registry(shared)): State<Registry>, request: Request) -> Response {
-    let Some(server) = shared.server.get_or_init(|| Some(Server::start(&shared))) else {
+    let Some(server) = shared.server() else {
         return routes::refusal(&error::Error::unavailable(STOPPING));
     };
     let response = routes::answer(server, request).await;
     let class = usize::from(response.status().is_client_error()) + 2 * usize::from(response.status().is_server_error());
     server.responses[class].fetch_add(1, Ordering::Relaxed);
     response
+}
+
+impl Shared {
+    /// `None` if the registry was stopped before its first use.
+    fn server(&self) -> Option<&Server> {
+        self.server.get_or_init(|| Some(Server::start(self))).as_ref()
+    }
 }
 
 impl Server {

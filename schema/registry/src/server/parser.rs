@@ -83,7 +83,7 @@ impl Parser {
                 let cause = format!("its stored form has {} bytes; the limit is {SCHEMA_BYTES_MAX}", text.len());
                 return Err(Error::invalid_schema(cause));
             }
-            let content = Arc::new(Content { format, text: text.into(), references: references.into(), digest });
+            let content = Arc::new(Content::new(format, text, references, digest));
             Ok(Arc::new(Draft { content, plain_digest, schema, weight, _memory: memory }))
         })
         .await

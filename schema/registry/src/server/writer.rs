@@ -24,7 +24,7 @@ struct Job {
     goes_alone: bool,
 }
 
-enum Commit {
+pub(super) enum Commit {
     Applied,
     /// Another change came first. If a reply was lost, that may have been this change.
     Conflict {
@@ -155,11 +155,11 @@ fn plan(catalog: &Catalog, waiting: &mut VecDeque<Job>) -> (SchemaChange, Vec<(J
     deferred.append(waiting);
     *waiting = deferred;
     let nonce = rand::random::<u64>().max(1);
-    (SchemaChange { expected: Some(catalog.position), nonce, entries: batch.entries }, planned)
+    (SchemaChange { expected: Some(catalog.position), nonce, entries: batch.entries, last_id: None }, planned)
 }
 
 /// Sends the change until the coordinators answer, and waits for the copy to reach their position.
-async fn commit(replica: &Replica, change: SchemaChange) -> Commit {
+pub(super) async fn commit(replica: &Replica, change: SchemaChange) -> Commit {
     let expected = change.expected.unwrap_or_default();
     let own = SchemaPosition { revision: expected.revision + 1, nonce: change.nonce };
     let mut was_reply_lost = false;
@@ -207,7 +207,7 @@ fn unknown_outcome() -> Error {
 }
 
 const QUEUE_MAX: usize = 4_096;
-const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 const BREAK_MIN: Duration = Duration::from_millis(25);
 /// The length of a streak, in breaks.
 const STREAK_BREAKS: u32 = 20;

@@ -2,9 +2,11 @@
 
 mod access;
 mod cluster;
+mod guids;
 mod http;
 mod ids;
 mod import;
+mod link;
 mod resolver;
 mod rules;
 mod store;

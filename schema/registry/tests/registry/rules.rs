@@ -13,8 +13,8 @@ async fn a_schema_has_one_id_in_any_subject_and_layout() {
     assert_eq!(c.register("s", spaced.clone()).await, Ok(1));
     assert_eq!(c.register("t", spaced.clone()).await, Ok(1));
     let found = a.send("POST subjects/s", spaced).await.unwrap();
-    assert_eq!(found, json!({"subject": "s", "version": 1, "id": 1, "schema": found["schema"]}));
-    assert_eq!(b.ask("GET schemas/ids/1").await, Ok(json!({"schema": found["schema"]})));
+    assert_eq!(found, json!({"subject": "s", "version": 1, "id": 1, "schema": found["schema"], "guid": found["guid"]}));
+    assert_eq!(b.ask("GET schemas/ids/1").await, Ok(json!({"schema": found["schema"], "guid": found["guid"]})));
     for (request, expected) in [
         ("GET subjects", json!(["s", "t"])),
         ("GET subjects?subjectPrefix=t", json!(["t"])),

@@ -60,14 +60,15 @@ impl MemoryStore {
 }
 
 impl State {
-    fn apply(&mut self, nonce: u64, entries: Vec<SchemaEntry>) {
+    fn apply(&mut self, nonce: u64, entries: Vec<SchemaEntry>, last_id: Option<i32>) {
+        self.last_id = self.last_id.max(last_id.unwrap_or(0));
         for entry in &entries {
             let key = match entry.kind.as_ref().unwrap() {
                 // Versions sort first, so a reset names ids before their schemas.
                 Kind::Version(record) => (0, record.subject.clone(), record.version),
                 Kind::Settings(record) => (1, record.subject.clone(), 0),
                 Kind::Schema(record) => {
-                    self.last_id = self.last_id.max(record.id);
+                    self.last_id = self.last_id.max(last_id.unwrap_or(record.id));
                     (2, String::new(), record.id)
                 }
             };
@@ -119,11 +120,11 @@ impl State {
         }
         let is_applied = change.expected == Some(self.position);
         if is_applied {
-            self.apply(change.nonce, change.entries);
+            self.apply(change.nonce, change.entries, change.last_id);
             if self.lost_replies > 0 {
                 self.lost_replies -= 1;
                 if self.hides_lost_changes {
-                    self.apply(7, Vec::new());
+                    self.apply(7, Vec::new(), None);
                 }
                 return Err(no_leader());
             }

@@ -76,6 +76,7 @@ impl Promote {
             note(
                 "Records that reach the source from now on are not copied either. A transaction that is only partly here stays torn.",
             );
+            note("A record whose schema has not arrived cannot be decoded with this cluster's registry.");
             self.confirm.ask()?;
         } else if let Some(failed) = copied.iter().find(|topic| topic.has_failed()) {
             return Err(promotion.failure_of(failed));

@@ -7,9 +7,10 @@ use thalweg_admin::failure::Failure;
 use thalweg_client::Record;
 use thalweg_common::conditions::Conditions;
 use thalweg_common::record_json::print_decoded_json;
+use thalweg_common::record_schema::named;
 use thalweg_common::text::printable;
 use thalweg_model::TopicPartition;
-use thalweg_schema::Frame;
+use thalweg_schema::naming::Side;
 use thalweg_schema_registry::client::{Decoded, Error, Resolver};
 
 use crate::shared::connection::Connection;
@@ -19,9 +20,9 @@ use crate::shared::registry::RegistryOptions;
 
 #[derive(Debug, Args)]
 pub struct ViewOptions {
-    /// Show keys and values that start with a schema id as JSON; --decode=value leaves the keys alone
+    /// Show keys and values that name a schema as JSON; --decode=value decodes only values, even those that may be numbers
     #[arg(long, alias = "use-schema-registry", value_name = "PARTS", num_args = 0.., require_equals = true)]
-    #[arg(value_delimiter = ',', default_missing_values = ["key", "value"])]
+    #[arg(value_delimiter = ',', default_missing_value = "auto")]
     decode: Vec<Part>,
     /// Print only the records whose JSON value matches, such as 'customer.id == 42 and total > 100'
     #[arg(long = "where", value_name = "CONDITIONS", conflicts_with = "share")]
@@ -30,6 +31,7 @@ pub struct ViewOptions {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
+    Auto,
     Key,
     Value,
 }
@@ -76,11 +78,15 @@ impl View {
     pub async fn decode(&self, tp: &TopicPartition, record: &Record) -> Result<Contents, Failure> {
         let mut contents = Contents { key: Decoded::Unframed, value: Decoded::Unframed };
         let Some(resolver) = &self.resolver else { return Ok(contents) };
-        let parts = [(Part::Key, &record.key, &mut contents.key), (Part::Value, &record.value, &mut contents.value)];
-        for (part, bytes, decoded) in parts {
-            if let Some(bytes) = bytes.as_deref().filter(|_| self.parts.contains(&part)) {
+        let parts = [(Part::Key, Side::Key, &mut contents.key), (Part::Value, Side::Value, &mut contents.value)];
+        for (part, side, decoded) in parts {
+            let is_named = self.parts.contains(&part);
+            if let Some(mut named) = named(record, side).filter(|_| is_named || self.parts.contains(&Part::Auto)) {
+                if is_named {
+                    named.name = named.name.trusted();
+                }
                 let at_record = |error| Failure::from(error).at(&format!("cannot decode {}", place(tp, record)));
-                *decoded = resolver.decode(bytes).await.map_err(at_record)?;
+                *decoded = resolver.decode_named(tp.topic.as_str(), named).await.map_err(at_record)?;
             }
         }
         Ok(contents)
@@ -117,7 +123,10 @@ impl View {
             _ => conditions.hold_for(value),
         });
         if !is_wanted {
-            if Frame::parse(value).is_some() && !std::mem::replace(&mut self.has_suggested_decoding, true) {
+            if contents.value == Decoded::Unframed
+                && named(record, Side::Value).is_some()
+                && !std::mem::replace(&mut self.has_suggested_decoding, true)
+            {
                 note("warning: some values start with a schema id, and match only with --decode");
             }
             return Ok(false);

@@ -135,9 +135,18 @@ impl Import {
         let id = plan.source.versions[key].id;
         let mut body = json!(plan.source.schemas[&id]);
         (body["id"], body["version"]) = (id.into(), key.version.into());
+        if let Some(guid) = plan.source.guids.get(&id) {
+            body["guid"] = guid.to_string().into();
+        }
         let path = ["subjects", &key.subject, "versions"];
         let cause = match call::<Value>(&self.target, Method::POST, &path, &[], Some(&body)).await {
-            Ok(answer) if answer["id"] == id => return Ok(None),
+            Ok(answer)
+                if answer["id"] == id
+                    && (body["guid"].is_null() || answer["guid"].is_null() || answer["guid"] == body["guid"]) =>
+            {
+                return Ok(None);
+            }
+            Ok(answer) if answer["id"] == id => return Ok(Some(Omission::detail(format!("the GUID of {key}")))),
             Ok(answer) => format!("the registry answered with the id {}", answer["id"]),
             Err(Error::Refused { status: 413 | 422, message, .. }) => message,
             Err(error) => return Err(about(error, &key.to_string())),

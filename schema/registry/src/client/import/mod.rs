@@ -2,7 +2,7 @@
 
 mod apply;
 mod plan;
-mod snapshot;
+pub(crate) mod snapshot;
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -32,9 +32,9 @@ pub struct Omission {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct VersionKey {
-    subject: String,
-    version: i32,
+pub(crate) struct VersionKey {
+    pub subject: String,
+    pub version: i32,
 }
 
 impl Import {

@@ -7,29 +7,32 @@ use axum::http::Method;
 use futures_util::{StreamExt, stream};
 use serde::Deserialize;
 use serde_json::Value;
+use thalweg_schema::naming::Guid;
 
 use super::{Omission, REQUESTS_IN_FLIGHT, Scope, VersionKey, call, scope_name, scope_path};
 use crate::client::{Client, Definition, Error, Result, SubjectVersion, deleted};
 
 #[derive(Default)]
-pub(super) struct Snapshot {
-    pub(super) versions: BTreeMap<VersionKey, StoredVersion>,
+pub(crate) struct Snapshot {
+    pub(crate) versions: BTreeMap<VersionKey, StoredVersion>,
     /// Invariant: holds the id of each version.
-    pub(super) schemas: BTreeMap<i32, Definition>,
+    pub(crate) schemas: BTreeMap<i32, Definition>,
+    /// By id, if the registry serves them.
+    pub(crate) guids: BTreeMap<i32, Guid>,
     /// The bodies of `/config` and `/mode`, for the scopes that have their own.
-    pub(super) configs: BTreeMap<Scope, Value>,
-    pub(super) modes: BTreeMap<Scope, Value>,
-    pub(super) omissions: Vec<Omission>,
+    pub(crate) configs: BTreeMap<Scope, Value>,
+    pub(crate) modes: BTreeMap<Scope, Value>,
+    pub(crate) omissions: Vec<Omission>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct StoredVersion {
-    pub(super) id: i32,
-    pub(super) is_deleted: bool,
+pub(crate) struct StoredVersion {
+    pub(crate) id: i32,
+    pub(crate) is_deleted: bool,
 }
 
 impl Snapshot {
-    pub(super) fn scopes(&self) -> BTreeSet<Scope> {
+    pub(crate) fn scopes(&self) -> BTreeSet<Scope> {
         self.versions.keys().map(|key| Some(key.subject.clone())).chain([None]).collect()
     }
 
@@ -43,13 +46,14 @@ impl Snapshot {
                 self.omissions.push(Omission::detail(format!("the {name} of {key}")));
             }
         }
+        self.guids.extend(body["guid"].as_str().and_then(Guid::parse).map(|guid| (found.id, guid)));
         self.schemas.entry(found.id).or_insert(found.definition);
         self.versions.insert(key, StoredVersion { id: found.id, is_deleted });
     }
 }
 
 /// The versions and schemas, without the settings.
-pub(super) async fn read(client: &Client, progress: &AtomicUsize) -> Result<Snapshot> {
+pub(crate) async fn read(client: &Client, progress: &AtomicUsize) -> Result<Snapshot> {
     let mut snapshot = Snapshot::default();
     let (in_contexts, subjects): (Vec<_>, Vec<_>) =
         subjects(client).await?.into_iter().partition(|subject| subject.starts_with(":."));
@@ -62,7 +66,10 @@ pub(super) async fn read(client: &Client, progress: &AtomicUsize) -> Result<Snap
     }
 
     let mut keys = Vec::new();
-    let lists = subjects.iter().map(async |subject| (subject, versions(client, subject).await));
+    let lists = subjects.into_iter().map(|subject: String| async move {
+        let list = versions(client, &subject).await;
+        (subject, list)
+    });
     let mut lists = stream::iter(lists).buffered(REQUESTS_IN_FLIGHT);
     while let Some((subject, list)) = lists.next().await {
         let key = |version| VersionKey { subject: subject.clone(), version };
@@ -75,7 +82,7 @@ pub(super) async fn read(client: &Client, progress: &AtomicUsize) -> Result<Snap
         }
     }
 
-    let bodies = keys.into_iter().map(async |(key, is_deleted): (VersionKey, bool)| {
+    let bodies = keys.into_iter().map(|(key, is_deleted): (VersionKey, bool)| async move {
         let version = key.version.to_string();
         let path = ["subjects", &key.subject, "versions", &version];
         let body = call::<Value>(client, Method::GET, &path, deleted(true), None).await;
@@ -112,17 +119,11 @@ async fn subjects(client: &Client) -> Result<BTreeSet<String>> {
 
 /// Each version, and whether it is soft-deleted.
 async fn versions(client: &Client, subject: &str) -> Result<BTreeMap<i32, bool>> {
-    let list = async |with_deleted| match call(
-        client,
-        Method::GET,
-        &["subjects", subject, "versions"],
-        deleted(with_deleted),
-        None,
-    )
-    .await
-    {
-        Err(error) if error.is_not_found() => Ok(BTreeSet::<i32>::new()),
-        result => result,
+    let list = |with_deleted: bool| async move {
+        match call(client, Method::GET, &["subjects", subject, "versions"], deleted(with_deleted), None).await {
+            Err(error) if error.is_not_found() => Ok(BTreeSet::<i32>::new()),
+            result => result,
+        }
     };
     // In this order, a version that is registered between the requests does not look deleted.
     let (all, live) = (list(true).await?, list(false).await?);
@@ -130,22 +131,24 @@ async fn versions(client: &Client, subject: &str) -> Result<BTreeMap<i32, bool>>
 }
 
 /// The answers of `route` for the scopes that have a setting of their own.
-pub(super) async fn settings(
+pub(crate) async fn settings(
     client: &Client,
     route: &str,
     scopes: &BTreeSet<Scope>,
     omissions: &mut Vec<Omission>,
 ) -> Result<BTreeMap<Scope, Value>> {
-    let bodies =
-        scopes.iter().map(async |scope| (scope, call(client, Method::GET, &scope_path(route, scope), &[], None).await));
+    let bodies = scopes.clone().into_iter().map(|scope: Scope| async move {
+        let body = call::<Value>(client, Method::GET, &scope_path(route, &scope), &[], None).await;
+        (scope, body)
+    });
     let (mut bodies, mut found) = (stream::iter(bodies).buffered(REQUESTS_IN_FLIGHT), BTreeMap::new());
     while let Some((scope, body)) = bodies.next().await {
         match body {
-            Ok(body) => drop(found.insert(scope.clone(), body)),
+            Ok(body) => drop(found.insert(scope, body)),
             // A name that the target refuses is reported when its versions are copied.
             Err(Error::Refused { status: 404 | 422, .. }) => {}
             Err(error @ Error::Refused { status: 403, .. }) => {
-                omissions.push(Omission::detail(format!("the settings of {}: {error}", scope_name(scope))));
+                omissions.push(Omission::detail(format!("the settings of {}: {error}", scope_name(&scope))));
             }
             Err(error) => return Err(error),
         }
@@ -154,7 +157,7 @@ pub(super) async fn settings(
 }
 
 /// Registries write an absent option in several ways.
-pub(super) fn is_set(value: &Value) -> bool {
+pub(crate) fn is_set(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => false,
         Value::Array(items) => !items.is_empty(),

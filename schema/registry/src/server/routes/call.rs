@@ -68,6 +68,12 @@ impl<'a> Call<'a> {
         self.head.headers.get(name).map(|value| value.to_str().unwrap_or("?"))
     }
 
+    /// Clients from the time of Java 8 refuse unknown fields. Newer clients expect a GUID without asking for it.
+    pub fn takes_guids(&self) -> bool {
+        self.header(ACCEPTS_UNKNOWN_FIELDS).is_some()
+            || !self.header("user-agent").is_some_and(|agent| agent.contains("Java/1."))
+    }
+
     /// An empty value counts as none.
     pub fn parameter(&self, name: &str) -> Option<Cow<'a, str>> {
         let mut pairs = url::form_urlencoded::parse(self.head.uri.query()?.as_bytes());
@@ -176,6 +182,7 @@ pub(super) fn no_contexts() -> Error {
     Error::new(error::INVALID_SUBJECT, "Contexts other than the default one are not supported. Use a plain subject.")
 }
 
+pub(super) const ACCEPTS_UNKNOWN_FIELDS: &str = "confluent-accept-unknown-properties";
 const DEFAULT_CONTEXT: &str = ":.:";
 /// Of a subject and of a reference's name.
 pub(super) const NAME_BYTES_MAX: usize = 1_024;

@@ -8,6 +8,7 @@ use axum::response::Response;
 use serde_json::json;
 use thalweg_schema::Format;
 use thalweg_schema::limits::REFERENCES_MAX;
+use thalweg_schema::naming::Guid;
 
 use super::body::{self, Fields};
 use super::call::{self, Call, NAME_BYTES_MAX};
@@ -23,10 +24,16 @@ pub(super) async fn register(call: &Call<'_>, subject: &str, body: Body) -> Resu
     let ((definition, wanted), _memory) = body::read(call, body, take_schema).await?;
     let attempt = || try_register(call, subject, &definition, wanted);
     let (id, version) = call.server.replica.confirmed(attempt).await?;
-    Ok(reply::json(&match call.header("confluent-accept-unknown-properties") {
-        Some(_) => json!({"id": id, "version": version}),
-        None => json!({"id": id}),
-    }))
+    let mut answer = json!({"id": id});
+    if call.header(call::ACCEPTS_UNKNOWN_FIELDS).is_some() {
+        answer["version"] = version.into();
+    }
+    if call.takes_guids()
+        && let Ok(guid) = call.server.replica.read(|catalog| catalog.schema(id).map(|content| content.guid))
+    {
+        answer["guid"] = guid.to_string().into();
+    }
+    Ok(reply::json(&answer))
 }
 
 /// Returns the id and version.
@@ -43,7 +50,9 @@ async fn try_register(call: &Call<'_>, subject: &str, definition: &Definition, w
         let draft = candidate.draft().await?;
         let mut registration = Registration {
             subject: subject.to_owned(),
-            content: Arc::clone(&draft.content),
+            content: wanted
+                .guid
+                .map_or_else(|| Arc::clone(&draft.content), |guid| Arc::new(draft.content.with_guid(guid))),
             plain_digest: draft.plain_digest,
             wanted,
             referenced: candidate.referenced,
@@ -105,7 +114,7 @@ pub(super) async fn look_up(call: &Call<'_>, subject: &str, body: Body) -> Resul
     };
     let (found, content) = replica.confirmed(attempt).await?;
     let text = call.text(found.id, &content).await?;
-    Ok(reply::json(&SchemaBody::new(&content, &text, Some((subject, found)))))
+    Ok(reply::json(&SchemaBody::new(&content, &text, Some((subject, found)), call.takes_guids())))
 }
 
 /// Without a version, checks what a registration would check.
@@ -154,9 +163,11 @@ fn take_schema(fields: &mut Fields<'_>) -> Result<(Definition, Wanted)> {
     }
     // Clients send 0 or -1 for none.
     let mut number = |name| Ok::<_, Error>(fields.take::<i32>(name)?.filter(|number| *number > 0));
-    let wanted = Wanted { id: number("id")?, version: number("version")? };
+    let (id, version) = (number("id")?, number("version")?);
+    let guid = fields.take::<String>("guid")?.filter(|_| id.is_some()).and_then(|text| Guid::parse(&text));
+    let wanted = Wanted { id, version, guid };
     // Tools send back a version as they read it from a registry.
-    fields.skip(&["subject", "guid", "ts"]);
+    fields.skip(&["subject", "ts"]);
     Ok((Definition::new(format, text, references), wanted))
 }
 

@@ -81,6 +81,8 @@ async fn route(call: &Call<'_>, body: Body) -> Result<Response> {
 
         ("GET", ["schemas"]) => schemas::list(call).await,
         ("GET", ["schemas", "types"]) => Ok(json(&Format::ALL)),
+        ("GET", ["schemas", "guids", guid]) => schemas::by_guid(call, guid).await,
+        ("GET", ["schemas", "guids", guid, "ids"]) => schemas::ids_of_guid(call, guid).await,
         ("GET", ["schemas", "ids", id]) => schemas::by_id(call, id, Part::All).await,
         ("GET", ["schemas", "ids", id, "schema"]) => schemas::by_id(call, id, Part::Text).await,
         ("GET", ["schemas", "ids", id, "subjects"]) => schemas::subjects(call, id).await,
@@ -125,6 +127,11 @@ async fn route(call: &Call<'_>, body: Body) -> Result<Response> {
         }
         _ => Err(Error::new(error::NO_ROUTE, "HTTP 404 Not Found: this schema registry has no such route")),
     }
+}
+
+/// Whether a request could name it.
+pub(super) fn is_subject(name: &str) -> bool {
+    subject(name) == Ok(name)
 }
 
 fn wrong_method() -> Error {

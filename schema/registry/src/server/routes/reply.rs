@@ -23,6 +23,8 @@ pub(super) struct SchemaBody<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<i32>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    guid: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     schema_type: Option<Format>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     references: &'a [Reference],
@@ -34,11 +36,17 @@ pub(super) struct SchemaBody<'a> {
 }
 
 impl<'a> SchemaBody<'a> {
-    pub fn new(content: &'a Content, text: &'a str, used: Option<(&'a str, Versioned)>) -> SchemaBody<'a> {
+    pub fn new(
+        content: &'a Content,
+        text: &'a str,
+        used: Option<(&'a str, Versioned)>,
+        with_guid: bool,
+    ) -> SchemaBody<'a> {
         SchemaBody {
             subject: used.map(|(subject, _)| subject),
             version: used.map(|(_, found)| found.version),
             id: used.map(|(_, found)| found.id),
+            guid: with_guid.then(|| content.guid.to_string()),
             schema_type: Some(content.format).filter(|format| *format != Format::Avro),
             references: &content.references,
             schema: text,
@@ -65,7 +73,7 @@ pub(super) fn append(bytes: &mut Vec<u8>, value: &impl Serialize) {
 }
 
 /// An array that is written as the client reads it, because it can be as large as the registry.
-pub(super) fn array<T: Send + 'static>(items: Vec<T>, write: fn(&mut Vec<u8>, &T)) -> Response {
+pub(super) fn array<T: Send + 'static>(items: Vec<T>, write: impl Fn(&mut Vec<u8>, &T) + Send + 'static) -> Response {
     let mut items = items.into_iter().enumerate();
     let mut start = Some(vec![b'[']);
     let chunks = std::iter::from_fn(move || {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use serde_json::json;
+use thalweg_schema::naming::Guid;
 
 use super::call::Call;
 use super::reply::{self, SchemaBody};
@@ -23,8 +24,9 @@ pub(super) async fn list(call: &Call<'_>) -> Result<Response> {
         }
         items[start..].reverse();
     });
-    Ok(reply::array(items.await?, |bytes, (subject, found, content)| {
-        reply::append(bytes, &SchemaBody::new(content, &content.text, Some((subject, *found))));
+    let with_guid = call.takes_guids();
+    Ok(reply::array(items.await?, move |bytes, (subject, found, content)| {
+        reply::append(bytes, &SchemaBody::new(content, &content.text, Some((subject, *found)), with_guid));
     }))
 }
 
@@ -32,16 +34,36 @@ pub(super) async fn by_id(call: &Call<'_>, id: &str, part: Part) -> Result<Respo
     let (id, hint) = (parse_id(id)?, call.subject_parameter("subject")?);
     let found = call.server.replica.find(|catalog| {
         catalog.require_readable_id(&*call.caller, id, &hint)?;
-        Ok((Arc::clone(catalog.schema(id)?), catalog.last_id))
+        Ok((Arc::clone(catalog.schema(id)?), catalog.greatest_id()))
     });
     let (content, last_id) = found.await?;
     let text = call.text(id, &content).await?;
     if part == Part::Text {
         return Ok(reply::raw(text.into_owned()));
     }
-    let mut body = SchemaBody::new(&content, &text, None);
+    let mut body = SchemaBody::new(&content, &text, None, call.takes_guids());
     body.max_id = call.flag("fetchMaxId")?.then_some(last_id);
     Ok(reply::json(&body))
+}
+
+pub(super) async fn by_guid(call: &Call<'_>, guid: &str) -> Result<Response> {
+    by_id(call, &readable_ids(call, guid).await?[0].to_string(), Part::All).await
+}
+
+pub(super) async fn ids_of_guid(call: &Call<'_>, guid: &str) -> Result<Response> {
+    let ids = readable_ids(call, guid).await?;
+    Ok(reply::array(ids, |bytes, id| reply::append(bytes, &json!({"context": ".", "id": id}))))
+}
+
+/// At least one.
+async fn readable_ids(call: &Call<'_>, text: &str) -> Result<Vec<i32>> {
+    let guid = Guid::parse(text).ok_or_else(|| Error { depends_on_copy: false, ..Error::no_schema(excerpt(text)) })?;
+    let found = call.server.replica.find(|catalog| {
+        let (mut ids, mut refusal) = (catalog.ids_with_guid(guid), Error::no_schema(guid));
+        ids.retain(|id| catalog.require_readable_id(&*call.caller, *id, "").map_err(|error| refusal = error).is_ok());
+        if ids.is_empty() { Err(refusal) } else { Ok(ids) }
+    });
+    found.await
 }
 
 pub(super) async fn subjects(call: &Call<'_>, id: &str) -> Result<Response> {

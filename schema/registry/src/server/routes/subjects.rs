@@ -86,7 +86,7 @@ pub(super) async fn version(call: &Call<'_>, subject: &str, version: Version, pa
     };
     let text = call.text(found.id, &content).await?;
     Ok(match part {
-        Part::All => reply::json(&SchemaBody::new(&content, &text, Some((subject, found)))),
+        Part::All => reply::json(&SchemaBody::new(&content, &text, Some((subject, found)), call.takes_guids())),
         Part::Text => reply::raw(text.into_owned()),
     })
 }

@@ -8,6 +8,7 @@ use thalweg_proto::v1::schema_entry::Kind;
 use thalweg_proto::v1::{SchemaEntry, SchemaPosition, SchemaVersionRecord};
 use thalweg_schema::Format;
 use thalweg_schema::limits::REFERENCES_MAX;
+use thalweg_schema::naming::Guid;
 
 use super::{Level, Mode, Settings};
 use crate::client::{Reference, Version};
@@ -21,11 +22,15 @@ pub(in crate::server) type Key = (i32, Digest);
 /// Direct and indirect references by name, each before those that use it.
 pub(in crate::server) type Sources = Vec<(String, Arc<Content>)>;
 
+#[derive(Clone)]
 pub(in crate::server) struct Content {
     pub format: Format,
     pub text: Box<str>,
     pub references: Box<[Reference]>,
     pub digest: Digest,
+    /// The one that is served: that of the registry from which the schema was copied, or else the derived one.
+    pub guid: Guid,
+    pub derived_guid: Guid,
 }
 
 /// One version of a subject.
@@ -47,6 +52,7 @@ pub(in crate::server) struct Catalog {
     settings: BTreeMap<String, Settings>,
     /// The start of a digest, and the id.
     digests: BTreeSet<(u64, i32)>,
+    guids: BTreeSet<(Guid, i32)>,
     /// Whether the version is soft-deleted, by id, subject and version.
     uses: BTreeMap<(i32, Arc<str>, i32), bool>,
     /// For a subject, each referenced version with the id of the schema that references it.
@@ -58,12 +64,8 @@ impl Catalog {
     /// Copies what it keeps, so that the entry's buffer can be freed. Entries of different keys may come in any order.
     pub fn apply(&mut self, entry: &SchemaEntry) {
         match &entry.kind {
-            Some(Kind::Schema(record)) => {
-                self.remove_schema(record.id);
-                if !entry.is_removed {
-                    self.add_schema(record.id, Content::from_record(record));
-                }
-            }
+            Some(Kind::Schema(record)) if entry.is_removed => self.remove_schema(record.id),
+            Some(Kind::Schema(record)) => self.set_schema(record.id, Arc::new(Content::from_record(record))),
             Some(Kind::Version(record)) => self.apply_version(record, entry.is_removed),
             Some(Kind::Settings(record)) if entry.is_removed => drop(self.settings.remove(&record.subject)),
             Some(Kind::Settings(record)) => {
@@ -73,17 +75,21 @@ impl Catalog {
         }
     }
 
-    fn add_schema(&mut self, id: i32, content: Content) {
+    pub fn set_schema(&mut self, id: i32, content: Arc<Content>) {
+        self.remove_schema(id);
+        self.guids.extend([(content.guid, id), (content.derived_guid, id)]);
         self.text_bytes += content.text.len();
         self.digests.insert((prefix(&content.digest), id));
         for reference in &content.references {
             self.referrers.entry(reference.subject.clone()).or_default().insert((reference.version, id));
         }
-        self.schemas.insert(id, Arc::new(content));
+        self.schemas.insert(id, content);
     }
 
     fn remove_schema(&mut self, id: i32) {
         let Some(content) = self.schemas.remove(&id) else { return };
+        self.guids.remove(&(content.guid, id));
+        self.guids.remove(&(content.derived_guid, id));
         self.text_bytes -= content.text.len();
         self.digests.remove(&(prefix(&content.digest), id));
         for reference in &content.references {
@@ -134,6 +140,10 @@ impl Catalog {
         [self.schemas.len(), self.subjects.len(), self.text_bytes]
     }
 
+    pub fn version_count(&self) -> usize {
+        self.uses.len()
+    }
+
     pub fn schema(&self, id: i32) -> Result<&Arc<Content>> {
         self.schemas.get(&id).ok_or_else(|| Error::no_schema(id))
     }
@@ -146,6 +156,18 @@ impl Catalog {
     pub fn ids_of<'a>(&'a self, digest: &'a Digest) -> impl Iterator<Item = i32> + 'a {
         let ids = self.digests.range((prefix(digest), i32::MIN)..=(prefix(digest), i32::MAX)).map(|(_, id)| *id);
         ids.filter(move |id| self.schemas.get(id).is_some_and(|content| content.digest == *digest))
+    }
+
+    /// In ascending order. MD5 can be made to collide, so the schema with the lowest id keeps its GUID to itself.
+    pub fn ids_with_guid(&self, guid: Guid) -> Vec<i32> {
+        let keys = self.guids.range((guid, i32::MIN)..=(guid, i32::MAX)).filter_map(|(_, id)| self.key(*id).ok());
+        let mut first = None;
+        keys.filter(|(_, digest)| *first.get_or_insert(*digest) == *digest).map(|(id, _)| id).collect()
+    }
+
+    /// A link can copy ids above the last one that this registry assigned.
+    pub fn greatest_id(&self) -> i32 {
+        self.schemas.keys().next_back().map_or(self.last_id, |id| self.last_id.max(*id))
     }
 
     /// The subjects and versions that have this id, in order.
@@ -220,6 +242,10 @@ impl Catalog {
             }
         }
         Ok(sources)
+    }
+
+    pub fn configured_subjects(&self) -> impl Iterator<Item = &str> {
+        self.settings.keys().map(String::as_str)
     }
 
     pub fn own_settings(&self, subject: &str) -> Settings {

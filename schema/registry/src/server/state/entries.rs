@@ -7,11 +7,36 @@ use thalweg_proto::v1::{
     SchemaEntry, SchemaFormat, SchemaRecord, SchemaReference, SchemaSettingsRecord, SchemaVersionRecord,
 };
 use thalweg_schema::Format;
+use thalweg_schema::naming::Guid;
 
 use super::{Content, Digest, Level, Mode, Settings, Versioned};
 use crate::client::Reference;
 
 impl Content {
+    pub fn new(format: Format, text: impl Into<Box<str>>, references: Vec<Reference>, digest: Digest) -> Content {
+        let text = text.into();
+        let guid = Content::guid_of(&text, &references);
+        Content { format, text, references: references.into(), digest, guid, derived_guid: guid }
+    }
+
+    pub fn with_guid(&self, guid: Guid) -> Content {
+        Content { guid, ..self.clone() }
+    }
+
+    /// As in Confluent's registry for a schema without metadata or rules. Records carry it, so this must never change.
+    pub fn guid_of(text: &str, references: &[Reference]) -> Guid {
+        let mut bytes = text.as_bytes().to_vec();
+        for Reference { name, subject, version } in references {
+            bytes.extend(name.bytes().chain(subject.bytes()).chain(version.to_be_bytes()));
+        }
+        Guid(<md5::Md5 as md5::Digest>::digest(&bytes).into())
+    }
+
+    /// Of the text and the names in the references.
+    pub fn bytes(&self) -> usize {
+        self.text.len() + self.references.iter().map(|one| one.name.len() + one.subject.len()).sum::<usize>()
+    }
+
     /// The digest is stored, so this function must never change. The order of the references does not count.
     pub fn digest_of(format: Format, references: &[Reference], identity: &[u8]) -> Digest {
         let mut hasher = Sha256::new();
@@ -33,16 +58,15 @@ impl Content {
 
     pub(super) fn from_record(record: &SchemaRecord) -> Content {
         let reference = |stored: &SchemaReference| Reference::new(&stored.name, &stored.subject, stored.version);
-        Content {
-            format: match record.format() {
-                SchemaFormat::Avro => Format::Avro,
-                SchemaFormat::Protobuf => Format::Protobuf,
-                SchemaFormat::Json => Format::Json,
-            },
-            text: String::from_utf8_lossy(&record.text).into(),
-            references: record.references.iter().map(reference).collect(),
-            digest: record.digest[..].try_into().unwrap_or_default(),
-        }
+        let format = match record.format() {
+            SchemaFormat::Avro => Format::Avro,
+            SchemaFormat::Protobuf => Format::Protobuf,
+            SchemaFormat::Json => Format::Json,
+        };
+        let references = record.references.iter().map(reference).collect();
+        let digest = record.digest[..].try_into().unwrap_or_default();
+        let content = Content::new(format, String::from_utf8_lossy(&record.text), references, digest);
+        Content { guid: record.guid[..].try_into().map_or(content.guid, Guid), ..content }
     }
 }
 
@@ -71,6 +95,7 @@ pub(super) fn schema(id: i32, content: &Content) -> SchemaEntry {
             .map(|Reference { name, subject, version }| SchemaReference { name, subject, version })
             .collect(),
         digest: Bytes::copy_from_slice(&content.digest),
+        guid: if content.guid == content.derived_guid { Bytes::new() } else { Bytes::copy_from_slice(&content.guid.0) },
     };
     SchemaEntry { kind: Some(Kind::Schema(record)), is_removed: false }
 }
@@ -79,13 +104,13 @@ pub(super) fn removed_schema(id: i32) -> SchemaEntry {
     SchemaEntry { kind: Some(Kind::Schema(SchemaRecord { id, ..Default::default() })), is_removed: true }
 }
 
-pub(super) fn version(subject: &str, Versioned { version, id, is_deleted }: Versioned) -> SchemaEntry {
+pub(in crate::server) fn version(subject: &str, Versioned { version, id, is_deleted }: Versioned) -> SchemaEntry {
     let record = SchemaVersionRecord { subject: subject.to_owned(), version, id, is_soft_deleted: is_deleted };
     SchemaEntry { kind: Some(Kind::Version(record)), is_removed: false }
 }
 
 /// Removes the entry if nothing is set.
-pub(super) fn settings(subject: &str, settings: Settings) -> SchemaEntry {
+pub(in crate::server) fn settings(subject: &str, settings: Settings) -> SchemaEntry {
     let record = SchemaSettingsRecord {
         subject: subject.to_owned(),
         compatibility: settings.level.map(Level::name).unwrap_or_default().to_owned(),

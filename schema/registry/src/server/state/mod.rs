@@ -3,7 +3,8 @@
 mod batch;
 mod catalog;
 mod deletion;
-mod entries;
+pub(super) mod entries;
+pub(super) mod following;
 mod registration;
 mod settings;
 mod visibility;

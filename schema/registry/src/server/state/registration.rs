@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use thalweg_schema::naming::Guid;
+
 use super::{Catalog, Content, Decision, Digest, Key, Mode, Outcome, Plan, Versioned, entries};
 use crate::server::error::{Error, Result};
 
@@ -23,6 +25,8 @@ pub(in crate::server) struct Registration {
 pub(in crate::server) struct Wanted {
     pub id: Option<i32>,
     pub version: Option<i32>,
+    /// Only with an id.
+    pub guid: Option<Guid>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,6 +114,7 @@ impl Registration {
     }
 
     fn id(&self, catalog: &Catalog, last_id: i32) -> Result<i32> {
+        let unused = || (last_id..=i32::MAX).skip(1).find(|id| catalog.schema(*id).is_err());
         match self.wanted.id {
             Some(id) if catalog.schema(id).is_ok_and(|other| other.digest != self.content.digest) => {
                 Err(Error::not_permitted(format!("The id {id} belongs to another schema, and cannot be overwritten.")))
@@ -118,7 +123,7 @@ impl Registration {
                 "The id {id} would leave too few ids for new schemas. An imported id can be at most {IMPORTED_ID_MAX}."
             ))),
             Some(id) => Ok(id),
-            None => catalog.ids_of(&self.content.digest).next().or(last_id.checked_add(1)).ok_or_else(|| {
+            None => catalog.ids_of(&self.content.digest).next().or_else(unused).ok_or_else(|| {
                 Error::not_permitted(format!("The registry has used the id {}, and has no greater one.", i32::MAX))
             }),
         }
@@ -150,12 +155,12 @@ impl Registration {
 }
 
 /// Deleting a subject must fit into one change of 10,000 entries and 2 MiB. Each version takes two entries and the name.
-fn versions_max(subject: &str) -> usize {
+pub(super) fn versions_max(subject: &str) -> usize {
     (2_000_000 / (subject.len() + 100)).min(4_000)
 }
 
 /// New ids lie above every id that was ever used, so one import could otherwise use them all up.
-const IMPORTED_ID_MAX: i32 = 2_000_000_000;
+pub(super) const IMPORTED_ID_MAX: i32 = 2_000_000_000;
 
 #[cfg(test)]
 mod tests {
@@ -168,7 +173,7 @@ mod tests {
     #[test]
     fn a_subject_at_its_limit_of_versions_can_be_deleted_in_one_change() {
         for subject in ["s".to_owned(), "s".repeat(1_024)] {
-            let content = Content { format: Format::Avro, text: "".into(), references: [].into(), digest: [0; 32] };
+            let content = Content::new(Format::Avro, "", Vec::new(), [0; 32]);
             let mut catalog = Catalog::default();
             for id in 1..=versions_max(&subject) as i32 {
                 catalog.apply(&entries::schema(id, &content));

@@ -14,7 +14,7 @@ impl Catalog {
         self.schema(id)?;
         let is_hint_right = self.versions(hint).iter().any(|found| found.id == id);
         if (is_hint_right && caller.allows(Operation::Read, Some(hint)))
-            || self.reaches(caller, id, &mut BTreeSet::new())
+            || self.is_readable_id(&|subject| caller.allows(Operation::Read, Some(subject)), id)
         {
             return Ok(());
         }
@@ -26,21 +26,27 @@ impl Catalog {
 
     /// The error does not depend on whether the version exists.
     pub fn require_readable_version(&self, caller: &dyn Access, subject: &str, version: i32) -> Result<()> {
-        let mut seen = BTreeSet::new();
-        if caller.allows(Operation::Read, Some(subject))
-            || self.referrers(subject, version).any(|id| self.reaches(caller, id, &mut seen))
-        {
+        if self.is_readable_version(&|subject| caller.allows(Operation::Read, Some(subject)), subject, version) {
             return Ok(());
         }
         Err(Error::denied(Operation::Read, Some(subject)).on_copy())
     }
 
+    pub fn is_readable_id(&self, may_read: &dyn Fn(&str) -> bool, id: i32) -> bool {
+        self.reaches(may_read, id, &mut BTreeSet::new())
+    }
+
+    pub fn is_readable_version(&self, may_read: &dyn Fn(&str) -> bool, subject: &str, version: i32) -> bool {
+        let mut seen = BTreeSet::new();
+        may_read(subject) || self.referrers(subject, version).any(|id| self.reaches(may_read, id, &mut seen))
+    }
+
     /// Whether the caller may read a subject that has this schema, or a schema that references it at any depth.
-    fn reaches(&self, caller: &dyn Access, id: i32, seen: &mut BTreeSet<i32>) -> bool {
+    fn reaches(&self, may_read: &dyn Fn(&str) -> bool, id: i32, seen: &mut BTreeSet<i32>) -> bool {
         let mut pending = Vec::new();
         let mut next = Some(id);
         while let Some(id) = next {
-            if self.uses(id).any(|(subject, _)| caller.allows(Operation::Read, Some(subject))) {
+            if self.uses(id).any(|(subject, _)| may_read(subject)) {
                 return true;
             }
             for (subject, found) in self.uses(id) {

@@ -4,15 +4,17 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use thalweg_schema::{Frame, Schema};
+use thalweg_schema::Schema;
+use thalweg_schema::naming::{Name, Named};
 use thalweg_schema_registry::client::Resolver;
 
 use crate::call::Call;
 
 pub struct Decoder {
     resolver: Result<Arc<Resolver>, String>,
-    usable: HashSet<i32>,
-    unusable: HashMap<i32, String>,
+    topic: String,
+    usable: HashSet<Name>,
+    unusable: HashMap<Name, String>,
     /// The reason why this call asks for no further id.
     stopped: Option<String>,
     /// A record stayed raw because of `stopped`.
@@ -23,30 +25,42 @@ pub struct Decoder {
 }
 
 pub struct Decoded {
-    pub id: i32,
+    /// `None` for an unknown GUID.
+    pub id: Option<i32>,
     /// The error is the reason why the bytes stay raw.
     pub json: Result<String, String>,
 }
 
 impl Decoder {
-    pub fn of_call(call: &mut Call) -> Decoder {
-        Decoder::new(call.schemas.resolver(&mut call.link).map_err(|error| error.message), TIME_MAX)
+    pub fn of_call(call: &mut Call, topic: &str) -> Decoder {
+        Decoder::new(call.schemas.resolver(&mut call.link).map_err(|error| error.message), topic, TIME_MAX)
     }
 
-    fn new(resolver: Result<Arc<Resolver>, String>, time_left: Duration) -> Decoder {
+    fn new(resolver: Result<Arc<Resolver>, String>, topic: &str, time_left: Duration) -> Decoder {
         let (usable, unusable) = Default::default();
-        Decoder { resolver, usable, unusable, stopped: None, has_skipped: false, time_left, json_bytes: 0 }
+        Decoder {
+            resolver,
+            topic: topic.to_owned(),
+            usable,
+            unusable,
+            stopped: None,
+            has_skipped: false,
+            time_left,
+            json_bytes: 0,
+        }
     }
 
-    /// `None` without a schema id. Ids start at 1, so a small big-endian number has none.
-    pub async fn decode(&mut self, bytes: Option<&[u8]>) -> Option<Decoded> {
-        let Frame { id, payload, .. } = Frame::parse(bytes?).filter(|frame| frame.id > 0)?;
+    pub async fn decode(&mut self, named: Option<Named<'_>>) -> Option<Decoded> {
+        let named = named?;
         let started = Instant::now();
-        let json = self.schema(id).await.and_then(|schema| {
+        let found = self.schema(named.name).await;
+        let id = found.as_ref().map_or(named.name.id(), |(id, _)| Some(*id));
+        let json = found.and_then(|(id, schema)| {
+            let payload = named.payload();
             if payload.len() > PAYLOAD_BYTES_MAX {
                 return Err(format!("the console decodes at most {} MiB", PAYLOAD_BYTES_MAX >> 20));
             }
-            schema.to_json(payload).map_err(|error| format!("the bytes do not fit schema {id}: {error}"))
+            schema.to_json(&payload).map_err(|error| format!("the bytes do not fit schema {id}: {error}"))
         });
         self.time_left = self.time_left.saturating_sub(started.elapsed());
         self.json_bytes += json.as_ref().map_or(0, |json| json.len() as u64);
@@ -64,32 +78,35 @@ impl Decoder {
         Some(format!("some records were not decoded, so a search by key or text sees their raw bytes: {reason}"))
     }
 
-    async fn schema(&mut self, id: i32) -> Result<Arc<Schema>, String> {
-        if let Some(reason) = self.unusable.get(&id) {
+    async fn schema(&mut self, name: Name) -> Result<(i32, Arc<Schema>), String> {
+        if let Some(reason) = self.unusable.get(&name) {
             return Err(reason.clone());
         }
         let reason = match (&self.resolver, &self.stopped) {
             (Err(reason), _) => reason.clone(),
-            (_, Some(reason)) if !self.usable.contains(&id) => reason.clone(),
+            (_, Some(reason)) if !self.usable.contains(&name) => reason.clone(),
             _ if self.time_left.is_zero() => format!("decoding took more than {} s", TIME_MAX.as_secs()),
-            (Ok(resolver), _) => match tokio::time::timeout(self.time_left, resolver.by_id(id)).await {
-                Ok(Ok(schema)) => {
-                    self.usable.insert(id);
-                    return Ok(schema);
-                }
-                Ok(Err(error)) if error.concerns_one_schema() => {
-                    self.unusable.insert(id, error.to_string());
-                    if self.unusable.len() >= UNUSABLE_IDS_MAX {
-                        let reason = format!("the console stopped asking after {UNUSABLE_IDS_MAX} unknown schema ids");
-                        self.stopped.get_or_insert(reason);
+            (Ok(resolver), _) => {
+                match tokio::time::timeout(self.time_left, resolver.by_name(&self.topic, name)).await {
+                    Ok(Ok(schema)) => {
+                        self.usable.insert(name);
+                        return Ok(schema);
                     }
-                    return Err(error.to_string());
+                    Ok(Err(error)) if error.concerns_one_schema() => {
+                        self.unusable.insert(name, error.to_string());
+                        if self.unusable.len() >= UNUSABLE_IDS_MAX {
+                            let reason =
+                                format!("the console stopped asking after {UNUSABLE_IDS_MAX} unknown schema ids");
+                            self.stopped.get_or_insert(reason);
+                        }
+                        return Err(error.to_string());
+                    }
+                    Ok(Err(error)) => format!("the schema registry cannot be used: {error}"),
+                    Err(_) => "the schema registry did not respond in time".to_owned(),
                 }
-                Ok(Err(error)) => format!("the schema registry cannot be used: {error}"),
-                Err(_) => "the schema registry did not respond in time".to_owned(),
-            },
+            }
         };
-        self.usable.remove(&id);
+        self.usable.remove(&name);
         self.has_skipped = true;
         self.stopped.get_or_insert_with(|| reason.clone());
         Err(reason)
@@ -111,6 +128,8 @@ const TIME_MAX: Duration = Duration::from_secs(6);
 
 #[cfg(test)]
 mod tests {
+    use thalweg_schema::Frame;
+    use thalweg_schema::naming::Side;
     use thalweg_schema_registry::client::{Client, Options};
 
     use super::*;
@@ -120,9 +139,10 @@ mod tests {
     async fn a_silent_registry_is_waited_for_once() {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let client = Client::new(&format!("http://{}", silent.local_addr().unwrap()), Options::default()).unwrap();
-        let mut decoder = Decoder::new(Ok(Arc::new(Resolver::new(client))), Duration::from_millis(20));
+        let mut decoder = Decoder::new(Ok(Arc::new(Resolver::new(client))), "t", Duration::from_millis(20));
         for id in 1..20 {
-            let decoded = decoder.decode(Some(&Frame::new(id, b"x").to_bytes())).await.unwrap();
+            let bytes = Frame::new(id, b"x").to_bytes();
+            let decoded = decoder.decode(Named::parse(Side::Value, None, &bytes)).await.unwrap();
             assert_eq!(decoded.json.unwrap_err(), "the schema registry did not respond in time");
         }
         assert!(decoder.note().is_some());

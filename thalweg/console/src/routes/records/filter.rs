@@ -4,7 +4,9 @@ use regex::bytes::Regex;
 use serde_json::json;
 use thalweg_client::Record;
 use thalweg_common::conditions::Conditions;
+use thalweg_common::record_schema::named;
 use thalweg_common::text::shell_word;
+use thalweg_schema::naming::Side;
 
 use super::decoder::{Decoded, Decoder};
 use crate::command_line::CommandLine;
@@ -36,7 +38,7 @@ impl Filter {
 
     /// A key or value that can be decoded counts as its JSON. A key that is a JSON string also matches without its quotes.
     pub async fn select(&self, record: &Record, decoder: &mut Decoder) -> Option<Match> {
-        let key = decoder.decode(record.key.as_deref()).await;
+        let key = decoder.decode(named(record, Side::Key)).await;
         let key_json = Decoded::json_of(key.as_ref());
         let is_key = |wanted: &String| {
             record.key.as_deref() == Some(wanted.as_bytes())
@@ -47,7 +49,7 @@ impl Filter {
         if !self.key.as_ref().is_none_or(is_key) {
             return None;
         }
-        let value = decoder.decode(record.value.as_deref()).await;
+        let value = decoder.decode(named(record, Side::Value)).await;
         let key_text = key_json.map(str::as_bytes).or(record.key.as_deref());
         let value_text = Decoded::json_of(value.as_ref()).map(str::as_bytes).or(record.value.as_deref());
         let has = |text: &Regex| {

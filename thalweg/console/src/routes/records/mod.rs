@@ -42,7 +42,7 @@ pub async fn consume(call: &mut Call) -> Result<Reply> {
     let direction = if search.from.is_some() { Direction::Forward } else { Direction::Backward };
     let newest = if search.filter.is_empty() { Position::By(-(limit as i64)) } else { Position::Earliest };
     let from = if since.is_empty() { search.from.unwrap_or(newest) } else { Position::Latest };
-    let (stops_at_end, mut decoder) = (since.is_empty(), Decoder::of_call(call));
+    let (stops_at_end, mut decoder) = (since.is_empty(), Decoder::of_call(call, search.topic.as_str()));
 
     let client = &call.link.client;
     let bounds = search.bounds(client, &mut notes).await?;
@@ -105,7 +105,7 @@ pub async fn download(call: &mut Call) -> Result<Reply> {
         return Ok(Reply { command, ..Reply::default() });
     }
 
-    let mut decoder = Decoder::of_call(call);
+    let mut decoder = Decoder::of_call(call, search.topic.as_str());
     let (client, is_first_step, mut unread) = (&call.link.client, until.is_empty(), BTreeMap::new());
     for (tp, Bounds { log_start, offsets }) in search.bounds(client, &mut notes).await? {
         let index = tp.partition.0;

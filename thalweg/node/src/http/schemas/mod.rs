@@ -3,6 +3,7 @@
 mod access;
 mod authorizer;
 mod gate;
+mod link;
 mod store;
 
 use std::io::ErrorKind;
@@ -13,7 +14,7 @@ use anyhow::{Result, anyhow, bail};
 use thalweg_broker::api::SchemaAccess;
 use thalweg_broker::config::Properties;
 use thalweg_broker::config::exposure::Exposure;
-use thalweg_broker::{SchemaGate, Services};
+use thalweg_broker::{LinkedRegistry, SchemaGate, Services};
 use thalweg_console::LocalSchemas;
 use thalweg_coordinator::Coordinator;
 use thalweg_node_tls::Mode;
@@ -29,10 +30,12 @@ use self::gate::{Gate, Logins};
 use super::security::{self, HttpSecurity, HttpSettings, KEYSTORE};
 use crate::node::config::{NodeConfig, Role};
 
-/// Every node has one, for its console. It loads nothing before its first request.
+/// Every node has one, for its console and its links. It loads nothing before its first request.
 pub struct Schemas {
     pub registry: Registry,
     metadata: Metadata,
+    /// The broker has only a weak reference.
+    _for_links: Arc<dyn LinkedRegistry>,
 }
 
 /// The registry's port, bound before the broker recovers its logs.
@@ -106,7 +109,12 @@ impl Schemas {
             (None, None) => bail!("roles is empty; name broker, coordinator or both"),
         };
         let known = metadata.clone();
-        Ok(Schemas { registry: Registry::new(store, Arc::new(move || known.cluster_id())), metadata })
+        let registry = Registry::new(store, Arc::new(move || known.cluster_id()));
+        let for_links: Arc<dyn LinkedRegistry> = Arc::new(link::ForLinks(registry.clone()));
+        if let Some(services) = services {
+            services.link_schemas_with(Arc::downgrade(&for_links));
+        }
+        Ok(Schemas { registry, metadata, _for_links: for_links })
     }
 
     pub fn for_console(&self) -> LocalSchemas {
