@@ -1,5 +1,7 @@
 //! Offsets by time, and the two ends of a log.
 
+mod epochs;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use thalweg_model::{Offset, ProducerId, TopicPartition};
+use thalweg_model::{LeaderEpoch, Offset, ProducerId, TopicPartition};
 use thalweg_wire::batch::{BatchHeader, Batches, verify_crc};
 use thalweg_wire::records::{ControlRecord, Record, Records};
 
@@ -73,6 +73,13 @@ impl RecordSet {
     /// Where the set begins, inclusive: the consumer's position before it.
     pub fn first_offset(&self) -> Offset {
         self.from
+    }
+
+    /// The leader epoch of the set's last batch that begins below `end`.
+    #[doc(hidden)]
+    pub fn leader_epoch_below(&self, end: Offset) -> Option<LeaderEpoch> {
+        let headers = Batches::new(&self.data).map_while(std::result::Result::ok).map(|(header, _)| header);
+        headers.take_while(|header| header.base_offset < end).last().map(|header| header.leader_epoch)
     }
 
     /// Also returns the records of aborted transactions to a consumer that reads only committed ones.
