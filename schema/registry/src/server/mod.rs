@@ -46,8 +46,8 @@ struct Server {
     replica: Arc<Replica>,
     writer: Writer,
     parser: Parser,
-    /// The digests before and after normalization of the schemas in recent requests, so that a repeat needs no parsing.
-    digests: Cache<Digest, [Digest; 2]>,
+    /// The digests of the schemas in recent requests, so that a repeat needs no parsing.
+    digests: Cache<Digest, [Digest; 4]>,
     registrations: Turns,
     /// Separate, because a registration keeps its turn while it waits for the coordinators.
     checks: Turns,

@@ -32,9 +32,18 @@ pub(super) struct Draft {
     pub content: Arc<Content>,
     /// Before normalization.
     pub plain_digest: Digest,
+    /// Before and after normalization, of the same Protobuf file with every map written as `map<>`.
+    map_form_digests: [Digest; 2],
     schema: Schema,
     weight: usize,
     _memory: OwnedSemaphorePermit,
+}
+
+impl Draft {
+    /// Before and after normalization, and then those of the `map<>` form.
+    pub fn digests(&self) -> [Digest; 4] {
+        [self.plain_digest, self.content.digest, self.map_form_digests[0], self.map_form_digests[1]]
+    }
 }
 
 impl Parser {
@@ -72,11 +81,16 @@ impl Parser {
         self.run(weight, move || {
             let Definition { format, text, references } = definition;
             let mut schema = parse(format, &text, &sources)?;
-            let plain_digest = Content::digest_of(format, &references, &schema.identity());
-            let mut digest = plain_digest;
+            let digests_of = |schema: &Schema| {
+                let digest_of = |identity: Vec<u8>| Content::digest_of(format, &references, &identity);
+                let of_map_form = digest_of(schema.identity());
+                (schema.numbered_identity().map_or(of_map_form, digest_of), of_map_form)
+            };
+            let (plain_digest, of_map_form) = digests_of(&schema);
+            let (mut digest, mut map_form_digests) = (plain_digest, [of_map_form; 2]);
             if normalize {
                 schema = parse(format, &schema.normalized_text(), &sources)?;
-                digest = Content::digest_of(format, &references, &schema.identity());
+                (digest, map_form_digests[1]) = digests_of(&schema);
             }
             let text = schema.text();
             if text.len() > SCHEMA_BYTES_MAX {
@@ -84,7 +98,7 @@ impl Parser {
                 return Err(Error::invalid_schema(cause));
             }
             let content = Arc::new(Content::new(format, text, references, digest));
-            Ok(Arc::new(Draft { content, plain_digest, schema, weight, _memory: memory }))
+            Ok(Arc::new(Draft { content, plain_digest, map_form_digests, schema, weight, _memory: memory }))
         })
         .await
     }

@@ -5,13 +5,33 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{Cluster, numbered};
 
 #[tokio::test]
 async fn an_id_names_one_schema_forever_and_a_schema_has_one_id_at_a_time() {
     join_all((0..8).map(run)).await;
+}
+
+#[tokio::test]
+async fn a_text_that_numbers_messages_differently_gets_its_own_id_unless_that_stops_a_producer() {
+    let cluster = Cluster::new();
+    let node = &cluster.nodes[0];
+    let body = |map: &str| json!({"schemaType": "PROTOBUF", "schema": format!("syntax = 'proto3'; message E {{ {map} message A {{}} }}")});
+    let generated =
+        body("repeated MEntry m = 1; message MEntry { option map_entry = true; bool key = 1; bool value = 2; }");
+    for subject in ["open", "closed", "newer"] {
+        assert_eq!(node.register(subject, body("map<bool, bool> m = 1;")).await, Ok(1));
+    }
+    assert_eq!(node.send("POST subjects/open", generated.clone()).await.unwrap()["id"], 1);
+    assert_eq!(node.register("open", generated.clone()).await, Ok(2));
+    assert_eq!(node.send("POST subjects/open", generated.clone()).await.unwrap()["id"], 2);
+    node.set("mode/closed", "mode", "READONLY").await;
+    node.register("newer", body("map<bool, bool> m = 1; bool b = 2;")).await.unwrap();
+    for subject in ["closed", "newer"] {
+        assert_eq!(node.register(subject, generated.clone()).await, Ok(1));
+    }
 }
 
 async fn run(seed: u64) {

@@ -42,7 +42,7 @@ async fn try_register(call: &Call<'_>, subject: &str, definition: &Definition, w
     'parse: loop {
         let mut candidate = Candidate::new(call, subject, definition, wanted.id.is_some())?;
         let digests = candidate.digests().await?;
-        if let Some(found) = server.replica.read(|catalog| catalog.find(subject, &digests, wanted, false)) {
+        if let Some(found) = server.replica.read(|catalog| catalog.find_registered(subject, &digests, wanted)) {
             return Ok((found.id, found.version));
         }
         // A reference lets this subject's readers read the other version, and prevents its deletion.
@@ -126,7 +126,7 @@ pub(super) async fn check(call: &Call<'_>, subject: &str, version: Option<Versio
     let attempt = || async move {
         let draft = Candidate::new(call, subject, definition, false)?.draft().await?;
         let _turn = server.checks.take(subject).await;
-        let digests = [draft.plain_digest, draft.content.digest];
+        let digests = draft.digests();
         let comparisons = server.replica.read(|catalog| match version {
             None if catalog.find(subject, &digests, Wanted::default(), false).is_some() => Ok(Vec::new()),
             None => catalog.comparisons(subject, None),
@@ -194,8 +194,8 @@ impl<'a> Candidate<'a> {
         })
     }
 
-    /// Before and after normalization. A version with either digest has this schema.
-    async fn digests(&mut self) -> Result<[Digest; 2]> {
+    /// See [`Draft::digests`]. A version with any of them has this schema.
+    async fn digests(&mut self) -> Result<[Digest; 4]> {
         let (server, Definition { format, text, .. }) = (self.call.server, self.definition);
         let stored = server.replica.read(|catalog| {
             let newest = catalog.live_versions(self.subject).take(TEXTS_COMPARED_MAX);
@@ -205,7 +205,7 @@ impl<'a> Candidate<'a> {
             same.map(|content| content.digest)
         });
         if let Some(digest) = stored {
-            return Ok([digest; 2]);
+            return Ok([digest; 4]);
         }
         let mut inputs = vec![u8::from(self.normalize)];
         inputs.extend(self.referenced.iter().flat_map(|(_, digest)| digest));
@@ -215,7 +215,7 @@ impl<'a> Candidate<'a> {
             return Ok(digests);
         }
         let draft = self.draft().await?;
-        let digests = [draft.plain_digest, draft.content.digest];
+        let digests = draft.digests();
         server.digests.insert(key, digests, 1);
         Ok(digests)
     }

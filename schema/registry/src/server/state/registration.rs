@@ -55,6 +55,16 @@ impl Catalog {
         })
     }
 
+    /// The version that answers a registration. The last two digests are those of a Protobuf file's `map<>` form, which
+    /// numbers nested messages differently. It answers only where a further version is impossible or would hide a newer one.
+    pub fn find_registered(&self, subject: &str, digests: &[Digest; 4], wanted: Wanted) -> Option<Versioned> {
+        let can_be_followed = |found: &Versioned| {
+            self.mode(subject) == Mode::ReadWrite && self.live_versions(subject).next() == Some(*found)
+        };
+        self.find(subject, &digests[..2], wanted, false)
+            .or_else(|| self.find(subject, &digests[2..], wanted, false).filter(|found| !can_be_followed(found)))
+    }
+
     /// What the subject's level demands of a new schema, newest version first. `only` replaces the level's choice of versions.
     pub fn comparisons(&self, subject: &str, only: Option<Versioned>) -> Result<Vec<Comparison>> {
         let level = self.level(subject);
