@@ -68,6 +68,20 @@ schemaRegistry:
   # Serve it on port 8081 of the bootstrap Service. It needs TLS and a login with security.secretName.
   enabled: false
 
+# Topics that are kept as Iceberg tables, each by a Deployment RELEASE-export-NAME.
+exports: {}
+#  orders:
+#    topic: orders
+#    table: kafka.orders
+#    catalog: https://catalog.example.com
+#    # Further flags of `thalweg export`. --decode needs schemaRegistry.enabled or --schema-registry.
+#    args: [--decode, --interval=1m]
+#    # A Secret whose keys become variables, such as THALWEG_CATALOG_TOKEN and AWS_ACCESS_KEY_ID.
+#    # With security.secretName, it also needs THALWEG_SASL_USER and THALWEG_SASL_PASSWORD.
+#    secretName: lake
+#    serviceAccountName: ""
+#    resources: {requests: {cpu: 250m, memory: 512Mi}}
+
 security:
   # A Secret with ca.pem, ca.key, admin.password and metrics.pem from `thalweg security init`. It turns on node certificates,
   # SASL_SSL, ACLs and HTTPS. Empty: no authentication.

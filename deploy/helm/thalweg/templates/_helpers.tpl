@@ -9,6 +9,10 @@
 {{ dict "app.kubernetes.io/name" "thalweg-scale-down" "app.kubernetes.io/instance" .Release.Name | toJson }}
 {{- end }}
 
+{{- define "thalweg.exportLabels" -}}
+{{ dict "app.kubernetes.io/name" "thalweg-export" "app.kubernetes.io/instance" .Release.Name | toJson }}
+{{- end }}
+
 {{- define "thalweg.nodeCount" -}}
 {{ add .Values.replicas (.Values.brokers | default 0) }}
 {{- end }}
@@ -138,7 +142,7 @@ properties.listener.security.protocol.map = "{{ $protocol }}:{{ $protocol }},EXT
 {{- end }}
 {{- end }}
 
-{{- /* The fields that the nodes' pods and the scale-down pod share. */}}
+{{- /* The fields that all pods share. */}}
 {{- define "thalweg.podFields" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false

@@ -13,6 +13,10 @@ spec:
         - podSelector: {matchLabels: {{ include "thalweg.labels" . }}}
         - podSelector: {matchLabels: {{ include "thalweg.scaleDownLabels" . }}}
       ports: [{port: 9092}, {port: 9093}]
+    {{- if .Values.exports }}
+    - from: [{podSelector: {matchLabels: {{ include "thalweg.exportLabels" . }}}}]
+      ports: [{port: 9092}, {port: 8081}]
+    {{- end }}
     {{- if (.Values.external).enabled }}
     - ports: [{port: 9094}]
     {{- end }}
