@@ -82,6 +82,8 @@ struct Inner {
     slots: Mutex<Slots>,
     /// Used in place of the advertised addresses.
     broker_addresses: Mutex<BTreeMap<NodeId, String>>,
+    /// Empty: none.
+    rack: Mutex<String>,
     next_owner: AtomicU64,
 }
 
@@ -117,6 +119,7 @@ impl Client {
                 last_asked: Mutex::default(),
                 slots: Mutex::default(),
                 broker_addresses: Mutex::default(),
+                rack: Mutex::default(),
                 next_owner: AtomicU64::new(0),
             }),
         };
@@ -135,6 +138,17 @@ impl Client {
     /// Reaches a broker at `address` (`host:port`), whatever it advertises.
     pub fn set_broker_address(&self, node: NodeId, address: String) {
         self.inner.broker_addresses.lock().unwrap_or_else(PoisonError::into_inner).insert(node, address);
+    }
+
+    /// Sets `client.rack`. Consumers then read from the replica that the leader chooses for this rack, and from the leader while
+    /// that replica fails (KIP-392). An empty name stands for no rack.
+    #[doc(hidden)]
+    pub fn set_rack(&self, rack: &str) {
+        *self.inner.rack.lock().unwrap_or_else(PoisonError::into_inner) = rack.to_owned();
+    }
+
+    pub(crate) fn rack(&self) -> String {
+        self.inner.rack.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// A name for a new producer or consumer.

@@ -11,6 +11,7 @@ use thalweg_wire::messages::{FetchRequest, FetchResponse};
 use super::ConsumerConfig;
 use super::positions::ToFetch;
 use super::records::{Fetched, next_offset};
+use super::route::RouteEvent;
 use crate::client::{Client, Lane, OwnerId};
 use crate::error::{ClientError, Result};
 
@@ -19,6 +20,10 @@ use crate::error::{ClientError, Result};
 pub(crate) enum FetchResult {
     /// Possibly nothing: then `next` equals `from`.
     Data(Fetched),
+    /// The leader names the replica to read from.
+    Redirected(NodeId),
+    /// Only the leader's errors count: a follower's log may start later or end earlier.
+    FollowerFailed(RouteEvent, ClientError),
     OutOfRange,
     /// Another try may work, after fresh metadata.
     Retry(ClientError),
@@ -36,11 +41,14 @@ pub(crate) async fn fetch(
     match ask(client, config, owner, node, &wanted).await {
         Ok((answer, ids)) => results(wanted, answer, &ids),
         Err(error) => {
-            let result = |error: &ClientError| match error.is_retriable() {
+            let result = |want: &ToFetch| match error.is_retriable() {
+                _ if want.is_from_follower => {
+                    FetchResult::FollowerFailed(RouteEvent::FollowerUnreachable, error.clone())
+                }
                 true => FetchResult::Retry(error.clone()),
                 false => FetchResult::Failed(error.clone()),
             };
-            wanted.into_iter().map(|wanted| (wanted, result(&error))).collect()
+            wanted.iter().map(|want| (want.clone(), result(want))).collect()
         }
     }
 }
@@ -86,6 +94,7 @@ async fn ask(
                 partitions,
             })
             .collect(),
+        rack_id: if wanted.iter().any(|want| want.hides_rack) { String::new() } else { client.rack() },
         ..FetchRequest::default()
     };
     let answer = connection.submit(&request, version, config.fetch_wait).await?.wait().await?;
@@ -109,11 +118,15 @@ fn results(
         let key = (want.tp.topic.as_str().to_owned(), want.tp.partition.0);
         match found.get(&key) {
             Some(partition) => result(want, partition),
-            None => FetchResult::Retry(ClientError::from_code(
-                ErrorCode::UnknownTopicOrPartition as i16,
-                want.tp.to_string(),
-                Some("the broker's answer does not name it".to_owned()),
-            )),
+            None => {
+                let detail = Some("the broker's answer does not name it".to_owned());
+                let error =
+                    ClientError::from_code(ErrorCode::UnknownTopicOrPartition as i16, want.tp.to_string(), detail);
+                match want.is_from_follower {
+                    true => FetchResult::FollowerFailed(RouteEvent::FollowerRefused, error),
+                    false => FetchResult::Retry(error),
+                }
+            }
         }
     };
     wanted
@@ -129,6 +142,7 @@ fn result(want: &ToFetch, partition: &PartitionData) -> FetchResult {
     let error = || ClientError::from_code(partition.error_code, want.tp.to_string(), None);
     match ErrorCode::from_code(partition.error_code) {
         Some(ErrorCode::None) => {}
+        _ if want.is_from_follower => return FetchResult::FollowerFailed(RouteEvent::FollowerRefused, error()),
         Some(ErrorCode::OffsetOutOfRange) => return FetchResult::OutOfRange,
         // Bytes on the broker's disk: another try reads the same, so the application must know.
         Some(ErrorCode::CorruptMessage) => return FetchResult::Failed(error()),
@@ -137,6 +151,9 @@ fn result(want: &ToFetch, partition: &PartitionData) -> FetchResult {
         Some(_) | None => return FetchResult::Failed(error()),
     }
     let data = partition.records.clone().unwrap_or_default();
+    if data.is_empty() && partition.preferred_read_replica >= 0 {
+        return FetchResult::Redirected(NodeId(partition.preferred_read_replica));
+    }
     let next = next_offset(&data).filter(|next| *next > want.offset).unwrap_or(want.offset);
     let aborted = partition.aborted_transactions.iter().flatten();
     FetchResult::Data(Fetched {

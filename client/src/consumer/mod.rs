@@ -14,6 +14,7 @@ mod prefetch;
 pub mod protocol;
 mod reconcile;
 pub(crate) mod records;
+mod route;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -77,7 +78,7 @@ impl Consumer {
     ///
     /// # Errors
     /// Also if a setting of the classic protocol is given for the other one.
-    pub fn with_protocol(client: &Client, config: ConsumerConfig, protocol: GroupProtocol) -> Result<Consumer> {
+    pub fn with_protocol(client: &Client, config: ConsumerConfig, mut protocol: GroupProtocol) -> Result<Consumer> {
         let invalid = |what: &str, remedy: &str| {
             Err(ClientError::InvalidUse { what: what.to_owned(), remedy: remedy.to_owned() })
         };
@@ -93,6 +94,9 @@ impl Consumer {
         }
         if config.assignors.is_empty() {
             return invalid("a group member needs an assignor", "leave assignors at its default");
+        }
+        if let GroupProtocol::Consumer { rack: rack @ None, .. } = &mut protocol {
+            *rack = Some(client.rack()).filter(|rack| !rack.is_empty());
         }
         let (fetched_sender, fetched) = mpsc::unbounded_channel();
         let owner = client.new_owner();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset, TopicPartition};
 
+use super::route::{Route, RouteEvent};
 use crate::offsets::OffsetSpec;
 
 /// The partitions that a consumer reads.
@@ -41,6 +42,7 @@ struct Partition {
     buffered_bytes: usize,
     retry_at: Option<MonoTime>,
     high_watermark: Option<Offset>,
+    route: Route,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,13 +59,15 @@ pub(crate) struct ToFetch {
     pub(crate) life: u64,
     pub(crate) offset: Offset,
     pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) is_from_follower: bool,
+    pub(crate) hides_rack: bool,
 }
 
 /// What can be fetched now.
 #[derive(Debug, Default)]
 pub(crate) struct Fetchable {
-    pub(crate) by_leader: BTreeMap<NodeId, Vec<ToFetch>>,
-    /// Leaders of partitions that have enough buffered: soon they are fetchable too, so a fetch of the others must
+    pub(crate) by_broker: BTreeMap<NodeId, Vec<ToFetch>>,
+    /// Brokers of partitions that have enough buffered: soon they are fetchable too, so a fetch of the others must
     /// not wait at the broker for data that may never come.
     pub(crate) hurried: BTreeSet<NodeId>,
     /// Some partition has no known leader.
@@ -97,7 +101,7 @@ impl Positions {
         let fresh = self.new_partition(start);
         match self.partitions.get_mut(tp) {
             Some(partition) => {
-                *partition = Partition { is_paused: partition.is_paused, ..fresh };
+                *partition = Partition { is_paused: partition.is_paused, route: partition.route, ..fresh };
                 true
             }
             None => false,
@@ -144,7 +148,7 @@ impl Positions {
         self.due(now).filter_map(|(tp, partition)| Some((tp.clone(), spec(partition)?))).collect()
     }
 
-    /// Partitions to fetch from each leader: known position, not paused, none under way, little buffered.
+    /// Partitions to fetch from each broker: known position, not paused, none under way, little buffered.
     pub(crate) fn fetchable(
         &self,
         now: MonoTime,
@@ -157,18 +161,23 @@ impl Positions {
             if partition.is_paused || partition.is_in_flight {
                 continue;
             }
-            match leader_of(tp) {
-                Some((node, _)) if partition.buffered_bytes >= buffer_max => {
-                    fetchable.hurried.insert(node);
-                }
-                Some((node, leader_epoch)) => fetchable.by_leader.entry(node).or_default().push(ToFetch {
-                    tp: tp.clone(),
-                    life: partition.life,
-                    offset: fetch_offset,
-                    leader_epoch,
-                }),
-                None => fetchable.leader_unknown = true,
+            let Some((leader, leader_epoch)) = leader_of(tp) else {
+                fetchable.leader_unknown = true;
+                continue;
+            };
+            let node = partition.route.follower(leader_epoch).unwrap_or(leader);
+            if partition.buffered_bytes >= buffer_max {
+                fetchable.hurried.insert(node);
+                continue;
             }
+            fetchable.by_broker.entry(node).or_default().push(ToFetch {
+                tp: tp.clone(),
+                life: partition.life,
+                offset: fetch_offset,
+                leader_epoch,
+                is_from_follower: node != leader,
+                hides_rack: partition.route.hides_rack(),
+            });
         }
         fetchable
     }
@@ -176,6 +185,12 @@ impl Positions {
     pub(crate) fn set_in_flight(&mut self, tp: &TopicPartition, life: u64, is_in_flight: bool) {
         if let Some(partition) = self.living(tp, life) {
             partition.is_in_flight = is_in_flight;
+        }
+    }
+
+    pub(crate) fn reroute(&mut self, fetch: &ToFetch, event: RouteEvent, now: MonoTime) {
+        if let Some(partition) = self.living(&fetch.tp, fetch.life) {
+            partition.route = partition.route.after(event, now);
         }
     }
 
@@ -268,6 +283,7 @@ impl Positions {
             buffered_bytes: 0,
             retry_at: None,
             high_watermark: None,
+            route: Route::Leader,
         }
     }
 }
@@ -294,7 +310,7 @@ mod tests {
 
     fn to_fetch(positions: &Positions) -> Vec<ToFetch> {
         let fetchable = positions.fetchable(MonoTime::ZERO, 100, |_| Some((NodeId(1), LeaderEpoch(0))));
-        fetchable.by_leader.into_values().flatten().collect()
+        fetchable.by_broker.into_values().flatten().collect()
     }
 
     #[test]
@@ -361,7 +377,7 @@ mod tests {
         positions.on_fetched(&tp(), full.life, Some(Offset(9)), 100, Offset(20));
         let fetchable = positions.fetchable(MonoTime::ZERO, 100, leader);
         assert_eq!(fetchable.hurried, [NodeId(1)].into());
-        assert_eq!(fetchable.by_leader[&NodeId(1)].iter().map(|want| &want.tp).collect::<Vec<_>>(), [&other]);
+        assert_eq!(fetchable.by_broker[&NodeId(1)].iter().map(|want| &want.tp).collect::<Vec<_>>(), [&other]);
     }
 
     #[test]
@@ -373,6 +389,6 @@ mod tests {
         assert_eq!(to_fetch(&positions), []);
         assert_eq!(positions.next_retry(MonoTime::ZERO), Some(Duration::from_millis(10)));
         let later = positions.fetchable(MonoTime::ZERO.plus_ms(10), 100, |_| Some((NodeId(1), LeaderEpoch(0))));
-        assert_eq!(later.by_leader.len(), 1);
+        assert_eq!(later.by_broker.len(), 1);
     }
 }

@@ -8,6 +8,7 @@ use tracing::{debug, warn};
 
 use super::fetcher::{self, FetchResult};
 use super::positions::{Start, ToFetch};
+use super::route::RouteEvent;
 use super::{Consumer, RETRY_PAUSE, RecordSet};
 use crate::error::{ClientError, Result};
 use crate::offsets::OffsetSpec;
@@ -19,13 +20,13 @@ pub(super) struct FetchDone {
 }
 
 impl Consumer {
-    /// Sends a fetch to every broker that has none under way and leads something to read.
+    /// Sends a fetch to every broker that has none under way and serves something to read.
     pub(super) fn start_fetches(&mut self) {
         let metadata = self.client.metadata();
         let buffer_max = usize::try_from(self.config.partition_bytes_max).unwrap_or(0);
         let fetchable =
             self.positions.fetchable(self.now(), buffer_max, |tp| metadata.leader(tp.topic.as_str(), tp.partition.0));
-        for (node, wanted) in fetchable.by_leader {
+        for (node, wanted) in fetchable.by_broker {
             if !self.fetching.insert(node) {
                 continue;
             }
@@ -39,7 +40,9 @@ impl Consumer {
             }
             self.fetches.spawn(async move {
                 let results = fetcher::fetch(&client, &config, owner, node, wanted).await;
-                let is_stale = results.iter().any(|(_, result)| matches!(result, FetchResult::Retry(_)));
+                let is_stale = results
+                    .iter()
+                    .any(|(_, result)| matches!(result, FetchResult::Retry(_) | FetchResult::FollowerFailed(..)));
                 if is_stale && let Err(error) = client.refresh_metadata().await {
                     debug!(%error, "no fresh metadata");
                 }
@@ -75,17 +78,34 @@ impl Consumer {
 
     pub(super) fn take_up(&mut self, done: FetchDone) -> Result<()> {
         self.fetching.remove(&done.node);
-        let retry_at = self.now().plus(RETRY_PAUSE);
+        let now = self.now();
+        let retry_at = now.plus(RETRY_PAUSE);
         let mut first_error = None;
         for (want, result) in done.results {
             match result {
                 FetchResult::Data(fetched) => {
                     let next = (fetched.next > fetched.from).then_some(fetched.next);
+                    let event = if next.is_some() { RouteEvent::Records } else { RouteEvent::Empty };
+                    self.positions.reroute(&want, event, now);
                     let bytes = fetched.data.len();
                     let waited = self.positions.on_fetched(&want.tp, want.life, next, bytes, fetched.high_watermark);
                     if waited && next.is_some() {
                         self.ready.push_back(fetched);
                     }
+                }
+                // A follower that is out of sync sends us back, and its leader may not know that yet.
+                FetchResult::Redirected(node) if want.is_from_follower || node == done.node => {
+                    self.positions.reroute(&want, RouteEvent::FollowerRefused, now);
+                    self.positions.on_fetch_failed(&want.tp, want.life, retry_at);
+                }
+                FetchResult::Redirected(node) => {
+                    self.positions.reroute(&want, RouteEvent::Redirected(node, want.leader_epoch), now);
+                    self.positions.set_in_flight(&want.tp, want.life, false);
+                }
+                FetchResult::FollowerFailed(event, error) => {
+                    debug!(tp = %want.tp, %error, "the follower failed, reading from the leader");
+                    self.positions.reroute(&want, event, now);
+                    self.positions.on_fetch_failed(&want.tp, want.life, retry_at);
                 }
                 FetchResult::OutOfRange => {
                     if let Err(error) = self.reset(&want) {

@@ -69,7 +69,7 @@ impl Connection {
     /// Lists the settings of --command-config that neither the verb nor the connection takes.
     pub fn note_unused(&self) {
         let mut file = self.command_config.clone().unwrap_or_default();
-        for key in ["request.timeout.ms", "client.id"] {
+        for key in ["request.timeout.ms", "client.id", "client.rack"] {
             let _ = file.take(key, |_| Ok(()));
         }
         file.note_unused();
@@ -85,6 +85,7 @@ impl Connection {
         let mut config = ClientConfig::new(&addresses).request_timeout(timeout);
         config.client_id = file.take("client.id", |id| Ok(id.to_owned()))?.unwrap_or(config.client_id);
         config.connect_timeout = config.connect_timeout.min(timeout);
+        let rack = file.take("client.rack", |rack| Ok(rack.to_owned()))?.or_else(|| variable("THALWEG_CLIENT_RACK"));
         let started = Instant::now();
         match Client::connect_secure(config, self.security(&target)?).await {
             Err(ref error @ ClientError::Unreachable { ref addresses, ref cause }) => {
@@ -100,7 +101,7 @@ impl Connection {
             Err(error @ ClientError::Disconnected { .. }) => {
                 Err(Failure::failed(format!("{error}; if this listener needs a login, give --sasl-user")))
             }
-            result => Ok(result?),
+            result => Ok(result.inspect(|client| client.set_rack(&rack.unwrap_or_default()))?),
         }
     }
 
