@@ -6,6 +6,7 @@ use std::path::Path;
 use thalweg_security::Secret;
 use thalweg_security::oauth::TokenSource;
 use thalweg_security::sasl::SaslMechanism;
+use thalweg_security::stores::ClientStores;
 use thalweg_security::tls::{self, Identity};
 use tokio_rustls::TlsConnector;
 
@@ -40,19 +41,21 @@ impl Security {
     /// Uses TLS. A broker's certificate must name its host and be signed by a CA in the PEM file `ca`, or without one by a CA
     /// of the system. `identity` is the client's own certificate. The files are read once, here.
     ///
+    /// With `ca`, Java's rules apply: the broker's certificate may be in that file itself, and may name its host in the CN.
+    ///
     /// # Errors
     /// [`ClientError::InvalidUse`]: a file is missing or not PEM, the key does not match, or the certificate has expired.
     pub fn tls(self, ca: Option<&Path>, identity: Option<&Identity>) -> Result<Security> {
         Ok(Security { tls: Some(tls::client_config(ca, identity).map_err(invalid_tls)?.into()), ..self })
     }
 
-    /// As [`Security::tls`], from PEM text. `identity` holds the certificates and the key.
+    /// As [`Security::tls`], with passwords, PEM text or without the check of host names.
     ///
     /// # Errors
     /// As [`Security::tls`].
     #[doc(hidden)]
-    pub fn tls_from_pem(self, ca: Option<&str>, identity: Option<&str>) -> Result<Security> {
-        Ok(Security { tls: Some(tls::client_config_from_pem(ca, identity).map_err(invalid_tls)?.into()), ..self })
+    pub fn tls_from_stores(self, stores: &ClientStores) -> Result<Security> {
+        Ok(Security { tls: Some(stores.config().map_err(invalid_tls)?.into()), ..self })
     }
 
     /// Logs in on every connection, and again before a session expires (KIP-368). Apache Kafka must be 2.2 or newer.

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use p521::ecdsa::signature::hazmat::PrehashVerifier;
 use ring::digest::{self, SHA256, SHA384, SHA512};
+use ring::signature::{RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, UnparsedPublicKey};
 use rustls::SignatureScheme;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, alg_id};
@@ -14,7 +15,11 @@ use x509_parser::public_key::PublicKey;
 use crate::chain::Certificate;
 use crate::der::{CertificateParts, SEQUENCE, take_tagged};
 
-type Algorithm = &'static dyn SignatureVerificationAlgorithm;
+pub(crate) type Algorithm = &'static dyn SignatureVerificationAlgorithm;
+
+/// Not among the [`supported`]. It is accepted only in the chain of a server, from a CA that the user named.
+#[derive(Debug)]
+pub(crate) struct RsaSha1;
 
 #[derive(Debug)]
 struct Ecdsa {
@@ -62,6 +67,22 @@ impl SignatureVerificationAlgorithm for Ecdsa {
     }
 }
 
+impl SignatureVerificationAlgorithm for RsaSha1 {
+    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let key = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, key);
+        key.verify(message, signature).map_err(|_| InvalidSignature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        alg_id::RSA_ENCRYPTION
+    }
+
+    /// 1.2.840.113549.1.1.5, with NULL parameters.
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        AlgorithmIdentifier::from_slice(b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x05\x05\x00")
+    }
+}
+
 pub(crate) fn supported() -> WebPkiSupportedAlgorithms {
     // rustls wants static lists, so they are leaked once.
     static SUPPORTED: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
@@ -94,9 +115,9 @@ pub(crate) fn public_point(algorithm: &[u8], secret: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The name of the algorithm that signed `certificate`, if it cannot be verified.
-pub(crate) fn unsupported_signature(certificate: &Certificate) -> Option<String> {
+pub(crate) fn unsupported_signature(certificate: &Certificate, accepted: &[Algorithm]) -> Option<String> {
     let id = CertificateParts::of(&certificate.der)?.signature_algorithm;
-    if supported().all.iter().any(|algorithm| algorithm.signature_alg_id().as_ref() == id) {
+    if accepted.iter().any(|algorithm| algorithm.signature_alg_id().as_ref() == id) {
         return None;
     }
     let (_, parsed) = x509_parser::parse_x509_certificate(&certificate.der).ok()?;

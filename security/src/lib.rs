@@ -14,7 +14,11 @@ pub mod principal_rules;
 pub mod sasl;
 pub mod scram;
 mod secret;
+mod server_verifier;
+#[doc(hidden)]
+pub mod stores;
 pub mod subject;
 pub mod tls;
+mod trust_store;
 
 pub use secret::Secret;

@@ -9,11 +9,13 @@ use rustls::pki_types::PrivateKeyDer;
 
 use crate::chain::Certificate;
 
-/// The certificates and unencrypted private keys of a file, in its order.
+/// The certificates and private keys of a file, in its order.
 #[derive(Default)]
 pub(crate) struct Contents {
     pub certificates: Vec<Certificate>,
     pub keys: Vec<PrivateKeyDer<'static>>,
+    /// `EncryptedPrivateKeyInfo`, DER.
+    pub encrypted_keys: Vec<Vec<u8>>,
 }
 
 struct Section<'a> {
@@ -83,6 +85,7 @@ impl Contents {
             // An encrypted key in OpenSSL's older format.
             _ if section.body.starts_with("Proc-Type:") => {}
             "PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs8(der()?.into())),
+            "ENCRYPTED PRIVATE KEY" => self.encrypted_keys.extend(der().ok()),
             "RSA PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs1(der()?.into())),
             "EC PRIVATE KEY" => self.keys.push(PrivateKeyDer::Sec1(der()?.into())),
             _ => {}

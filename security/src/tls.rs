@@ -17,6 +17,7 @@ use crate::chain::{self, Certificate};
 use crate::client_verifier::ClientVerifier;
 use crate::key_store::{KeyEntry, KeyError};
 use crate::pem::{self, Contents};
+use crate::stores::{ClientStores, Store};
 use crate::subject::now;
 
 /// A certificate with its issuers, in any order, and its unencrypted private key. Both may be in one file.
@@ -143,12 +144,18 @@ impl Served {
     }
 }
 
-/// Verifies servers against `ca`, or without it against the system's CAs.
+/// Verifies servers against `ca` by Java's rules, or without it strictly against the system's CAs.
 ///
 /// # Errors
 /// As [`ServerFiles::load`].
 pub fn client_config(ca: Option<&Path>, identity: Option<&Identity>) -> Result<Arc<ClientConfig>, TlsError> {
-    Ok(client_config_of(ca.map_or_else(system_roots, roots)?, identity.map(Identity::load).transpose()?))
+    let stores = ClientStores {
+        trust: ca.map(|path| Store::File(path.to_owned())),
+        certificate: identity.map(|files| Store::File(files.certificate.clone())),
+        key: identity.map(|files| Store::File(files.key.clone())),
+        ..ClientStores::default()
+    };
+    stores.config()
 }
 
 /// As [`client_config`], from PEM text. `identity` holds the certificates and the key.
@@ -157,16 +164,7 @@ pub fn client_config(ca: Option<&Path>, identity: Option<&Identity>) -> Result<A
 /// As [`ServerFiles::load`].
 #[doc(hidden)]
 pub fn client_config_from_pem(ca: Option<&str>, identity: Option<&str>) -> Result<Arc<ClientConfig>, TlsError> {
-    let parse = |name, text: &str| Contents::parse(text.as_bytes()).map_err(|cause| invalid(name, cause));
-    let (trust_store, key_store) = (Path::new("the trust store"), Path::new("the key store"));
-    let roots =
-        ca.map_or_else(system_roots, |text| root_store(trust_store, &parse(trust_store, text)?.certificates))?;
-    let entry = identity.map(|text| {
-        let contents = parse(key_store, text)?;
-        let entry = KeyEntry::find(&contents.certificates, &contents.keys, now());
-        check_dates(key_store, entry.map_err(|cause| invalid(key_store, cause))?)
-    });
-    Ok(client_config_of(roots, entry.transpose()?))
+    ClientStores::from_pem(ca, identity, false).config()
 }
 
 /// The certificates and unencrypted keys of a PEM file, without its other text.
@@ -175,7 +173,7 @@ pub fn client_config_from_pem(ca: Option<&str>, identity: Option<&str>) -> Resul
 /// The file is missing or malformed.
 #[doc(hidden)]
 pub fn read_pem(path: &Path) -> Result<String, TlsError> {
-    let Contents { certificates, keys } = contents(path)?;
+    let Contents { certificates, keys, .. } = contents(path)?;
     let keys = keys.iter().map(|key| match key {
         PrivateKeyDer::Pkcs1(_) => pem::encode("RSA PRIVATE KEY", key.secret_der()),
         PrivateKeyDer::Sec1(_) => pem::encode("EC PRIVATE KEY", key.secret_der()),
@@ -184,18 +182,15 @@ pub fn read_pem(path: &Path) -> Result<String, TlsError> {
     Ok(certificates.iter().map(|one| pem::encode("CERTIFICATE", &one.der)).chain(keys).collect())
 }
 
-pub(crate) fn client_config_of(roots: RootCertStore, identity: Option<KeyEntry>) -> Arc<ClientConfig> {
+pub(crate) fn client_config_of(roots: RootCertStore) -> Arc<ClientConfig> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")
         .with_root_certificates(roots);
-    Arc::new(match identity {
-        Some(entry) => builder.with_client_cert_resolver(resolver(&entry)),
-        None => builder.with_no_client_auth(),
-    })
+    Arc::new(builder.with_no_client_auth())
 }
 
-fn check_dates(path: &Path, entry: KeyEntry) -> Result<KeyEntry, TlsError> {
+pub(crate) fn check_dates(path: &Path, entry: KeyEntry) -> Result<KeyEntry, TlsError> {
     let now = now();
     if now > entry.chain[0].not_after {
         return Err(invalid(path, "the certificate has expired; renew it"));
@@ -221,15 +216,11 @@ impl Identity {
     }
 }
 
-fn resolver(entry: &KeyEntry) -> Arc<SingleCertAndKey> {
+pub(crate) fn resolver(entry: &KeyEntry) -> Arc<SingleCertAndKey> {
     Arc::new(entry.certified_key().into())
 }
 
-fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
-    root_store(path, &parsed_certificates(path)?)
-}
-
-fn root_store(path: &Path, certificates: &[Certificate]) -> Result<RootCertStore, TlsError> {
+pub(crate) fn root_store(path: &Path, certificates: &[Certificate]) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates {
         roots.add(certificate.der.clone()).map_err(|_| invalid(path, "a CA certificate in it is malformed"))?;
@@ -237,7 +228,7 @@ fn root_store(path: &Path, certificates: &[Certificate]) -> Result<RootCertStore
     Ok(roots)
 }
 
-fn system_roots() -> Result<RootCertStore, TlsError> {
+pub(crate) fn system_roots() -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if roots.is_empty() {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use thalweg_client::{Client, ClientConfig, ClientError, OAuthEndpoint, SaslMechanism, Security, TokenSource};
 use thalweg_proto::v1;
+use thalweg_security::stores::ClientStores;
 use thalweg_wire::link::LinkLogin;
 
 /// Does not check which cluster answers.
@@ -41,8 +42,11 @@ pub(crate) fn check_cluster_id(link: &v1::LinkRecord, found: Option<&str>) -> Re
 fn security(login: &LinkLogin) -> Result<Security, String> {
     let mut security = Security::default();
     if login.uses_tls {
-        let with_tls = security.tls_from_pem(login.ca_pem.as_deref(), login.identity_pem.as_deref());
-        security = with_tls.map_err(|error| error.to_string())?;
+        let stores = ClientStores {
+            cipher_suites: login.cipher_suites.clone(),
+            ..ClientStores::from_pem(login.ca_pem.as_deref(), login.identity_pem.as_deref(), login.accepts_any_name)
+        };
+        security = security.tls_from_stores(&stores).map_err(|error| error.to_string())?;
     }
     let Some(mechanism) = &login.mechanism else { return Ok(security) };
     let Some(url) = &login.token_url else {

@@ -107,7 +107,7 @@ impl Endpoint {
             None => Vec::new(),
         });
         let mut builder = Client::builder()
-            .tls_backend_preconfigured(Arc::unwrap_or_clone(tls::client_config_of(roots, None)))
+            .tls_backend_preconfigured(Arc::unwrap_or_clone(tls::client_config_of(roots)))
             // Some firewalls refuse a request without it.
             .user_agent(concat!("thalweg/", env!("CARGO_PKG_VERSION")))
             .redirect(redirect::Policy::none())

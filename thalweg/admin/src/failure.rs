@@ -49,7 +49,7 @@ impl Failure {
             Some(ConnectionFault::UnknownHost) => "check the name's spelling, or use an IP address",
             Some(ConnectionFault::NoAnswer) => "check that the machine is up and that no firewall blocks this port",
             Some(ConnectionFault::Certificate(CertificateFault::OfAuthority)) => {
-                "the broker presents a CA's certificate; give it one with basicConstraints=CA:FALSE"
+                "the broker's certificate is self-made; name it, or its CA, with --tls-ca"
             }
             Some(ConnectionFault::Certificate(CertificateFault::OtherName)) => {
                 "use one of these names, or restart that node with --set node.tls.hosts=NAME if the cluster \

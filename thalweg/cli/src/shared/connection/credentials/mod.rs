@@ -1,6 +1,7 @@
 //! The TLS and SASL settings of a verb, from flags, the environment and a profile.
 
 pub mod properties;
+pub mod tls_settings;
 
 use std::path::{Path, PathBuf};
 
@@ -13,9 +14,11 @@ use thalweg_common::password_file::{outer_spaces_warning, password_in};
 use thalweg_common::text::shell_word;
 use thalweg_schema_registry::client::Options;
 use thalweg_security::Secret;
-use thalweg_security::tls::{client_config, read_pem};
+use thalweg_security::stores::ClientStores;
+use thalweg_security::tls::TlsError;
 use thalweg_wire::link::LinkLogin;
 
+use self::tls_settings::{TlsFiles, TlsSettings};
 use super::variable;
 use crate::shared::output::note;
 
@@ -61,6 +64,9 @@ pub struct Credentials {
         skip_serializing_if = "Option::is_none"
     )]
     sasl_password: Option<Secret>,
+    #[arg(skip)]
+    #[serde(skip_serializing_if = "TlsSettings::is_empty")]
+    tls_settings: Box<TlsSettings>,
 }
 
 impl Credentials {
@@ -85,6 +91,7 @@ impl Credentials {
             oauth_token_url: variable("THALWEG_OAUTH_TOKEN_URL"),
             oauth_scope: variable("THALWEG_OAUTH_SCOPE"),
             sasl_password: variable("THALWEG_SASL_PASSWORD").map(Secret::new),
+            tls_settings: Box::default(),
         })
     }
 
@@ -102,10 +109,10 @@ impl Credentials {
 
     /// For messages. Only the broker knows the name that it gives a token or a certificate.
     pub fn principal(&self) -> String {
-        match (&self.sasl_user, &self.tls_cert) {
+        match (&self.sasl_user, self.stores().certificate) {
             _ if self.uses_oauth() => "the token's principal".to_owned(),
             (Some(user), _) => format!("User:{user}"),
-            (None, Some(path)) => format!("the principal of {}", path.display()),
+            (None, Some(store)) => format!("the principal of {}", store.name().display()),
             (None, None) => "User:ANONYMOUS".to_owned(),
         }
     }
@@ -113,14 +120,21 @@ impl Credentials {
     /// Fills the gaps from `fallback`, but never with another user's password or another certificate's key.
     pub fn or(self, mut fallback: Credentials) -> Credentials {
         if self.replaces_login_of(&fallback) {
-            let Credentials { tls, tls_ca, tls_cert, tls_key, .. } = fallback;
-            fallback = Credentials { tls, tls_ca, tls_cert, tls_key, ..Credentials::default() };
+            let Credentials { tls, tls_ca, tls_cert, tls_key, tls_settings, .. } = fallback;
+            fallback = Credentials { tls, tls_ca, tls_cert, tls_key, tls_settings, ..Credentials::default() };
         }
         if self.has_password() || differ(self.sasl_user.as_ref(), fallback.sasl_user.as_ref()) {
             (fallback.sasl_password, fallback.sasl_password_file) = (None, None);
         }
         if differ(self.tls_cert.as_ref(), fallback.tls_cert.as_ref()) {
             fallback.tls_key = None;
+        }
+        if self.tls_settings.has_certificate() {
+            (fallback.tls_cert, fallback.tls_key) = (None, None);
+        }
+        if self.tls_settings.has_trust() || (self.tls_ca.is_some() && self.tls_ca != fallback.tls_ca) {
+            fallback.tls_ca = None;
+            fallback.tls_settings.forget_trust();
         }
         Credentials {
             tls: self.tls || fallback.tls,
@@ -134,6 +148,7 @@ impl Credentials {
             oauth_token_url: self.oauth_token_url.or(fallback.oauth_token_url),
             oauth_scope: self.oauth_scope.or(fallback.oauth_scope),
             sasl_password: self.sasl_password.or(fallback.sasl_password),
+            tls_settings: Box::new(self.tls_settings.or(*fallback.tls_settings)),
         }
     }
 
@@ -187,11 +202,11 @@ impl Credentials {
     /// Reads the files.
     pub fn load(&self) -> Result<Security, Failure> {
         let mut security = Security::default();
-        if self.tls_key.is_some() && self.tls_cert.is_none() {
+        if self.tls_key.is_some() && self.stores().certificate.is_none() {
             return Err(Failure::usage("--tls-key needs --tls-cert"));
         }
         if self.uses_tls() {
-            let with_tls = security.tls(self.tls_ca.as_deref(), self.identity().as_ref());
+            let with_tls = security.tls_from_stores(&self.stores());
             security = with_tls.map_err(|error| Failure::usage(error.to_string()))?;
         }
         let mechanism = self.mechanism()?;
@@ -225,8 +240,7 @@ impl Credentials {
     pub fn for_registry(&self) -> Result<Options, Failure> {
         let mut options = Options::default();
         if self.uses_tls() {
-            let tls = client_config(self.tls_ca.as_deref(), self.identity().as_ref());
-            options.tls = Some(tls.map_err(|error| Failure::usage(error.to_string()))?);
+            options.tls = Some(self.stores().config().map_err(|error| Failure::usage(error.to_string()))?);
         }
         if let Some(path) = &self.oauth_token_file {
             options.tokens = Some(TokenSource::file(path));
@@ -236,6 +250,11 @@ impl Credentials {
             options.login = options.tokens.is_none().then(|| (user.clone(), Secret::new(password)));
         }
         Ok(options)
+    }
+
+    fn stores(&self) -> ClientStores {
+        let files = TlsFiles { ca: self.tls_ca.clone(), certificate: self.tls_cert.clone(), key: self.tls_key.clone() };
+        self.tls_settings.stores(files)
     }
 
     fn identity(&self) -> Option<Identity> {
@@ -265,14 +284,15 @@ impl Credentials {
             return Err(Failure::usage("the login has no password; add it to sasl.jaas.config"));
         }
         self.load()?;
-        let read = |path: &PathBuf| read_pem(path).map_err(|error| Failure::usage(error.to_string()));
-        let identity = self.tls_cert.iter().chain(&self.tls_key).map(read).collect::<Result<String, _>>()?;
+        let (stores, refuse) = (self.stores(), |error: TlsError| Failure::usage(error.to_string()));
         let mechanism = self.mechanism()?;
         Ok(LinkLogin {
             registry: None,
             uses_tls: self.uses_tls(),
-            ca_pem: self.tls_ca.as_ref().map(read).transpose()?,
-            identity_pem: Some(identity).filter(|text| !text.is_empty()),
+            ca_pem: stores.trust_pem().map_err(refuse)?,
+            identity_pem: stores.identity_pem().map_err(refuse)?,
+            accepts_any_name: stores.accepts_any_name,
+            cipher_suites: stores.cipher_suites,
             mechanism: self.sasl_user.as_ref().map(|_| mechanism.name().to_owned()),
             user: self.sasl_user.clone().unwrap_or_default(),
             password: self.sasl_password.as_ref().map(Secret::expose).unwrap_or_default().to_owned(),
@@ -333,7 +353,7 @@ impl Credentials {
     }
 
     fn uses_tls(&self) -> bool {
-        self.tls || self.tls_ca.is_some() || self.tls_cert.is_some()
+        self.tls || self.tls_ca.is_some() || self.tls_cert.is_some() || !self.tls_settings.is_empty()
     }
 
     /// Never connects with less security than a protocol such as `SASL_SSL` names.

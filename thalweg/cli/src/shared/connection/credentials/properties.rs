@@ -10,6 +10,7 @@ use thalweg_common::{text_file, values};
 use thalweg_security::Secret;
 
 use super::Credentials;
+use super::tls_settings::{TlsFiles, TlsSettings};
 use crate::shared::output::note;
 
 #[derive(Clone, Default)]
@@ -69,30 +70,21 @@ impl ClientProperties {
     }
 
     fn read_tls(&mut self) -> Result<(), String> {
-        for store in ["ssl.truststore", "ssl.keystore"] {
-            let kind = self.any(&[&format!("{store}.type")]);
-            let Some(path) = self.rest.get(&format!("{store}.location")) else { continue };
-            let is_binary = [".jks", ".p12", ".pfx"].iter().any(|ending| path.ends_with(ending));
-            if kind.map_or(is_binary, |kind| !kind.eq_ignore_ascii_case("PEM")) {
-                return Err(format!("{store}.location must be a PEM file; docs/MIGRATING.md shows how to convert it"));
-            }
-        }
-        self.refuse(
-            &INLINE_PEM,
-            "save the PEM text in a file and set ssl.truststore.location or ssl.keystore.location",
-        )?;
-        self.refuse(&["ssl.crl.location", "ssl.cipher.suites", "ssl.engine.factory.class"], "remove it")?;
-        if self.rest.get("ssl.enabled.protocols").is_some_and(|versions| !versions.contains("TLSv1.2")) {
-            self.refuse(&["ssl.enabled.protocols"], "TLS 1.2 and 1.3 are always enabled")?;
-        }
-        self.credentials.tls = true;
-        self.credentials.tls_ca = self.path_of(&["ssl.truststore.location", "ssl.ca.location"])?;
-        self.credentials.tls_cert = self.path_of(&["ssl.keystore.location", "ssl.certificate.location"])?;
-        self.credentials.tls_key = self.path_of(&["ssl.key.location"])?;
+        let (files, tls_settings) = TlsSettings::take(&mut self.rest)?;
+        let tls_settings = Box::new(tls_settings);
+        let TlsFiles { ca: tls_ca, certificate: tls_cert, key: tls_key } = files;
+        self.credentials = Credentials { tls: true, tls_ca, tls_cert, tls_key, tls_settings, ..Credentials::default() };
         Ok(())
     }
 
     fn read_sasl(&mut self) -> Result<(), String> {
+        // With OAUTHBEARER, only the class of the callback handler tells.
+        if self.rest.values().any(|value| value == "AWS_MSK_IAM" || value.starts_with("software.amazon.msk.auth.iam."))
+        {
+            return Err("MSK IAM is not supported; enable SASL/SCRAM or mutual TLS on the MSK cluster, and use that \
+                        listener"
+                .to_owned());
+        }
         let mut options = match self.any(&["sasl.jaas.config"]) {
             Some(text) => {
                 jaas_options(&text).ok_or("sasl.jaas.config must have the form MODULE required name=\"value\" ...;")?
@@ -126,15 +118,6 @@ impl ClientProperties {
     fn any(&mut self, keys: &[&str]) -> Option<String> {
         keys.iter().find_map(|key| self.rest.remove(*key).filter(|value| !value.is_empty()))
     }
-
-    fn path_of(&mut self, keys: &[&str]) -> Result<Option<PathBuf>, String> {
-        self.any(keys).map(|path| values::path(path.into())).transpose()
-    }
-
-    fn refuse(&self, keys: &[&str], remedy: &str) -> Result<(), String> {
-        let found = keys.iter().find(|key| self.rest.get(**key).is_some_and(|value| !value.is_empty()));
-        found.map_or(Ok(()), |key| Err(format!("{key} is not supported; {remedy}")))
-    }
 }
 
 /// Omits the values, which may be passwords.
@@ -165,15 +148,6 @@ fn jaas_options(text: &str) -> Option<BTreeMap<String, String>> {
     }
     Some(options)
 }
-
-const INLINE_PEM: [&str; 6] = [
-    "ssl.truststore.certificates",
-    "ssl.keystore.certificate.chain",
-    "ssl.keystore.key",
-    "ssl.ca.pem",
-    "ssl.certificate.pem",
-    "ssl.key.pem",
-];
 
 #[cfg(test)]
 mod tests {
@@ -213,11 +187,35 @@ mod tests {
     }
 
     #[test]
+    fn msk_iam_is_named_in_both_of_its_forms() {
+        let handler =
+            "sasl.login.callback.handler.class=software.amazon.msk.auth.iam.IAMOAuthBearerLoginCallbackHandler";
+        for lines in ["sasl.mechanism=AWS_MSK_IAM".to_owned(), format!("sasl.mechanism=OAUTHBEARER\n{handler}")] {
+            assert!(parse(&lines).unwrap_err().starts_with("MSK IAM is not supported"));
+        }
+    }
+
+    #[test]
+    fn any_host_name_is_accepted_only_under_the_trust_store_of_the_same_file() {
+        let alone = parse("ssl.endpoint.identification.algorithm=").unwrap();
+        assert!(!alone.credentials.stores().accepts_any_name && alone.rest.len() == 1);
+        let lax = parse("ssl.endpoint.identification.algorithm=\nssl.truststore.location=/a").unwrap().credentials;
+        assert!(Credentials::default().or(lax.clone()).stores().accepts_any_name);
+        for other in ["ssl.truststore.location=/b", "ssl.truststore.certificates=b"] {
+            let stores = parse(other).unwrap().credentials.or(lax.clone()).stores();
+            assert!(!stores.accepts_any_name && stores.trust.unwrap().name().to_str() != Some("/a"));
+        }
+    }
+
+    #[test]
     fn unsupported_security_is_refused_without_showing_secrets() {
         for line in [
-            "ssl.truststore.location=a.jks",
+            "ssl.truststore.type=PKCS11",
+            "ssl.truststore.location=a.jks\nssl.truststore.certificates=secret",
+            "ssl.cipher.suites=TLS_RSA_WITH_AES_128_CBC_SHA",
+            "ssl.endpoint.identification.algorithm=false",
             "ssl.keystore.key=secret",
-            "ssl.enabled.protocols=TLSv1.3",
+            "ssl.enabled.protocols=TLSv1.1",
             "sasl.mechanism=GSSAPI",
             "sasl.jaas.config=a.Module required password=\"secret;",
             "security.protocol=TLS",

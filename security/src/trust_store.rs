@@ -1,0 +1,183 @@
+//! Verifies a peer's certificate against a trust store that the user gave. webpki validates the path.
+//!
+//! Java also accepts a peer's own certificate if it is of version 1, is marked `CA:TRUE`, has critical policies, or is itself in
+//! the trust store. webpki refuses those, so it gets a copy in the form that it accepts, and the issuer's signature is checked
+//! against the original bytes.
+
+use std::sync::Arc;
+
+use rustls::pki_types::{
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, UnixTime,
+};
+use rustls::{CertificateError, Error, OtherError, RootCertStore};
+use webpki::{EndEntityCert, KeyUsage};
+
+use crate::algorithms::{self, Algorithm, RsaSha1, supported};
+use crate::chain::Certificate;
+use crate::der::{self, CertificateParts};
+use crate::distinguished_name;
+use crate::tls::TlsError;
+
+#[derive(Debug)]
+pub(crate) struct TrustStore {
+    pub trusted: Vec<Certificate>,
+    /// Invariant: holds the certificates of `trusted`.
+    pub roots: RootCertStore,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Peer<'a> {
+    Client,
+    /// `host` is a name that the certificate matches only by Java's rules. The CAs' name constraints must permit it.
+    Server {
+        host: Option<&'a str>,
+    },
+}
+
+/// A certificate as version 3, without unique ids, basic constraints and policies.
+pub(crate) struct Normalized<'a> {
+    pub der: CertificateDer<'static>,
+    signed: Vec<u8>,
+    original_signed: &'a [u8],
+}
+
+/// Verifies the original of a [`Normalized`] certificate in its place, and other certificates as they are.
+struct OverOriginal<'a> {
+    algorithm: Algorithm,
+    leaf: &'a Normalized<'a>,
+}
+
+impl TrustStore {
+    pub fn verify(
+        &self,
+        leaf: &CertificateDer<'_>,
+        rest: &[CertificateDer<'_>],
+        peer: Peer<'_>,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let parsed = Certificate::parse(leaf.clone().into_owned());
+        if let Some(error) = parsed.as_ref().and_then(unsupported_key) {
+            return Err(error);
+        }
+        let (usage, host, legacy) = match peer {
+            Peer::Client => (KeyUsage::client_auth(), None, None),
+            Peer::Server { host } => (KeyUsage::server_auth(), host, Some(&RsaSha1 as Algorithm)),
+        };
+        let accepted = Vec::from_iter(supported().all.iter().copied().chain(legacy));
+        let leaf = Normalized::for_host(leaf, host)?;
+        let algorithms = Vec::from_iter(accepted.iter().map(|&algorithm| OverOriginal { algorithm, leaf: &leaf }));
+        let algorithms = Vec::from_iter(algorithms.iter().map(|one| one as &dyn SignatureVerificationAlgorithm));
+        let outcome = EndEntityCert::try_from(&leaf.der).and_then(|entity| {
+            entity.verify_for_usage(&algorithms, &self.roots.roots, rest, now, usage, None, None).map(drop)
+        });
+        let is_listed = || parsed.as_ref().is_some_and(|leaf| self.trusted.iter().any(|one| one.der == leaf.der));
+        let cause = match outcome {
+            Ok(()) => return Ok(()),
+            // webpki checks the dates and the usage before it looks for an issuer.
+            Err(webpki::Error::UnknownIssuer | webpki::Error::UnsupportedSignatureAlgorithmContext(_))
+                if is_listed() =>
+            {
+                return Ok(());
+            }
+            Err(webpki::Error::UnknownIssuer) => return Err(CertificateError::UnknownIssuer.into()),
+            Err(webpki::Error::CertExpired { time, not_after }) => {
+                return Err(CertificateError::ExpiredContext { time, not_after }.into());
+            }
+            Err(webpki::Error::CertNotValidYet { time, not_before }) => {
+                return Err(CertificateError::NotValidYetContext { time, not_before }.into());
+            }
+            Err(webpki::Error::RequiredEkuNotFoundContext(_)) => return Err(CertificateError::InvalidPurpose.into()),
+            Err(webpki::Error::InvalidSignatureForPublicKey) => CertificateError::BadSignature,
+            Err(other) => CertificateError::Other(OtherError(Arc::new(other))),
+        };
+        Err(parsed.and_then(|leaf| self.unsupported_in_chain(&leaf, rest, &accepted)).unwrap_or(cause.into()))
+    }
+
+    /// Names the first algorithm in the peer's chain that cannot be verified.
+    fn unsupported_in_chain(
+        &self,
+        leaf: &Certificate,
+        rest: &[CertificateDer<'_>],
+        accepted: &[Algorithm],
+    ) -> Option<Error> {
+        let pool = [Certificate::parse_all(rest), self.trusted.clone()].concat();
+        leaf.chain(&pool, crate::subject::now()).iter().find_map(|one| {
+            let is_verified = !self.trusted.iter().any(|trusted| trusted.has_same_holder(one));
+            let signature = algorithms::unsupported_signature(one, accepted).filter(|_| is_verified);
+            unsupported_key(one).or_else(|| Some(unsupported(one, &format!("the signature algorithm {}", signature?))))
+        })
+    }
+}
+
+impl<'a> Normalized<'a> {
+    pub fn of(certificate: &'a [u8]) -> Result<Normalized<'a>, CertificateError> {
+        Normalized::for_host(certificate, None)
+    }
+
+    /// `host` replaces the alternative names.
+    fn for_host(certificate: &'a [u8], host: Option<&str>) -> Result<Normalized<'a>, CertificateError> {
+        let parts = CertificateParts::of(certificate);
+        parts.and_then(|parts| Normalized::from_parts(parts, host)).ok_or(CertificateError::BadEncoding)
+    }
+
+    fn from_parts(parts: CertificateParts<'a>, host: Option<&str>) -> Option<Normalized<'a>> {
+        let (mut remaining, mut kept) = (parts.extensions, Vec::new());
+        while !remaining.is_empty() {
+            let extension = der::take_tagged(&mut remaining, der::SEQUENCE)?;
+            let id = der::take_tagged(&mut { extension }, der::OBJECT_IDENTIFIER)?;
+            if id != BASIC_CONSTRAINTS && id != CERTIFICATE_POLICIES && (id != ALTERNATIVE_NAMES || host.is_none()) {
+                kept.extend(der::encode(der::SEQUENCE, &[extension])?);
+            }
+        }
+        if let Some(host) = host {
+            let id = der::encode(der::OBJECT_IDENTIFIER, &[ALTERNATIVE_NAMES])?;
+            let names = der::encode(der::SEQUENCE, &[&der::encode(DNS_NAME, &[host.as_bytes()])?])?;
+            kept.extend(der::encode(der::SEQUENCE, &[&id, &der::encode(der::OCTET_STRING, &[&names])?])?);
+        }
+        let extensions = der::encode(der::EXTENSIONS, &[&der::encode(der::SEQUENCE, &[&kept])?])?;
+        let signed = der::encode(der::SEQUENCE, &[VERSION_3, parts.fields, &extensions])?;
+        let der = der::encode(der::SEQUENCE, &[&signed, parts.signature])?.into();
+        Some(Normalized { der, signed, original_signed: parts.signed })
+    }
+}
+
+impl SignatureVerificationAlgorithm for OverOriginal<'_> {
+    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        // An intermediate cannot pass by having the same bytes: without basic constraints it is no CA.
+        let message = if message == self.leaf.signed { self.leaf.original_signed } else { message };
+        self.algorithm.verify_signature(key, message, signature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.signature_alg_id()
+    }
+}
+
+impl std::fmt::Debug for OverOriginal<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.algorithm.fmt(f)
+    }
+}
+
+fn unsupported_key(certificate: &Certificate) -> Option<Error> {
+    Some(unsupported(certificate, &format!("the key type {}", algorithms::unsupported_key(certificate)?)))
+}
+
+fn unsupported(certificate: &Certificate, what: &str) -> Error {
+    let subject = distinguished_name::subject(&certificate.der).unwrap_or_default();
+    let subject: String = subject.chars().take(LOGGED_CHARS_MAX).collect();
+    let cause = format!("the certificate \"{subject}\" uses {what}, which is not supported; see docs/SECURITY.md");
+    Error::Other(OtherError(Arc::new(TlsError(cause))))
+}
+
+const VERSION_3: &[u8] = &[der::VERSION, 3, der::INTEGER, 1, 2];
+const DNS_NAME: u8 = 0x82;
+/// 2.5.29.17, .19 and .32.
+const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 17];
+const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 19];
+const CERTIFICATE_POLICIES: &[u8] = &[0x55, 0x1d, 32];
+const LOGGED_CHARS_MAX: usize = 256;
