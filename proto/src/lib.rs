@@ -77,6 +77,10 @@ pub const LEVEL_OF_TIERING: u32 = 12;
 /// From this level on, a topic accepts every configuration that Kafka 4.4 accepts.
 pub const LEVEL_OF_KAFKA_VALUES: u32 = 12;
 
+/// The level at which a link can take over local topics.
+#[doc(hidden)]
+pub const LEVEL_OF_FAILBACK: u32 = 13;
+
 /// The level of cluster links.
 pub const LEVEL_OF_LINKS: u32 = 12;
 

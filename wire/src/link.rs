@@ -47,6 +47,36 @@ pub enum LinkOrder {
     Delete {
         name: String,
     },
+    /// Makes local topics the link's. They take no records until their `Rewind`. `groups` have offsets in them at the source.
+    Hold {
+        name: String,
+        topics: Vec<HeldTopic>,
+        groups: Vec<String>,
+    },
+    /// Truncates a held topic, and lets the link copy it. It names all partitions, in order.
+    Rewind {
+        name: String,
+        topic_id: [u8; 16],
+        partitions: Vec<PartitionRewind>,
+    },
+}
+
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub struct HeldTopic {
+    pub name: String,
+    pub topic_id: [u8; 16],
+    /// Zero if the source has no topic ids.
+    pub source_topic_id: [u8; 16],
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub struct PartitionRewind {
+    /// In which the log's end was read.
+    pub leader_epoch: i32,
+    /// Exclusive. Below it, both clusters have one history.
+    pub common_end_offset: i64,
+    /// Exclusive. `None` keeps the whole log.
+    pub kept_end_offset: Option<i64>,
 }
 
 /// What a link copies. The patterns are regular expressions that match whole names.
@@ -213,6 +243,8 @@ pub struct LinkedTopic {
     /// By partition, the exclusive end of the source's records. Known from the last step of the promotion.
     pub cleared_ends: BTreeMap<i32, i64>,
     pub is_forced: bool,
+    /// `link reverse` has begun, and has not finished with this topic.
+    pub awaits_rewind: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
