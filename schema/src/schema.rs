@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::avro::AvroSchema;
+use crate::columns::hint::Hint;
 use crate::json::JsonSchema;
 use crate::limits::{INCOMPATIBILITIES_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX, SOURCE_BYTES_MAX};
 use crate::protobuf::ProtobufSchema;
@@ -226,6 +227,15 @@ impl Schema {
             _ if message > 0 => None,
             Parsed::Avro(parsed) => Some(parsed.value_type()),
             Parsed::Json(parsed) => Some(parsed.value_type()),
+        }
+    }
+
+    /// `kind` is the [`Schema::value_type`] of the message.
+    pub(crate) fn hint(&self, message: usize, kind: &Type) -> Hint {
+        match &self.0 {
+            Parsed::Avro(parsed) => parsed.hint(kind),
+            Parsed::Protobuf(parsed) => parsed.hint(message, kind),
+            Parsed::Json(_) => Hint::default(),
         }
     }
 

@@ -26,6 +26,18 @@ impl Decimal {
         Ok(Decimal { is_negative, digits: groups.concat().trim_start_matches('0').to_owned(), exponent: -scale })
     }
 
+    /// `None` above [`DIGITS_MAX`] digits.
+    pub(crate) fn from_unscaled(bytes: &[u8], scale: i64) -> Option<Decimal> {
+        Decimal::from_bytes(bytes, scale).ok()
+    }
+
+    /// `None` unless these digits hold the number exactly. `precision` is at most 38.
+    pub(crate) fn to_unscaled(&self, precision: u32, scale: u32) -> Option<i128> {
+        let digits = self.rescaled(precision, scale.into()).ok()?.digits;
+        let magnitude: i128 = if digits.is_empty() { 0 } else { digits.parse().ok()? };
+        Some(if self.is_negative { -magnitude } else { magnitude })
+    }
+
     /// The count of digits after the point, as written.
     pub(super) fn scale(&self) -> i64 {
         -self.exponent
@@ -70,7 +82,7 @@ impl Decimal {
     }
 
     /// Keeps the scale: `1.50` stays `1.50`.
-    pub(super) fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         let sign = if self.is_negative { "-" } else { "" };
         let Some(scale) = usize::try_from(self.scale()).ok().filter(|&scale| scale <= DIGITS_MAX as usize) else {
             return format!("{sign}{:0>1}e{}", self.digits, self.exponent);

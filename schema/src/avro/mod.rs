@@ -10,6 +10,7 @@ mod compatibility;
 mod decimal;
 mod decode;
 mod encode;
+mod hints;
 mod json;
 mod logical;
 mod model;
@@ -22,6 +23,7 @@ use std::sync::OnceLock;
 use self::canonical::Numbers;
 use self::decode::Decoder;
 use self::model::Model;
+use crate::columns::hint::Hint;
 use crate::{Error, Incompatibility, Result, Source, Type, Value};
 
 pub(crate) struct AvroSchema {
@@ -78,6 +80,10 @@ impl AvroSchema {
 
     pub(crate) fn value_type(&self) -> Type {
         self.cached_value_type().clone()
+    }
+
+    pub(crate) fn hint(&self, kind: &Type) -> Hint {
+        hints::of(&self.model, kind)
     }
 
     fn cached_value_type(&self) -> &Type {

@@ -1,5 +1,8 @@
 //! The types of leaf columns, and the narrowest one that holds the values of several types exactly.
 
+use super::hint::PRECISION_MAX;
+use super::matching::Part;
+use super::stored::Target;
 use crate::Type;
 
 /// The types that both DuckDB and version 2 of Iceberg read exactly. Closed, because a writer must handle every variant.
@@ -29,17 +32,46 @@ pub enum Leaf {
 }
 
 impl Leaf {
-    /// `types` holds no [`Type::Null`].
-    pub(super) fn holding(types: &[&Type]) -> Leaf {
-        types.iter().copied().map(Leaf::of).reduce(Leaf::widen).unwrap_or(Leaf::Json)
+    /// `parts` holds no [`Type::Null`].
+    pub(super) fn holding(parts: &[Part<'_>], numbers_as_text: bool) -> Leaf {
+        let leaves = parts
+            .iter()
+            .map(|part| if numbers_as_text && part.number().is_some() { Leaf::String } else { Leaf::of(*part) });
+        let scale = leaves.clone().try_fold(0, |scale: u32, leaf| Some(scale.max(leaf.digits()?.1)));
+        match scale.filter(|_| parts.iter().copied().any(is_unbounded)) {
+            Some(scale) => Leaf::Decimal { precision: PRECISION_MAX, scale },
+            None => leaves.reduce(Leaf::widen).unwrap_or(Leaf::Json),
+        }
     }
 
-    fn of(kind: &Type) -> Leaf {
-        match *kind {
+    /// Widens a stored column for `part`, if readers then still get the earlier rows exactly.
+    ///
+    /// Source: "Schema Evolution" in the Iceberg specification, and DuckDB's `union_by_name`. That reads numbers as
+    /// text, but fails on a string that it must read as bytes.
+    pub(super) fn promoted(self, part: Part<'_>, target: Target) -> Leaf {
+        let wider = self.widen(Leaf::of(part));
+        let is_allowed = match (self, wider) {
+            (Leaf::Int32, Leaf::Int64) | (Leaf::Float, Leaf::Double) => true,
+            (Leaf::Decimal { scale, .. }, Leaf::Decimal { scale: next, .. }) => {
+                scale == next || target == Target::Files
+            }
+            (Leaf::Bool | Leaf::Int32 | Leaf::Int64 | Leaf::Float | Leaf::Double | UNSIGNED, _) => {
+                target == Target::Files
+            }
+            _ => false,
+        };
+        if is_allowed { wider } else { self }
+    }
+
+    pub(super) fn of(part: Part<'_>) -> Leaf {
+        if let Some(number) = part.number() {
+            return Leaf::Decimal { precision: number.precision.unwrap_or(PRECISION_MAX), scale: number.scale };
+        }
+        match *part.kind {
             Type::Bool => Leaf::Bool,
             Type::Int32 => Leaf::Int32,
             Type::Int64 => Leaf::Int64,
-            Type::UInt64 => Leaf::decimal(20, 0),
+            Type::UInt64 => UNSIGNED,
             Type::Float => Leaf::Float,
             Type::Double => Leaf::Double,
             Type::String => Leaf::String,
@@ -52,7 +84,7 @@ impl Leaf {
         }
     }
 
-    fn widen(self, other: Leaf) -> Leaf {
+    pub(super) fn widen(self, other: Leaf) -> Leaf {
         match (self, other) {
             _ if self == other => self,
             (Leaf::Int32 | Leaf::Int64, Leaf::Int32 | Leaf::Int64) => Leaf::Int64,
@@ -83,4 +115,8 @@ impl Leaf {
     }
 }
 
-const PRECISION_MAX: u32 = 38;
+fn is_unbounded(part: Part<'_>) -> bool {
+    part.number().is_some_and(|number| number.precision.is_none())
+}
+
+const UNSIGNED: Leaf = Leaf::Decimal { precision: 20, scale: 0 };

@@ -5,11 +5,16 @@
 
 mod batch;
 mod chunk;
+mod fields;
+pub(crate) mod hint;
 mod json_text;
 mod leaf;
 mod matching;
 mod merge;
+mod naming;
 mod shred;
+#[doc(hidden)]
+pub mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -17,9 +22,12 @@ use std::collections::BTreeMap;
 
 pub use self::batch::{Batch, Outcome};
 pub use self::chunk::{Chunk, Values};
+use self::hint::Hint;
 pub use self::leaf::Leaf;
-use self::merge::{Merger, Plan};
-use crate::Type;
+use self::matching::{History, Part};
+use self::merge::{Action, Depth, Merger, Plan};
+use self::stored::{Findings, Slot, Target};
+use crate::{Schema, Type};
 
 /// The columns of a topic's keys or values.
 ///
@@ -43,6 +51,14 @@ pub struct Version {
     /// See [`crate::Schema::message_of`].
     pub message: usize,
     pub kind: Type,
+}
+
+/// A version with what its schema says beyond its type.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Described {
+    pub version: Version,
+    hint: Hint,
 }
 
 /// Every column, list element and map value is optional.
@@ -69,20 +85,34 @@ pub enum Shape {
 impl Layout {
     /// `versions` starts with the oldest.
     pub fn new(name: &str, versions: &[Version]) -> Layout {
-        let mut merger = Merger::default();
-        let (mut columns, mut plans) = (Vec::new(), BTreeMap::new());
-        if !versions.is_empty() {
-            let types: Vec<&Type> = versions.iter().map(|version| &version.kind).collect();
-            let (shape, merged) = merger.merge(&types, merge::Depth::default());
-            columns.push(Column { name: name.to_owned(), shape });
-            plans.extend(versions.iter().map(|version| (version.id, version.message)).zip(merged));
-        }
-        let mut chunks = merger.into_chunks();
+        let described = versions.iter().map(|version| Described { version: version.clone(), hint: Hint::default() });
+        Layout::continuing(name, &described.collect::<Vec<_>>(), &mut Vec::new(), Target::Files).0
+    }
+
+    /// Extends the typed columns in `slots`, so that they hold all `versions` and their earlier rows stay readable.
+    /// The layout has the written ones, and then those of [`Layout::extra_slots`].
+    #[doc(hidden)]
+    pub fn continuing(name: &str, versions: &[Described], slots: &mut Vec<Slot>, target: Target) -> (Layout, Findings) {
+        let members = versions.iter().enumerate().map(|(index, Described { version, hint })| {
+            Part { schema_id: version.id, kind: &version.kind, hint }.as_member(index, name)
+        });
+        let whole = (!versions.is_empty()).then(|| History(members.collect()));
+        let mut merger = Merger::new(target);
+        let rows = merger.fields(slots, whole.as_slice(), versions.len(), Depth::default());
+        let Merger { mut chunks, findings, .. } = merger;
+        let plans = rows.into_iter().map(|row| Plan { chunks: 0..chunks.len(), action: Action::Row(row) });
+        let plans = versions.iter().map(|one| (one.version.id, one.version.message)).zip(plans).collect();
+        let mut columns = stored::columns(slots, target);
         for (suffix, leaf) in EXTRA_COLUMNS {
             columns.push(Column { name: format!("{name}_{suffix}"), shape: Shape::Leaf(leaf) });
             chunks.push(Chunk::new(leaf, 1, false));
         }
-        Layout { columns, chunks, plans }
+        (Layout { columns, chunks, plans }, findings)
+    }
+
+    #[doc(hidden)]
+    pub fn extra_slots(name: &str) -> [Slot; 4] {
+        EXTRA_COLUMNS.map(|(suffix, leaf)| Slot::leaf(&format!("{name}_{suffix}"), leaf))
     }
 
     pub fn columns(&self) -> &[Column] {
@@ -93,6 +123,14 @@ impl Layout {
 impl Version {
     pub fn new(id: i32, message: usize, kind: Type) -> Version {
         Version { id, message, kind }
+    }
+}
+
+impl Described {
+    /// `None` if the schema has no such message.
+    pub fn new(id: i32, message: usize, schema: &Schema) -> Option<Described> {
+        let kind = schema.value_type(message)?;
+        Some(Described { hint: schema.hint(message, &kind), version: Version::new(id, message, kind) })
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) struct Levels {
 impl Shredder<'_> {
     pub(super) fn shred(&mut self, plan: &Plan, value: &Value<'_>, at: Levels) -> Result<(), Misfit> {
         match (&plan.action, value) {
-            (_, Value::Null) => self.without_values(plan, at.definition, at.repetition),
+            (_, Value::Null) | (Action::Skip, _) => self.without_values(plan, at.definition, at.repetition),
             (Action::Convert, _) => self.bytes += self.chunks[plan.chunks.start].push(value, at.repetition)?,
             (Action::SplitTimestamp, &Value::Timestamp { count, unit, is_utc }) => {
                 let nanos = count.saturating_mul(unit.nanoseconds());
@@ -44,16 +44,29 @@ impl Shredder<'_> {
                 json_text::write(&mut text, kind, value)?;
                 self.bytes += self.chunks[plan.chunks.start].push_bytes(&text, at.repetition)?;
             }
-            (Action::Struct(entries), Value::Record(fields)) => {
-                let inside = Levels { definition: at.definition + 1, ..at };
-                for (source, plan) in entries {
-                    let value = match source {
-                        Source::Field(position) => fields.get(*position).ok_or(WRONG_TYPE)?,
-                        Source::Default(value) => value,
-                    };
-                    self.shred(plan, value, inside)?;
+            (&Action::Number { number, precision, scale }, _) => {
+                match number.read(value).ok_or(NO_DECIMAL)?.to_unscaled(precision, scale) {
+                    Some(unscaled) => {
+                        let value = Value::Decimal { unscaled, scale };
+                        self.bytes += self.chunks[plan.chunks.start].push(&value, at.repetition)?;
+                    }
+                    // A further column has it as text.
+                    None if !plan.is_complete() => self.without_values(plan, at.definition, at.repetition),
+                    None => return Err("a decimal has more digits than its schema allows"),
                 }
             }
+            (Action::NumberAsText(number), _) => {
+                let text = number.read(value).ok_or(NO_DECIMAL)?.to_text();
+                self.bytes += self.chunks[plan.chunks.start].push_bytes(text.as_bytes(), at.repetition)?;
+            }
+            (Action::Branch(position, inner), Value::Record(branches)) => {
+                self.shred(inner, branches.get(*position).ok_or(WRONG_TYPE)?, at)?;
+            }
+            (Action::Struct(entries), _) => {
+                self.columns(entries, value, Levels { definition: at.definition + 1, ..at })?;
+            }
+            (Action::Row(entries), _) => self.columns(entries, value, at)?,
+            (Action::Refuse, _) => return Err("the export has too many columns to add one for a field"),
             (Action::List(element), Value::List(elements)) => {
                 self.repeat(plan, elements, at, |shredder, value, at| shredder.shred(element, value, at))?;
             }
@@ -67,9 +80,22 @@ impl Shredder<'_> {
                     shredder.shred(inner, value, at)
                 })?;
             }
-            (Action::Null | Action::SplitTimestamp | Action::Struct(_) | Action::List(_) | Action::Map(_), _) => {
+            (Action::Null | Action::SplitTimestamp | Action::Branch(..) | Action::List(_) | Action::Map(_), _) => {
                 return Err(WRONG_TYPE);
             }
+        }
+        Ok(())
+    }
+
+    fn columns(&mut self, entries: &[(Source, Plan)], whole: &Value<'_>, at: Levels) -> Result<(), Misfit> {
+        for (source, plan) in entries {
+            let value = match (source, whole) {
+                (Source::Field(position), Value::Record(fields)) => fields.get(*position).ok_or(WRONG_TYPE)?,
+                (Source::Field(_), _) => return Err(WRONG_TYPE),
+                (Source::Whole, _) => whole,
+                (Source::Default(value), _) => value,
+            };
+            self.shred(plan, value, at)?;
         }
         Ok(())
     }
@@ -114,5 +140,6 @@ fn repeats_a_key(entries: &[(Cow<'_, str>, Value<'_>)]) -> bool {
 
 pub(super) const ROW_BYTES_MAX: usize = 128 << 20;
 pub(super) const TOO_LARGE: Misfit = "its columns would take more than 128 MiB";
+const NO_DECIMAL: Misfit = "a decimal lacks its digits or its scale, or has more than 1000 digits";
 /// Comparing all pairs of this many keys is faster than allocating a set.
 const FEW_KEYS: usize = 16;

@@ -81,8 +81,29 @@ fn a_renamed_field_keeps_its_column_under_the_newest_name() {
 
     let numbered = |name: &str, number: u32| Field { number: Some(number), ..int(name) };
     let found = table(&[vec![numbered("a", 1), numbered("x", 2)], vec![numbered("x", 3), numbered("b", 1)]]);
-    let expected = [("b", [Some(0), Some(11)]), ("x", [Some(1), None]), ("x_2", [None, Some(10)])];
+    let expected = [("b", [Some(0), Some(11)]), ("x", [Some(1), Some(10)])];
     assert_eq!(found, expected.map(|(name, cells)| column(name, cells)));
+}
+
+#[test]
+fn a_number_identifies_no_field_after_a_shift_or_a_gap() {
+    let by_position = |names: &[&str]| -> Vec<Field> {
+        (1..).zip(names).map(|(number, name)| Field { number: Some(number), ..int(name) }).collect()
+    };
+    let found = table(&[by_position(&["phone", "email"]), by_position(&["email"]), by_position(&["fax"])]);
+    let email = column("email", [Some(1), Some(10), None]);
+    assert_eq!(found, [column("phone", [Some(0), None, None]), email, column("fax", [None, None, Some(20)])]);
+
+    let found = table(&[by_position(&["phone"]), by_position(&[]), by_position(&["fax"])]);
+    assert_eq!(found, [column("phone", [Some(0), None, None]), column("fax", [None, None, Some(20)])]);
+}
+
+#[test]
+fn a_record_without_fields_is_a_struct_that_differs_from_null() {
+    let layout = layout(&[record([])]);
+    let filler = Column { name: "_empty".to_owned(), shape: Shape::Leaf(Leaf::Bool) };
+    assert_eq!(layout.columns[0].shape, Shape::Struct(vec![filler]));
+    assert_eq!(shredded(&layout, &[(0, ints(&[])), (0, Value::Null)])[0].definition_levels, [1, 0]);
 }
 
 #[test]
@@ -147,7 +168,6 @@ fn types_widen_only_where_every_value_stays_exact() {
             ],
             (Leaf::Json, strings(&[r#"{"d":["1970-01-02",null]}"#, r#""\"""#])),
         ),
-        ([(record([]), ints(&[])), (record([]), Value::Null)], (Leaf::Json, strings(&["{}"]))),
     ];
     for ([(old_type, old), (new_type, new)], (leaf, values)) in cases {
         let layout = layout(&[old_type, new_type]);

@@ -8,6 +8,7 @@ mod check;
 mod compatibility;
 mod descriptor;
 mod from_json;
+mod hints;
 mod indexes;
 mod link;
 mod literal;
@@ -37,6 +38,7 @@ use self::link::Imports;
 use self::model::Model;
 use self::options::OptionTexts;
 use self::source::Parsed;
+use crate::columns::hint::Hint;
 use crate::limits::SCHEMA_BYTES_MAX;
 use crate::{Error, Incompatibility, Result, Source, Type, Value};
 
@@ -131,6 +133,10 @@ impl ProtobufSchema {
 
     pub(crate) fn value_type(&self, message: usize) -> Option<Type> {
         Some(to_value::type_of(&self.model, self.model.own().nth(message)?))
+    }
+
+    pub(crate) fn hint(&self, message: usize, kind: &Type) -> Hint {
+        hints::of(&self.model, self.file.clone(), &self.options, self.model.own().start + message, kind)
     }
 
     pub(crate) fn to_value<'a>(&'a self, payload: &'a [u8]) -> Result<Value<'a>> {

@@ -9,13 +9,16 @@ use clap::Args;
 use thalweg_admin::failure::Failure;
 use thalweg_client::{Client, Record};
 use thalweg_model::{TopicName, TopicPartition};
-use thalweg_schema::columns::{Layout, Version};
+use thalweg_schema::columns::{Described, Layout};
 use thalweg_schema::{Frame, Schema};
 use thalweg_schema_registry::client::{self as registry, Resolver};
 
-use super::Format;
+use super::destination::Destination;
+use super::file_columns::{Earlier, FileColumns};
+use super::layouts::{Choice, Legend};
 use super::range::Task;
 use super::reader::Reader;
+use super::{Format, table_columns};
 use crate::shared::connection::Connection;
 use crate::shared::output::note;
 use crate::shared::registry::RegistryOptions;
@@ -42,7 +45,7 @@ pub struct DecodeOptions {
 pub struct Decoding {
     pub resolver: Resolver,
     /// Empty for JSON.
-    pub layouts: BTreeMap<TopicName, Layouts>,
+    pub columns: BTreeMap<TopicName, FileColumns>,
 }
 
 /// The Parquet columns of one topic.
@@ -50,6 +53,20 @@ pub struct Layouts {
     /// Keys without a subject stay bytes.
     pub key: Option<Arc<Layout>>,
     pub value: Arc<Layout>,
+}
+
+/// The schemas of a topic's keys and values.
+pub struct Subjects {
+    pub key: Option<Subject>,
+    pub value: Option<Subject>,
+}
+
+pub struct Subject {
+    pub choice: Choice,
+    /// Whether an option names it.
+    pub is_given: bool,
+    /// From the oldest.
+    pub versions: Vec<Described>,
 }
 
 /// The keys or the values of a topic.
@@ -60,6 +77,8 @@ struct Part<'a> {
     name: &'static str,
     subject: Option<&'a str>,
     message: Option<&'a str>,
+    /// What the stored columns come from. It goes before the first records, which differ from run to run.
+    earlier: Option<&'a Choice>,
 }
 
 /// What the first record that decodes was written with.
@@ -89,38 +108,82 @@ impl DecodeOptions {
         client: &Client,
         format: Format,
         tasks: &BTreeMap<TopicPartition, Task>,
+        destination: &Destination,
     ) -> Result<Option<Decoding>, Failure> {
-        if !self.decode {
-            return Ok(None);
-        }
-        let resolver = Resolver::new(self.registry.open(connection).await?);
+        let Some(resolver) = self.resolver(connection).await? else { return Ok(None) };
         let mut topics: BTreeMap<&TopicName, Vec<(&TopicPartition, &Task)>> = BTreeMap::new();
         for (tp, task) in tasks.iter().filter(|(_, task)| format == Format::Parquet && task.at.0 < task.begun.to) {
             topics.entry(&tp.topic).or_default().push((tp, task));
         }
-        let mut layouts = BTreeMap::new();
+        let mut columns = BTreeMap::new();
         for (topic, tasks) in topics {
-            let (keys, values): (Vec<_>, Vec<_>) =
-                first_records(client, &tasks).await?.into_iter().map(|record| (record.key, record.value)).unzip();
-            let part = |name, subject, message| Part { resolver: &resolver, topic, name, subject, message };
-            let key = part("key", self.key_subject.as_deref(), None).layout(&keys).await?;
-            let value = part("value", self.subject.as_deref(), self.message.as_deref()).layout(&values).await?;
-            let value = value.unwrap_or_else(|| {
-                note(&format!("{topic} has no subject, so its values get no typed column; --subject names one"));
-                Layout::new("value", &[])
-            });
-            layouts.insert(topic.clone(), Layouts { key: key.map(Arc::new), value: Arc::new(value) });
+            let earlier = Earlier::read(destination, topic).await?;
+            let samples = first_records(client, &tasks).await?;
+            let subjects = self.choose(&resolver, topic, &samples, &earlier.legend).await?;
+            let next = earlier.continued(&subjects).map_err(|error| error.at(topic.as_str()))?;
+            subjects.describe(topic, &next.layouts);
+            next.remarks.iter().for_each(|remark| note(&format!("{topic}: {remark}")));
+            columns.insert(topic.clone(), next);
         }
-        Ok(Some(Decoding { resolver, layouts }))
+        Ok(Some(Decoding { resolver, columns }))
+    }
+
+    /// `None` without `--decode`.
+    pub async fn resolver(&self, connection: &Connection) -> Result<Option<Resolver>, Failure> {
+        Ok(if self.decode { Some(Resolver::new(self.registry.open(connection).await?)) } else { None })
+    }
+
+    /// For a table with this [`table_columns::PROPERTY`]. They hold the versions of all records written before the call.
+    pub async fn subjects(
+        &self,
+        resolver: &Resolver,
+        topic: &TopicName,
+        samples: &[Record],
+        property: Option<&str>,
+    ) -> Result<Subjects, Failure> {
+        self.choose(resolver, topic, samples, &table_columns::legend(property)?).await
+    }
+
+    async fn choose(
+        &self,
+        resolver: &Resolver,
+        topic: &TopicName,
+        samples: &[Record],
+        earlier: &Legend,
+    ) -> Result<Subjects, Failure> {
+        let (keys, values): (Vec<_>, Vec<_>) =
+            samples.iter().map(|record| (record.key.clone(), record.value.clone())).unzip();
+        let part = |name, subject, message, earlier| Part { resolver, topic, name, subject, message, earlier };
+        let key = part("key", self.key_subject.as_deref(), None, earlier.key.as_ref());
+        let value = part("value", self.subject.as_deref(), self.message.as_deref(), earlier.value.as_ref());
+        Ok(Subjects { key: key.choose(&keys).await?, value: value.choose(&values).await? })
+    }
+}
+
+impl Subjects {
+    /// Tells the user where the columns come from.
+    pub fn describe(&self, topic: &TopicName, layouts: &Layouts) {
+        if self.key.is_some() && layouts.key.is_none() {
+            note(&format!("{topic}: the keys have a subject, but stay bytes as in the earlier rows"));
+        }
+        for (name, found) in [("key", layouts.key.as_ref().and(self.key.as_ref())), ("value", self.value.as_ref())] {
+            let Some(Subject { choice: Choice { subject, message }, versions, .. }) = found else { continue };
+            let of_message = message.as_ref().map(|message| format!(", message {message}")).unwrap_or_default();
+            note(&format!("{topic}: the {name} columns hold {} version(s) of {subject}{of_message}", versions.len()));
+        }
+        if self.value.is_none() {
+            note(&format!("{topic} has no subject, so its values get no typed column; --subject names one"));
+        }
     }
 }
 
 impl Part<'_> {
     /// `None` without a subject.
-    async fn layout(&self, samples: &[Option<Bytes>]) -> Result<Option<Layout>, Failure> {
+    async fn choose(&self, samples: &[Option<Bytes>]) -> Result<Option<Subject>, Failure> {
         let example = self.example(samples).await?;
         let Some((subject, numbers)) = self.subject(example.as_ref()).await? else { return Ok(None) };
-        let mut message = self.message.map(str::to_owned);
+        let earlier = self.earlier.filter(|earlier| earlier.subject == subject);
+        let mut message = self.message.map(str::to_owned).or_else(|| earlier?.message.clone());
         let (mut versions, mut field_count, mut has_message) = (Vec::new(), 0, false);
         for number in numbers.into_iter().rev() {
             let Some((id, schema)) = self.version(&subject, number).await? else { continue };
@@ -133,26 +196,19 @@ impl Part<'_> {
             let index = message.as_deref().and_then(|message| position(&names, message));
             has_message |= index.is_some();
             let Some(index) = index.or(names.is_empty().then_some(0)) else { continue };
-            let Some(kind) = schema.value_type(index) else { continue };
-            field_count += kind.field_count();
+            let Some(described) = Described::new(id, index, &schema) else { continue };
+            field_count += described.version.kind.field_count();
             if field_count > FIELDS_MAX {
                 note(&format!("{subject} has too many fields, so versions up to {number} get no typed columns"));
                 break;
             }
-            versions.push(Version::new(id, index, kind));
+            versions.push(described);
         }
         if let Some(message) = self.message.filter(|_| !has_message) {
             return Err(Failure::not_found(format!("no version of {subject} has the Protobuf message {message}")));
         }
-        let of_message = message.map(|message| format!(", message {message}")).unwrap_or_default();
-        note(&format!(
-            "{}: the {} columns hold {} version(s) of {subject}{of_message}",
-            self.topic,
-            self.name,
-            versions.len()
-        ));
         versions.reverse();
-        Ok(Some(Layout::new(self.name, &versions)))
+        Ok(Some(Subject { choice: Choice { subject, message }, is_given: self.subject.is_some(), versions }))
     }
 
     async fn example(&self, samples: &[Option<Bytes>]) -> Result<Option<Example>, Failure> {
@@ -170,6 +226,11 @@ impl Part<'_> {
 
     /// With the numbers of its versions, from the oldest.
     async fn subject(&self, example: Option<&Example>) -> Result<Option<(String, Vec<i32>)>, Failure> {
+        if let Some(earlier) = self.earlier.filter(|_| self.subject.is_none())
+            && let Some(found) = self.with_versions(&earlier.subject).await?
+        {
+            return Ok(Some(found));
+        }
         let usual = format!("{}-{}", self.topic, self.name);
         if let Some(found) = self.with_versions(self.subject.unwrap_or(&usual)).await? {
             return Ok(Some(found));

@@ -1,19 +1,20 @@
 //! Where an export's files go: a local directory or a bucket.
 
-use std::collections::BTreeSet;
-use std::fs::File;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use thalweg_admin::failure::Failure;
 use thalweg_bucket::Bucket;
-use thalweg_model::TopicPartition;
+use thalweg_model::{TopicName, TopicPartition};
 use tokio::sync::Mutex;
 use tokio::task::block_in_place;
 
 use super::Format;
-use super::files::{Covered, Folder, Unfinished, covered_by, finished_name};
+use super::files::{Covered, Folder, Unfinished, covered_by, finished_name, last_names};
 
 pub enum Destination {
     Folder(Folder),
@@ -23,10 +24,16 @@ pub enum Destination {
 pub struct Uploads {
     bucket: Bucket,
     url: String,
-    /// The keys that existed when the export began.
-    earlier: BTreeSet<String>,
+    /// The keys that existed when the export began, with the sizes of their objects.
+    earlier: BTreeMap<String, u64>,
     /// Held during an upload, which has its whole file in memory.
     uploading: Mutex<()>,
+}
+
+/// A file of an earlier run.
+pub struct Finished {
+    pub key: String,
+    pub bytes: u64,
 }
 
 /// A file that is being written. Dropped: removed.
@@ -74,7 +81,40 @@ impl Destination {
         match self {
             Destination::Folder(folder) => folder.finished(tp, format),
             Destination::Bucket(uploads) => {
-                Ok(uploads.earlier.iter().filter_map(|key| covered_by(key, tp, format)).collect())
+                Ok(uploads.earlier.keys().filter_map(|key| covered_by(key, tp, format)).collect())
+            }
+        }
+    }
+
+    /// One for each partition of the topic that has any.
+    pub fn last_parquet_files(&self, topic: &TopicName) -> io::Result<Vec<Finished>> {
+        match self {
+            Destination::Folder(folder) => {
+                let mut names = Vec::new();
+                for entry in fs::read_dir(folder.path())? {
+                    names.extend(entry?.file_name().into_string().ok());
+                }
+                let last = last_names(names, topic, Format::Parquet).into_iter();
+                last.map(|key| Ok(Finished { bytes: fs::metadata(folder.path().join(&key))?.len(), key })).collect()
+            }
+            Destination::Bucket(uploads) => {
+                let last = last_names(uploads.earlier.keys().cloned().collect(), topic, Format::Parquet);
+                Ok(last.into_iter().map(|key| Finished { bytes: uploads.earlier[&key], key }).collect())
+            }
+        }
+    }
+
+    /// A part of a finished file.
+    pub async fn read(&self, name: &str, range: Range<u64>) -> Result<Vec<u8>, String> {
+        match self {
+            Destination::Folder(folder) => {
+                let mut bytes = vec![0; (range.end - range.start) as usize];
+                let file = File::open(folder.path().join(name));
+                file.and_then(|file| file.read_exact_at(&mut bytes, range.start)).map_err(|error| error.to_string())?;
+                Ok(bytes)
+            }
+            Destination::Bucket(uploads) => {
+                uploads.bucket.get_range(name, range).await.map(Vec::from).map_err(|error| error.to_string())
             }
         }
     }
@@ -103,9 +143,10 @@ impl Destination {
         let Destination::Bucket(uploads) = self else { return Ok(()) };
         let keys = keys(&uploads.bucket).await?;
         for tp in partitions {
-            let files: Vec<_> = keys.iter().filter_map(|key| Some((key, covered_by(key, tp, format)?))).collect();
+            let files: Vec<_> = keys.keys().filter_map(|key| Some((key, covered_by(key, tp, format)?))).collect();
             for ((a, before), (b, after)) in files.iter().zip(files.iter().skip(1)) {
-                if after.first <= before.last && !(uploads.earlier.contains(*a) && uploads.earlier.contains(*b)) {
+                if after.first <= before.last && !(uploads.earlier.contains_key(*a) && uploads.earlier.contains_key(*b))
+                {
                     return Err(Failure::failed(format!(
                         "{a} and {b} in {} overlap, because another export wrote there; remove that export's files",
                         self.name()
@@ -135,9 +176,9 @@ impl Pending<'_> {
     }
 }
 
-async fn keys(bucket: &Bucket) -> Result<BTreeSet<String>, Failure> {
-    let listed = bucket.top_keys().await.map_err(|error| Failure::failed(error.to_string()))?;
-    Ok(listed.into_iter().collect())
+async fn keys(bucket: &Bucket) -> Result<BTreeMap<String, u64>, Failure> {
+    let listed = bucket.top_objects().await.map_err(|error| Failure::failed(error.to_string()))?;
+    Ok(listed.into_iter().map(|object| (object.key, object.bytes)).collect())
 }
 
 const UPLOAD_BYTES_MAX: u64 = 2 << 30;

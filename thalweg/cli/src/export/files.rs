@@ -1,12 +1,13 @@
 //! The files of an export: what they are called, and how one comes into being whole or not at all.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 use sha2::{Digest, Sha256};
-use thalweg_model::{Offset, TopicPartition};
+use thalweg_model::{Offset, PartitionIndex, TopicName, TopicPartition};
 
 use super::Format;
 
@@ -142,6 +143,20 @@ pub fn covered_by(name: &str, tp: &TopicPartition, format: Format) -> Option<Cov
     };
     let covered = Covered { first: number(first)?, last: number(last)? };
     (covered.first <= covered.last).then_some(covered)
+}
+
+/// Of `names`, the finished file with the highest offsets in each partition of the topic.
+pub fn last_names(mut names: Vec<String>, topic: &TopicName, format: Format) -> Vec<String> {
+    names.sort_unstable();
+    let mut last = BTreeMap::new();
+    for name in names {
+        let Some(index) = name.rsplit('-').nth(2).and_then(|index| index.parse::<i32>().ok()) else { continue };
+        let tp = TopicPartition { topic: topic.clone(), partition: PartitionIndex(index) };
+        if covered_by(&name, &tp, format).is_some() {
+            last.insert(index, name);
+        }
+    }
+    last.into_values().collect()
 }
 
 /// Begins with a dot, so that `*` does not name it.

@@ -7,7 +7,9 @@
 
 mod decoding;
 mod destination;
+mod file_columns;
 mod files;
+mod layouts;
 mod parquet_columns;
 mod parquet_rows;
 mod partition;
@@ -16,6 +18,7 @@ mod range;
 mod reader;
 mod rows;
 mod schemas;
+mod table_columns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroUsize;
@@ -126,7 +129,7 @@ impl Export {
             .recover(&partitions)
             .map_err(|error| Failure::failed(format!("{}: {error}", destination.name())))?;
         let tasks = self.tasks(&client, &committed, &partitions, &destination).await?;
-        let decoding = self.decoding.open(&self.connection, &client, self.format, &tasks).await?;
+        let decoding = self.decoding.open(&self.connection, &client, self.format, &tasks, &destination).await?;
         self.begin(&admin, &committed, &tasks, &destination).await?;
         let counts = Arc::new(Counts::default());
         let exporting = Exporting {

@@ -10,24 +10,29 @@ use bytes::Bytes;
 use parquet::basic::{Compression, Encoding, Type as Physical, ZstdLevel};
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int32Type, Int64Type};
 use parquet::errors::ParquetError;
+use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
-use parquet::schema::types::{ColumnPath, SchemaDescriptor, Type};
+use parquet::schema::types::{ColumnPath, SchemaDescriptor, TypePtr};
 use thalweg_client::Record;
-use thalweg_model::{Timestamp, TopicPartition};
+use thalweg_model::{PartitionIndex, Timestamp, TopicName};
 use thalweg_schema::columns::{Batch, Layout, Outcome};
 
 use super::decoding::Layouts;
-use super::parquet_columns::{GroupWriter, fields, write, write_chunk};
+use super::file_columns::FileColumns;
+use super::layouts::LEGEND_KEY;
+use super::parquet_columns::{GroupWriter, write, write_chunk};
 use super::schemas::Schemas;
+use super::table_columns::TableColumns;
 use crate::shared::record_format::{PARQUET_GROUP_ROWS, PARQUET_SCHEMA};
 
 /// A Parquet file under way. Rows are gathered column by column and written a row group at a time.
 pub struct ParquetRows {
     writer: SerializedFileWriter<BufWriter<File>>,
     topic: ByteArray,
-    partition: i32,
+    /// In the unit of the column.
+    timestamp_of: fn(Timestamp) -> Option<i64>,
     group: RowGroup,
     keys: Part,
     values: Part,
@@ -42,6 +47,7 @@ enum Part {
 /// The other columns of the rows that are not written yet.
 #[derive(Default)]
 struct RowGroup {
+    partitions: Vec<i32>,
     offsets: Vec<i64>,
     timestamps: Column<i64>,
     header_keys: Column<ByteArray>,
@@ -59,9 +65,22 @@ struct Column<T> {
 }
 
 impl ParquetRows {
-    pub fn new(file: File, tp: &TopicPartition, layouts: Option<&Layouts>) -> io::Result<ParquetRows> {
+    pub fn new(file: File, topic: &TopicName, columns: Option<&FileColumns>) -> io::Result<ParquetRows> {
+        let Some(columns) = columns else {
+            return ParquetRows::open(file, topic, Arc::new(parse_message_type(PARQUET_SCHEMA).map_err(failed)?), None);
+        };
+        let mut rows = ParquetRows::open(file, topic, Arc::clone(&columns.file_schema), Some(&columns.layouts))?;
+        rows.writer.append_key_value_metadata(KeyValue::new(LEGEND_KEY.to_owned(), columns.legend.clone()));
+        Ok(rows)
+    }
+
+    pub fn for_table(file: File, topic: &TopicName, columns: &TableColumns) -> io::Result<ParquetRows> {
+        let rows = ParquetRows::open(file, topic, Arc::clone(&columns.file_schema), columns.layouts.as_ref())?;
+        Ok(ParquetRows { timestamp_of: table_micros, ..rows })
+    }
+
+    fn open(file: File, topic: &TopicName, schema: TypePtr, layouts: Option<&Layouts>) -> io::Result<ParquetRows> {
         let (key, value) = (layouts.and_then(|layouts| layouts.key.as_ref()), layouts.map(|layouts| &layouts.value));
-        let schema = Arc::new(schema(key, value).map_err(failed)?);
         let column = |name: &str| ColumnPath::from(name);
         // Offsets and times differ little from one to the next; values are seldom the same. What readers skip row
         // groups by is in the two: the largest and least value of the others would only cost.
@@ -82,8 +101,8 @@ impl ParquetRows {
         let out = BufWriter::with_capacity(BUFFER_BYTES, file);
         Ok(ParquetRows {
             writer: SerializedFileWriter::new(out, schema, Arc::new(properties.build())).map_err(failed)?,
-            topic: ByteArray::from(tp.topic.as_str()),
-            partition: tp.partition.0,
+            topic: ByteArray::from(topic.as_str()),
+            timestamp_of: millis,
             group: RowGroup::default(),
             keys: Part::new(key),
             values: Part::new(value),
@@ -91,8 +110,13 @@ impl ParquetRows {
     }
 
     /// `schemas` is given if the file has layouts.
-    pub fn append(&mut self, record: Record, schemas: Option<&Schemas<'_>>) -> io::Result<Outcome> {
-        self.group.append(&record);
+    pub fn append_from(
+        &mut self,
+        partition: PartitionIndex,
+        record: Record,
+        schemas: Option<&Schemas<'_>>,
+    ) -> io::Result<Outcome> {
+        self.group.append(partition, (self.timestamp_of)(record.timestamp), &record);
         let outcome = self.keys.append(record.key, schemas).max(self.values.append(record.value, schemas));
         if self.gathered_bytes() >= GROUP_BYTES || self.group.offsets.len() >= PARQUET_GROUP_ROWS {
             self.write_group().map_err(failed)?;
@@ -107,14 +131,17 @@ impl ParquetRows {
         self.writer.bytes_written() as u64 + self.gathered_bytes() >= bytes_max || chunk_count >= CHUNKS_MAX
     }
 
+    /// Writes the gathered rows, which frees their memory.
+    pub fn flush(&mut self) -> io::Result<()> {
+        if self.group.offsets.is_empty() { Ok(()) } else { self.write_group().map_err(failed) }
+    }
+
     pub fn finish(mut self) -> io::Result<File> {
-        if !self.group.offsets.is_empty() {
-            self.write_group().map_err(failed)?;
-        }
+        self.flush()?;
         self.writer.into_inner().map_err(failed)?.into_inner().map_err(io::IntoInnerError::into_error)
     }
 
-    fn gathered_bytes(&self) -> u64 {
+    pub fn gathered_bytes(&self) -> u64 {
         self.group.bytes + self.keys.decoded_bytes() + self.values.decoded_bytes()
     }
 
@@ -125,7 +152,7 @@ impl ParquetRows {
         let headers_at = Some(group.header_repetition_levels.as_slice());
         // In the order of the schema.
         write::<ByteArrayType>(&mut writer, &vec![self.topic.clone(); row_count], None, None)?;
-        write::<Int32Type>(&mut writer, &vec![self.partition; row_count], None, None)?;
+        write::<Int32Type>(&mut writer, &group.partitions, None, None)?;
         write::<Int64Type>(&mut writer, &group.offsets, None, None)?;
         group.timestamps.write::<Int64Type>(&mut writer, None)?;
         self.keys.write(&mut writer)?;
@@ -137,16 +164,13 @@ impl ParquetRows {
     }
 }
 
-fn schema(key: Option<&Arc<Layout>>, value: Option<&Arc<Layout>>) -> Result<Type, ParquetError> {
-    let plain = parse_message_type(PARQUET_SCHEMA)?;
-    let mut all = Vec::new();
-    for field in plain.get_fields() {
-        match (field.name(), key, value) {
-            ("key", Some(layout), _) | ("value", _, Some(layout)) => all.extend(fields(layout.columns())?),
-            _ => all.push(Arc::clone(field)),
-        }
-    }
-    Type::group_type_builder(plain.name()).with_fields(all).build()
+/// A table's timestamps are in microseconds. One beyond their range of 292,000 years is null.
+pub fn table_micros(timestamp: Timestamp) -> Option<i64> {
+    millis(timestamp)?.checked_mul(1_000)
+}
+
+fn millis(timestamp: Timestamp) -> Option<i64> {
+    (timestamp != Timestamp::NONE).then_some(timestamp.0)
 }
 
 /// Readers skip row groups by integers, decimals and times. Wide numbers seldom repeat, so they get no dictionary.
@@ -200,11 +224,12 @@ impl Part {
 
 impl RowGroup {
     /// The bytes of a decoded record count too, because its headers keep the fetched buffer in memory.
-    fn append(&mut self, record: &Record) {
+    fn append(&mut self, partition: PartitionIndex, timestamp: Option<i64>, record: &Record) {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len) as u64;
         self.bytes += ROW_BYTES + length(&record.key) + length(&record.value);
+        self.partitions.push(partition.0);
         self.offsets.push(record.offset.0);
-        self.timestamps.push(Some(record.timestamp.0).filter(|_| record.timestamp != Timestamp::NONE), 0);
+        self.timestamps.push(timestamp, 0);
         if record.headers.is_empty() {
             self.header_repetition_levels.push(0);
             self.header_keys.definition_levels.push(0);

@@ -10,8 +10,9 @@ use thalweg_schema::columns::Outcome;
 use tokio::task::block_in_place;
 
 use super::Format;
-use super::decoding::{Decoding, Layouts};
+use super::decoding::Decoding;
 use super::destination::{Destination, Pending};
+use super::file_columns::FileColumns;
 use super::files::Covered;
 use super::progress::Counts;
 use super::range::Task;
@@ -43,7 +44,7 @@ struct Writing<'a> {
     /// Where the range ends, exclusive.
     end: Offset,
     file: Option<(Rows, Pending<'a>)>,
-    layouts: Option<&'a Layouts>,
+    columns: Option<&'a FileColumns>,
     schemas: Option<Schemas<'a>>,
 }
 
@@ -64,10 +65,10 @@ impl Exporting {
     pub async fn partition(&self, tp: &TopicPartition, task: Task) -> Result<(), Failure> {
         let mut reader = Reader::new(&self.client, tp, &task)?;
         let (first, end, begun) = (task.at, Offset(task.begun.to), task.begun.to_text());
-        let layouts = self.decoding.as_ref().and_then(|decoding| decoding.layouts.get(&tp.topic));
-        let with_keys = layouts.is_none_or(|layouts| layouts.key.is_some());
+        let columns = self.decoding.as_ref().and_then(|decoding| decoding.columns.get(&tp.topic));
+        let with_keys = columns.is_none_or(|columns| columns.layouts.key.is_some());
         let schemas = self.decoding.as_ref().map(|decoding| Schemas::new(&decoding.resolver, with_keys));
-        let mut writing = Writing { shared: self, tp, begun, first, end, file: None, layouts, schemas };
+        let mut writing = Writing { shared: self, tp, begun, first, end, file: None, columns, schemas };
         while let Some((set, offset_count)) = reader.read().await? {
             writing.take_up(set).await?;
             self.counts.add(&self.counts.offsets, offset_count);
@@ -119,7 +120,7 @@ impl Writing<'_> {
             Some(file) => file,
             none => {
                 let (file, unfinished) = shared.destination.create(self.tp)?;
-                none.insert((Rows::new(file, self.tp, shared.format, self.layouts)?, unfinished))
+                none.insert((Rows::new(file, self.tp, shared.format, self.columns)?, unfinished))
             }
         };
         match rows.append(record, self.schemas.as_ref())? {

@@ -5,12 +5,12 @@ use std::io::{self, BufWriter, Write};
 
 use thalweg_client::Record;
 use thalweg_common::record_json::print_decoded_json;
-use thalweg_model::TopicPartition;
+use thalweg_model::{PartitionIndex, TopicPartition};
 use thalweg_schema::columns::Outcome;
 use thalweg_schema_registry::client::Decoded;
 
 use super::Format;
-use super::decoding::Layouts;
+use super::file_columns::FileColumns;
 use super::parquet_rows::ParquetRows;
 use super::schemas::Schemas;
 use crate::shared::record_format::{Printed, Printer};
@@ -18,7 +18,7 @@ use crate::shared::record_format::{Printed, Printer};
 /// A file under way, of one partition.
 pub enum Rows {
     Json(JsonRows),
-    Parquet(Box<ParquetRows>),
+    Parquet(Box<ParquetRows>, PartitionIndex),
 }
 
 /// One object a line, as `thalweg topic consume --json` prints them.
@@ -32,7 +32,7 @@ pub struct JsonRows {
 impl Rows {
     /// # Errors
     /// The file cannot be written.
-    pub fn new(file: File, tp: &TopicPartition, format: Format, layouts: Option<&Layouts>) -> io::Result<Rows> {
+    pub fn new(file: File, tp: &TopicPartition, format: Format, columns: Option<&FileColumns>) -> io::Result<Rows> {
         Ok(match format {
             Format::Json => Rows::Json(JsonRows {
                 out: BufWriter::with_capacity(BUFFER_BYTES, file),
@@ -40,7 +40,7 @@ impl Rows {
                 line: Vec::new(),
                 written_bytes: 0,
             }),
-            Format::Parquet => Rows::Parquet(Box::new(ParquetRows::new(file, tp, layouts)?)),
+            Format::Parquet => Rows::Parquet(Box::new(ParquetRows::new(file, &tp.topic, columns)?), tp.partition),
         })
     }
 
@@ -51,14 +51,14 @@ impl Rows {
     pub fn append(&mut self, record: Record, schemas: Option<&Schemas<'_>>) -> io::Result<Outcome> {
         match self {
             Rows::Json(rows) => rows.append(&record, schemas),
-            Rows::Parquet(rows) => rows.append(record, schemas),
+            Rows::Parquet(rows, partition) => rows.append_from(*partition, record, schemas),
         }
     }
 
     pub fn is_full(&self, bytes_max: u64) -> bool {
         match self {
             Rows::Json(rows) => rows.written_bytes >= bytes_max,
-            Rows::Parquet(rows) => rows.is_full(bytes_max),
+            Rows::Parquet(rows, _) => rows.is_full(bytes_max),
         }
     }
 
@@ -69,7 +69,7 @@ impl Rows {
     pub fn finish(self) -> io::Result<u64> {
         let file = match self {
             Rows::Json(rows) => rows.out.into_inner().map_err(io::IntoInnerError::into_error)?,
-            Rows::Parquet(rows) => rows.finish()?,
+            Rows::Parquet(rows, _) => rows.finish()?,
         };
         file.sync_all()?;
         Ok(file.metadata()?.len())
