@@ -8,7 +8,9 @@ use base64::engine::general_purpose::STANDARD;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use serde_json::{Value, json};
 use thalweg_schema::Format;
+use thalweg_schema::naming::Guid;
 use thalweg_schema_registry::client::{Client, Definition, Options};
+use thalweg_tests::registry::until_served;
 use thalweg_tests::{Cli, Node};
 
 struct Topic {
@@ -155,4 +157,28 @@ fn an_export_stops_while_the_registry_is_unavailable_and_resumes_later() {
     let paths = failed.out + &topic.cli.ok(&topic.decode("json", json)).out;
     let payload = |path| serde_json::from_slice::<Value>(&fs::read(path).unwrap()).unwrap()["payload"].take();
     assert_eq!(paths.lines().map(payload).collect::<Vec<_>>(), [json!("text"), json!({ "id": 1, "tags": [] })]);
+}
+
+#[test]
+fn a_guid_in_a_header_names_the_schema_and_a_numeric_key_names_none() {
+    let topic = Topic::new();
+    let (id, url) = (topic.register("shop.Count", Format::Avro, r#""int""#), topic.node.registry_url());
+    let (_, found) = until_served(&url, &format!("GET /schemas/ids/{id}"), "");
+    let header = [&[1][..], &Guid::parse(found["guid"].as_str().unwrap()).unwrap().0[..]].concat();
+    let line = json!({
+        "key_base64": STANDARD.encode(framed(id, b"\x80\x80\x01").unwrap()),
+        "payload": "\x0e",
+        "headers": ["__value_schema_id", null],
+        "headers_base64": [null, STANDARD.encode(header)],
+    });
+    topic.cli.ok_with("topic produce t --json", line.to_string().as_bytes());
+    let paths = topic.cli.ok(&topic.decode("parquet", "")).out;
+    assert_eq!(["key", "value"].map(|name| column(&paths, name).concat()), ["[0, 0, 0, 0, 1, 128, 128, 1]", "7"]);
+
+    let consume = |flag: &str| topic.cli.ok(&format!("topic consume t -e --json {flag} --schema-registry {url}")).out;
+    let exported = fs::read_to_string(topic.cli.ok(&topic.decode("json", "--format json")).out.trim()).unwrap();
+    for (line, key) in [(exported, None), (consume("--decode"), None), (consume("--decode=key,value"), Some(8192))] {
+        let shown: Value = serde_json::from_str(&line).unwrap();
+        assert_eq!((shown["key"].as_i64(), shown["payload"].as_i64()), (key, Some(7)), "{line}");
+    }
 }

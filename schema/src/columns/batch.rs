@@ -43,17 +43,36 @@ impl Batch {
         bytes: Option<&[u8]>,
         schema_of: impl FnOnce(i32) -> Result<&'a Schema, &'a str>,
     ) -> Outcome {
+        let Some((bytes, frame)) = bytes.zip(bytes.and_then(Frame::parse)) else { return self.append_plain(bytes) };
+        match schema_of(frame.id) {
+            Ok(schema) => self.append_frame(bytes, frame, schema),
+            Err(reason) => self.append_raw(Some(frame.id), bytes, reason),
+        }
+    }
+
+    /// For null, and for bytes that name no schema.
+    #[doc(hidden)]
+    pub fn append_plain(&mut self, bytes: Option<&[u8]>) -> Outcome {
         let Some(bytes) = bytes else {
             self.rows.push_untyped(None, [None; 3]);
             return Outcome::Decoded;
         };
-        let Some(Frame { id, payload }) = Frame::parse(bytes) else {
-            return self.fall_back(None, bytes, None, "the bytes do not start with a schema id");
-        };
-        let schema = match schema_of(id) {
-            Ok(schema) => schema,
-            Err(reason) => return self.fall_back(Some(id), bytes, None, reason),
-        };
+        self.append_raw(None, bytes, "the bytes do not start with a schema id")
+    }
+
+    #[doc(hidden)]
+    pub fn append_raw(&mut self, id: Option<i32>, bytes: &[u8], reason: &str) -> Outcome {
+        self.fall_back(id, bytes, None, reason)
+    }
+
+    #[doc(hidden)]
+    pub fn has_columns_of(&self, id: i32) -> bool {
+        self.layout.plans.range((id, 0)..=(id, usize::MAX)).next().is_some()
+    }
+
+    /// The row keeps `bytes` if the frame does not fit the columns.
+    #[doc(hidden)]
+    pub fn append_frame(&mut self, bytes: &[u8], Frame { id, payload }: Frame<'_>, schema: &Schema) -> Outcome {
         let Err(misfit) = self.append_typed(id, schema, payload) else { return Outcome::Decoded };
         match schema.to_json(payload) {
             Ok(json) => self.fall_back(Some(id), bytes, Some(&json), &misfit),

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 use thalweg_tests::node::free_addr;
-use thalweg_tests::registry::record;
-use thalweg_tests::{Cli, until};
+use thalweg_tests::registry::{name_of, record};
+use thalweg_tests::{Cli, Node, until};
 
 use crate::secured::fixture::{Dev, curl};
 
@@ -58,4 +58,43 @@ fn a_request_needs_tls_a_current_login_and_the_acl_of_its_topic() {
     let is_audited =
         |line: &str| ["denied", "User:CN=bob", "schema-registry", "t-key"].iter().all(|part| line.contains(part));
     assert!(log.lines().any(is_audited), "{log}");
+}
+
+#[test]
+fn a_link_reads_only_the_schemas_of_its_login_and_gives_a_url_only_its_own() {
+    let address = free_addr();
+    let dev = Dev::start(Cli::nowhere(), &format!(" --schema-registry {address}"));
+    let (dir, brokers) = (&dev.dir, dev.cli.json("profile show")["brokers"].as_str().unwrap().to_owned());
+    for (subject, schema) in
+        [("t-value", r#""int""#), ("shop.Order", r#"{"type":"record","name":"Order","fields":[]}"#)]
+    {
+        let line = format!("schema register {subject} - --type avro --schema-registry https://{address}");
+        dev.cli.ok_with(&line, schema.as_bytes());
+    }
+    dev.create_user("link", "secret");
+    dev.cli.ok("acl add --principal link --topic t --operation read");
+    let target = Node::start_with_registry(&[]);
+    let run = |line: &str, more: &str| {
+        let settings = format!(
+            "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-256\nsasl.username=link\nsasl.password=secret\n\
+             ssl.ca.location={dir}/ca.pem\nschema.registry.ssl.ca.location={dir}/ca.pem\n{more}"
+        );
+        std::fs::write(format!("{dir}/link.properties"), settings).unwrap();
+        Cli::at(target.addr()).run(&format!("{line} --command-config {dir}/link.properties"))
+    };
+    let created = run(&format!("link create old --from {brokers} --topics t"), "");
+    assert!(
+        created.out.contains("1 version(s) to copy") && created.out.contains("may not read 1 subject"),
+        "{created:?}"
+    );
+
+    let update = format!("link update old --from-schema-registry https://{address}");
+    let refused = run(&update, "");
+    assert!(refused.code != 0 && refused.err.contains("cannot read the source's registry"), "{refused:?}");
+    dev.create_user("reader", "other");
+    dev.cli.ok("acl add --principal reader --topic shop.Order --operation describe");
+    assert_eq!(name_of(&target.registry_url(), 2), None);
+    let updated = run(&update, "basic.auth.user.info=reader:other");
+    assert_eq!(updated.code, 0, "{updated:?}");
+    until("the schema follows", || name_of(&target.registry_url(), 2).is_some());
 }

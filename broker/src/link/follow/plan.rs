@@ -65,6 +65,7 @@ pub(crate) async fn plan(links: &Links, client: &Client, link: &v1::LinkRecord) 
     let changes = items.changes(now, &local, wanted).unwrap_or_default();
     warnings.extend(items.warnings());
     Ok(LinkPlan {
+        schemas: String::new(),
         topics: planned,
         groups: offsets.group_ids().map(str::to_owned).collect(),
         acl_count: changes.acls.len() as u64,

@@ -272,6 +272,7 @@ impl Supervisor {
         warnings
             .extend(self.topics.warnings().chain(self.items.warnings()).chain(self.config_failures.iter().cloned()));
         let status = SupervisorStatus {
+            schemas: String::new(),
             source_error: error.cloned(),
             poll_age_ms: None,
             warnings: summarize(warnings, WARNINGS_PER_KIND_MAX),

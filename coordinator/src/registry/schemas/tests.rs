@@ -148,3 +148,17 @@ fn oversized_changes_are_refused_before_raft() {
     let refused = limits::schemas::check_room(&at_level(11), &next(&state, Vec::new())).unwrap_err();
     assert!(refused.message.contains("finalize"), "{refused:?}");
 }
+
+#[test]
+fn a_registry_enters_its_own_range_once_and_copied_ids_do_not_move_it() {
+    assert_eq!(enter_own_range(&at_level(12), [1; 16]), None);
+    let mut state = at_level(13);
+    let decided_before = next(&state, vec![schema(1, 1, "a")]);
+    state.replay_record(&Record { kind: enter_own_range(&state, [1; 16]) }).unwrap();
+    assert!(submit(&mut state, &decided_before).is_err());
+    assert_eq!(enter_own_range(&state, [2; 16]), None);
+    let last_id = head(&state).last_id;
+    let copy = SchemaChange { last_id: Some(0), ..next(&state, vec![schema(i32::MAX, 1, "a")]) };
+    submit(&mut state, &copy).unwrap();
+    assert_eq!(head(&state).last_id, last_id);
+}

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::Method;
-use bytes::Bytes;
 use clap::Args;
 use thalweg_admin::failure::Failure;
 use thalweg_client::{Client, Record};
+use thalweg_common::record_schema::named;
 use thalweg_model::{TopicName, TopicPartition};
+use thalweg_schema::Schema;
 use thalweg_schema::columns::{Described, Layout};
-use thalweg_schema::{Frame, Schema};
+use thalweg_schema::naming::Side;
 use thalweg_schema_registry::client::{self as registry, Resolver};
 
 use super::destination::Destination;
@@ -73,8 +74,7 @@ pub struct Subject {
 struct Part<'a> {
     resolver: &'a Resolver,
     topic: &'a TopicName,
-    /// `key` or `value`.
-    name: &'static str,
+    side: Side,
     subject: Option<&'a str>,
     message: Option<&'a str>,
     /// What the stored columns come from. It goes before the first records, which differ from run to run.
@@ -151,12 +151,10 @@ impl DecodeOptions {
         samples: &[Record],
         earlier: &Legend,
     ) -> Result<Subjects, Failure> {
-        let (keys, values): (Vec<_>, Vec<_>) =
-            samples.iter().map(|record| (record.key.clone(), record.value.clone())).unzip();
-        let part = |name, subject, message, earlier| Part { resolver, topic, name, subject, message, earlier };
-        let key = part("key", self.key_subject.as_deref(), None, earlier.key.as_ref());
-        let value = part("value", self.subject.as_deref(), self.message.as_deref(), earlier.value.as_ref());
-        Ok(Subjects { key: key.choose(&keys).await?, value: value.choose(&values).await? })
+        let part = |side, subject, message, earlier| Part { resolver, topic, side, subject, message, earlier };
+        let key = part(Side::Key, self.key_subject.as_deref(), None, earlier.key.as_ref());
+        let value = part(Side::Value, self.subject.as_deref(), self.message.as_deref(), earlier.value.as_ref());
+        Ok(Subjects { key: key.choose(samples).await?, value: value.choose(samples).await? })
     }
 }
 
@@ -179,7 +177,7 @@ impl Subjects {
 
 impl Part<'_> {
     /// `None` without a subject.
-    async fn choose(&self, samples: &[Option<Bytes>]) -> Result<Option<Subject>, Failure> {
+    async fn choose(&self, samples: &[Record]) -> Result<Option<Subject>, Failure> {
         let example = self.example(samples).await?;
         let Some((subject, numbers)) = self.subject(example.as_ref()).await? else { return Ok(None) };
         let earlier = self.earlier.filter(|earlier| earlier.subject == subject);
@@ -211,12 +209,15 @@ impl Part<'_> {
         Ok(Some(Subject { choice: Choice { subject, message }, is_given: self.subject.is_some(), versions }))
     }
 
-    async fn example(&self, samples: &[Option<Bytes>]) -> Result<Option<Example>, Failure> {
-        for Frame { id, payload, .. } in samples.iter().flatten().filter_map(|bytes| Frame::parse(bytes)) {
-            let schema = match self.resolver.by_id(id).await {
+    async fn example(&self, samples: &[Record]) -> Result<Option<Example>, Failure> {
+        for record in samples {
+            let Some(named) = named(record, self.side) else { continue };
+            let name = if self.subject.is_some() { named.name.trusted() } else { named.name };
+            let (id, schema) = match self.resolver.by_name(self.topic.as_str(), name).await {
                 Err(error) if error.concerns_one_schema() => continue,
                 schema => schema?,
             };
+            let payload = &named.payload();
             if let Ok(index) = schema.to_json(payload).and_then(|_| schema.message_of(payload)) {
                 return Ok(Some(Example { id, message: schema.message_names().into_iter().nth(index) }));
             }
@@ -231,7 +232,7 @@ impl Part<'_> {
         {
             return Ok(Some(found));
         }
-        let usual = format!("{}-{}", self.topic, self.name);
+        let usual = format!("{}-{}", self.topic, self.side.name());
         if let Some(found) = self.with_versions(self.subject.unwrap_or(&usual)).await? {
             return Ok(Some(found));
         }

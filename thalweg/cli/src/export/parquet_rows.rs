@@ -18,6 +18,7 @@ use parquet::schema::types::{ColumnPath, SchemaDescriptor, TypePtr};
 use thalweg_client::Record;
 use thalweg_model::{PartitionIndex, Timestamp, TopicName};
 use thalweg_schema::columns::{Batch, Layout, Outcome};
+use thalweg_schema::naming::Side;
 
 use super::decoding::Layouts;
 use super::file_columns::FileColumns;
@@ -117,7 +118,8 @@ impl ParquetRows {
         schemas: Option<&Schemas<'_>>,
     ) -> io::Result<Outcome> {
         self.group.append(partition, (self.timestamp_of)(record.timestamp), &record);
-        let outcome = self.keys.append(record.key, schemas).max(self.values.append(record.value, schemas));
+        let outcome =
+            self.keys.append(&record, Side::Key, schemas).max(self.values.append(&record, Side::Value, schemas));
         if self.gathered_bytes() >= GROUP_BYTES || self.group.offsets.len() >= PARQUET_GROUP_ROWS {
             self.write_group().map_err(failed)?;
         }
@@ -195,15 +197,14 @@ impl Part {
         layout.map_or_else(|| Part::Bytes(Column::default()), |layout| Part::Decoded(Batch::new(Arc::clone(layout))))
     }
 
-    fn append(&mut self, bytes: Option<Bytes>, schemas: Option<&Schemas<'_>>) -> Outcome {
+    fn append(&mut self, record: &Record, side: Side, schemas: Option<&Schemas<'_>>) -> Outcome {
         match self {
             Part::Bytes(column) => {
-                column.push(bytes.map(ByteArray::from), 0);
+                let bytes = if side == Side::Key { &record.key } else { &record.value };
+                column.push(bytes.clone().map(ByteArray::from), 0);
                 Outcome::Decoded
             }
-            Part::Decoded(batch) => {
-                batch.append(bytes.as_deref(), |id| schemas.expect("a file with layouts has schemas").by_id(id))
-            }
+            Part::Decoded(batch) => schemas.expect("a file with layouts has schemas").append(batch, record, side),
         }
     }
 

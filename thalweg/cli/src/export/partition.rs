@@ -67,7 +67,7 @@ impl Exporting {
         let (first, end, begun) = (task.at, Offset(task.begun.to), task.begun.to_text());
         let columns = self.decoding.as_ref().and_then(|decoding| decoding.columns.get(&tp.topic));
         let with_keys = columns.is_none_or(|columns| columns.layouts.key.is_some());
-        let schemas = self.decoding.as_ref().map(|decoding| Schemas::new(&decoding.resolver, with_keys));
+        let schemas = self.decoding.as_ref().map(|decoding| Schemas::new(&decoding.resolver, &tp.topic, with_keys));
         let mut writing = Writing { shared: self, tp, begun, first, end, file: None, columns, schemas };
         while let Some((set, offset_count)) = reader.read().await? {
             writing.take_up(set).await?;

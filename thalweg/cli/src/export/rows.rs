@@ -7,6 +7,7 @@ use thalweg_client::Record;
 use thalweg_common::record_json::print_decoded_json;
 use thalweg_model::{PartitionIndex, TopicPartition};
 use thalweg_schema::columns::Outcome;
+use thalweg_schema::naming::Side;
 use thalweg_schema_registry::client::Decoded;
 
 use super::Format;
@@ -90,7 +91,7 @@ impl JsonRows {
         self.line.clear();
         let mut outcome = Outcome::Decoded;
         if let Some(schemas) = schemas {
-            let (key, value) = (schemas.to_json(printed.key), schemas.to_json(printed.value));
+            let (key, value) = (schemas.to_json(record, Side::Key), schemas.to_json(record, Side::Value));
             // A key without a schema id is usual.
             let is_decoded = printed.value.is_none() || matches!(value, Decoded::Json { .. });
             if !is_decoded || matches!(key, Decoded::Raw { .. }) {

@@ -1,28 +1,35 @@
-//! The schemas of one partition's records, at hand for code that cannot wait for the registry.
+//! The schemas of one topic's records, at hand for code that cannot wait for the registry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_admin::failure::Failure;
 use thalweg_client::Record;
+use thalweg_common::record_schema::{bytes_of, named};
+use thalweg_model::TopicName;
+use thalweg_schema::columns::{Batch, Outcome};
+use thalweg_schema::naming::{Name, Side};
 use thalweg_schema::{Frame, Schema};
 use thalweg_schema_registry::client::{Decoded, Resolver};
 
 pub struct Schemas<'a> {
     resolver: &'a Resolver,
+    topic: TopicName,
     with_keys: bool,
-    /// An error is the reason why records with that id stay raw.
-    known: BTreeMap<i32, Result<Arc<Schema>, String>>,
+    known: BTreeMap<Name, Found>,
 }
 
+/// A schema with its id, or the reason why the records stay raw.
+type Found = Result<(i32, Arc<Schema>), String>;
+
 impl<'a> Schemas<'a> {
-    pub fn new(resolver: &'a Resolver, with_keys: bool) -> Schemas<'a> {
-        Schemas { resolver, with_keys, known: BTreeMap::new() }
+    pub fn new(resolver: &'a Resolver, topic: &TopicName, with_keys: bool) -> Schemas<'a> {
+        Schemas { resolver, topic: topic.clone(), with_keys, known: BTreeMap::new() }
     }
 
     /// Whether the record needs [`Schemas::fetch`] before it is decoded.
     pub fn lacks(&self, record: &Record) -> bool {
-        self.ids(record).iter().flatten().any(|id| !self.known.contains_key(id))
+        self.names(record).iter().flatten().any(|name| !self.known.contains_key(name))
     }
 
     /// # Errors
@@ -31,32 +38,49 @@ impl<'a> Schemas<'a> {
         if self.known.len() >= KNOWN_MAX {
             self.known.clear();
         }
-        for id in self.ids(record).into_iter().flatten() {
-            let schema = match self.resolver.by_id(id).await {
-                Err(error) if !error.concerns_one_schema() => return Err(error.into()),
-                schema => schema.map_err(|error| error.to_string()),
-            };
-            self.known.insert(id, schema);
+        for name in self.names(record).into_iter().flatten() {
+            for name in [name.trusted(), name] {
+                let found = match self.resolver.by_name(self.topic.as_str(), name).await {
+                    Err(error) if !error.concerns_one_schema() => return Err(error.into()),
+                    found => found.map_err(|error| error.to_string()),
+                };
+                self.known.insert(name, found);
+            }
         }
         Ok(())
     }
 
-    pub fn by_id(&self, id: i32) -> Result<&Schema, &str> {
-        self.known.get(&id).expect("a record's schemas are fetched first").as_deref().map_err(String::as_str)
-    }
-
-    pub fn to_json(&self, bytes: Option<&[u8]>) -> Decoded {
-        let Some(Frame { id, payload, .. }) = bytes.and_then(Frame::parse) else { return Decoded::Unframed };
-        match self.by_id(id).map(|schema| schema.to_json(payload)) {
-            Ok(Ok(json)) => Decoded::Json { id, json },
-            Ok(Err(error)) => Decoded::Raw { id, reason: format!("the bytes do not fit schema {id}: {error}") },
-            Err(reason) => Decoded::Raw { id, reason: reason.to_owned() },
+    /// Adds exactly one row. An id that gives the batch's columns is no chance.
+    pub fn append(&self, batch: &mut Batch, record: &Record, side: Side) -> Outcome {
+        let bytes = bytes_of(record, side);
+        let (Some(bytes), Some(named)) = (bytes, named(record, side)) else { return batch.append_plain(bytes) };
+        let has_columns = || named.name.id().is_some_and(|id| batch.has_columns_of(id));
+        match self.found(named.name) {
+            Ok((id, schema)) => batch.append_frame(bytes, Frame::new(*id, &named.payload()), schema),
+            Err(reason) => match self.found(named.name.trusted()) {
+                Ok((id, schema)) if has_columns() => {
+                    batch.append_frame(bytes, Frame::new(*id, &named.payload()), schema)
+                }
+                Ok(_) => batch.append_raw(None, bytes, reason),
+                Err(_) => batch.append_raw(named.name.id(), bytes, reason),
+            },
         }
     }
 
-    fn ids(&self, record: &Record) -> [Option<i32>; 2] {
-        let key = record.key.as_deref().filter(|_| self.with_keys);
-        [key, record.value.as_deref()].map(|bytes| Some(Frame::parse(bytes?)?.id))
+    pub fn to_json(&self, record: &Record, side: Side) -> Decoded {
+        let Some(named) = named(record, side) else { return Decoded::Unframed };
+        match self.found(named.name) {
+            Ok((id, schema)) => Decoded::of(*id, schema, &named.payload()),
+            Err(reason) => Decoded::without_schema(named.name, reason.clone()),
+        }
+    }
+
+    fn found(&self, name: Name) -> &Found {
+        self.known.get(&name).expect("a record's schemas are fetched first")
+    }
+
+    fn names(&self, record: &Record) -> [Option<Name>; 2] {
+        [self.with_keys.then_some(Side::Key), Some(Side::Value)].map(|side| Some(named(record, side?)?.name))
     }
 }
 
