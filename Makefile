@@ -93,7 +93,8 @@ ifdef ONLY
 	tests/run $(ONLY)
 else
 	CHAOS_BIN_DIR=$(abspath $(TARGET)/debug) tests/run --script 'tests/clients/run thalweg kcat confluent-kafka' \
-	    --script 'tests/compat/real-work --lines $(REAL_WORK_LINES)' --script 'tests/cli/export-under-kills --records $(EXPORT_RECORDS)'
+	    --script 'tests/compat/real-work --lines $(REAL_WORK_LINES)' --script 'tests/cli/export-under-kills --records $(EXPORT_RECORDS)' \
+	    --script 'tests/compat/evolving-columns --seeds 6'
 	cargo test --workspace --doc
 endif
 
@@ -124,6 +125,7 @@ compat-full: test-packages build
 	tests/compat/schemas/run || [ $$? = 77 ]
 	tests/compat/avro-oracle/run || [ $$? = 77 ]
 	tests/compat/offline-loads
+	tests/compat/evolving-columns
 
 # Needs a JDK of at least 17 and Maven.
 apps: test-packages build
@@ -197,6 +199,7 @@ test-bucket: build
 # Builds the earlier releases from the git history, once.
 test-upgrade: test-packages build
 	tests/releases/upgrade
+	tests/compat/evolving-columns --release "$${XDG_CACHE_HOME:-$$HOME/.cache}/thalweg/releases/40f7143"
 
 .PHONY: semver
 semver: test-packages

@@ -4,6 +4,7 @@ mod basics;
 mod bundle;
 mod destructive;
 mod export;
+mod export_columns;
 mod export_decoded;
 mod input;
 mod library;
