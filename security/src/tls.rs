@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::CertificateDer;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -16,7 +16,7 @@ use crate::algorithms;
 use crate::chain::{self, Certificate};
 use crate::client_verifier::ClientVerifier;
 use crate::key_store::{KeyEntry, KeyError};
-use crate::pem::{self, Contents};
+use crate::pem::Contents;
 use crate::stores::{ClientStores, Store};
 use crate::subject::now;
 
@@ -156,30 +156,6 @@ pub fn client_config(ca: Option<&Path>, identity: Option<&Identity>) -> Result<A
         ..ClientStores::default()
     };
     stores.config()
-}
-
-/// As [`client_config`], from PEM text. `identity` holds the certificates and the key.
-///
-/// # Errors
-/// As [`ServerFiles::load`].
-#[doc(hidden)]
-pub fn client_config_from_pem(ca: Option<&str>, identity: Option<&str>) -> Result<Arc<ClientConfig>, TlsError> {
-    ClientStores::from_pem(ca, identity, false).config()
-}
-
-/// The certificates and unencrypted keys of a PEM file, without its other text.
-///
-/// # Errors
-/// The file is missing or malformed.
-#[doc(hidden)]
-pub fn read_pem(path: &Path) -> Result<String, TlsError> {
-    let Contents { certificates, keys, .. } = contents(path)?;
-    let keys = keys.iter().map(|key| match key {
-        PrivateKeyDer::Pkcs1(_) => pem::encode("RSA PRIVATE KEY", key.secret_der()),
-        PrivateKeyDer::Sec1(_) => pem::encode("EC PRIVATE KEY", key.secret_der()),
-        _ => pem::encode("PRIVATE KEY", key.secret_der()),
-    });
-    Ok(certificates.iter().map(|one| pem::encode("CERTIFICATE", &one.der)).chain(keys).collect())
 }
 
 pub(crate) fn client_config_of(roots: RootCertStore) -> Arc<ClientConfig> {

@@ -159,6 +159,8 @@ pub struct RegistryLogin {
     pub url: String,
     pub ca_pem: Option<String>,
     pub identity_pem: Option<String>,
+    pub accepts_any_name: bool,
+    pub cipher_suites: Option<Vec<u16>>,
     pub user: Option<String>,
     pub password: String,
 }

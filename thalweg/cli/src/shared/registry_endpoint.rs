@@ -1,13 +1,14 @@
 //! The address, login and CA of one schema registry, from flags, variables or a properties file.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use thalweg_admin::failure::Failure;
-use thalweg_common::{file_argument, values};
+use thalweg_common::file_argument;
 use thalweg_schema_registry::client::Options;
 use thalweg_security::Secret;
-use thalweg_security::tls::{Identity, client_config, read_pem};
+use thalweg_security::stores::{ClientStores, Store};
+use thalweg_security::tls::TlsError;
 use thalweg_wire::link::RegistryLogin;
 
 use super::connection::credentials::properties::ClientProperties;
@@ -21,7 +22,8 @@ pub struct Endpoint {
     pub password: Option<Secret>,
     pub password_file: Option<PathBuf>,
     pub ca: Option<PathBuf>,
-    pub identity: Option<Identity>,
+    /// From a properties file. `ca` overrides its trust store.
+    pub tls: Option<Box<ClientStores>>,
 }
 
 impl Endpoint {
@@ -30,15 +32,6 @@ impl Endpoint {
         let refuse = |cause: String| Failure::usage(format!("{}: {cause}", file.path.display()));
         let get = |key: &str| file.registry.get(key).filter(|value| !value.is_empty());
         let either = |key: &str| get(&format!("schema.registry.{key}")).or_else(|| get(key));
-        let pem = |keys: &[&str]| {
-            let Some((key, path)) = keys.iter().find_map(|key| Some((key, either(key)?))) else { return Ok(None) };
-            if [".jks", ".p12", ".pfx"].iter().any(|ending| path.ends_with(ending)) {
-                return Err(refuse(format!(
-                    "schema.registry.{key} must be a PEM file; docs/MIGRATING.md shows how to convert it"
-                )));
-            }
-            values::path(path.into()).map(Some).map_err(refuse)
-        };
         if either("basic.auth.credentials.source").is_some_and(|source| source != "USER_INFO") {
             return Err(refuse(
                 "basic.auth.credentials.source must be USER_INFO, with basic.auth.user.info".to_owned(),
@@ -48,37 +41,33 @@ impl Endpoint {
             info.split_once(':').ok_or_else(|| refuse("basic.auth.user.info must be USER:PASSWORD".to_owned()))
         });
         let (user, password) = login.transpose()?.unzip();
-        let key = pem(&["ssl.key.location"])?;
-        let identity = pem(&["ssl.keystore.location", "ssl.certificate.location"])?
-            .map(|certificate| Identity { key: key.unwrap_or_else(|| certificate.clone()), certificate });
         Ok(Endpoint {
             urls: get("schema.registry.url").cloned(),
             user: user.map(str::to_owned),
             password: password.map(|password| Secret::new(password.to_owned())),
             password_file: None,
-            ca: pem(&["ssl.truststore.location", "ssl.ca.location"])?,
-            identity,
+            ca: None,
+            tls: file.registry_tls.clone().transpose().map_err(refuse)?,
         })
     }
 
     /// The file's settings for the registry at `url`, by content. `None` if it has none, or names another registry.
     pub fn for_link(url: &str, file: &ClientProperties) -> Result<Option<Box<RegistryLogin>>, Failure> {
-        let Endpoint { urls, user, password, ca, identity, .. } = Endpoint::from_properties(file)?;
+        let Endpoint { urls, user, password, tls, .. } = Endpoint::from_properties(file)?;
         let is_meant = |named: &str| named.trim().trim_end_matches('/') == url.trim_end_matches('/');
-        if urls.is_some_and(|urls| !urls.split(',').any(is_meant))
-            || (user.is_none() && ca.is_none() && identity.is_none())
-        {
+        if urls.is_some_and(|urls| !urls.split(',').any(is_meant)) || (user.is_none() && tls.is_none()) {
             return Ok(None);
         }
-        let read = |path: &Path| read_pem(path).map_err(|error| Failure::usage(error.to_string()));
-        let identity_pem = match identity {
-            Some(Identity { certificate, key }) if key != certificate => Some(read(&certificate)? + &read(&key)?),
-            Some(Identity { certificate, .. }) => Some(read(&certificate)?),
-            None => None,
-        };
-        let password = password.map(|password| password.expose().to_owned()).unwrap_or_default();
-        let ca_pem = ca.as_deref().map(read).transpose()?;
-        Ok(Some(Box::new(RegistryLogin { url: url.to_owned(), ca_pem, identity_pem, user, password })))
+        let (tls, refuse) = (tls.unwrap_or_default(), |error: TlsError| Failure::usage(error.to_string()));
+        Ok(Some(Box::new(RegistryLogin {
+            url: url.to_owned(),
+            ca_pem: tls.trust_pem().map_err(refuse)?,
+            identity_pem: tls.identity_pem().map_err(refuse)?,
+            accepts_any_name: tls.accepts_any_name,
+            cipher_suites: tls.cipher_suites,
+            user,
+            password: password.map(|password| password.expose().to_owned()).unwrap_or_default(),
+        })))
     }
 
     /// Fills the gaps from `fallback`, but never with the login for another URL or another user's password.
@@ -94,13 +83,16 @@ impl Endpoint {
         if differ(&self.user, &fallback.user) {
             (fallback.password, fallback.password_file) = (None, None);
         }
+        if self.tls.as_ref().is_some_and(|tls| tls.trust.is_some()) {
+            fallback.ca = None;
+        }
         Endpoint {
             urls: self.urls.or(fallback.urls),
             user: self.user.or(fallback.user),
             password: self.password.or(fallback.password),
             password_file: self.password_file.or(fallback.password_file),
             ca: self.ca.or(fallback.ca),
-            identity: self.identity.or(fallback.identity),
+            tls: self.tls.or(fallback.tls),
         }
     }
 
@@ -108,11 +100,14 @@ impl Endpoint {
     pub fn options(&self, timeout: Duration, remedy: &str) -> Result<Options, Failure> {
         let mut options = Options::default();
         options.timeout = timeout;
-        if self.ca.is_some() || self.identity.is_some() {
+        if self.ca.is_some() || self.tls.is_some() {
             let ca = self.ca.as_deref().map(|path| file_argument::stored(path, file_argument::PEM_BYTES_MAX));
             let ca = ca.transpose().map_err(|cause| Failure::usage(format!("standard input: {cause}")))?;
-            let tls = client_config(ca.as_deref(), self.identity.as_ref());
-            options.tls = Some(tls.map_err(|error| Failure::usage(error.to_string()))?);
+            let mut tls = self.tls.clone().unwrap_or_default();
+            if let Some(ca) = ca {
+                (tls.trust, tls.accepts_any_name) = (Some(Store::File(ca)), false);
+            }
+            options.tls = Some(tls.config().map_err(|error| Failure::usage(error.to_string()))?);
         }
         options.login = match (&self.user, &self.password_file, &self.password) {
             // As typed for curl. The message must not repeat it.

@@ -6,7 +6,7 @@ use thalweg_broker::{LinkedRegistry, SchemaFollower, SchemaPass, SchemaReport, S
 use thalweg_schema_registry::client::{Client, Options};
 use thalweg_schema_registry::{Registry, link};
 use thalweg_security::Secret;
-use thalweg_security::tls::client_config_from_pem;
+use thalweg_security::stores::ClientStores;
 use thalweg_wire::link::RegistryLogin;
 
 pub struct ForLinks(pub Registry);
@@ -25,11 +25,13 @@ impl LinkedRegistry for ForLinks {
     }
 }
 
-fn client(RegistryLogin { url, ca_pem, identity_pem, user, password }: RegistryLogin) -> Result<Client, String> {
+fn client(login: RegistryLogin) -> Result<Client, String> {
+    let RegistryLogin { url, ca_pem, identity_pem, accepts_any_name, cipher_suites, user, password } = login;
     let mut options = Options::default();
     options.login = user.map(|user| (user, Secret::new(password)));
-    if ca_pem.is_some() || identity_pem.is_some() {
-        let tls = client_config_from_pem(ca_pem.as_deref(), identity_pem.as_deref());
+    if ca_pem.is_some() || identity_pem.is_some() || cipher_suites.is_some() {
+        let stores = ClientStores::from_pem(ca_pem.as_deref(), identity_pem.as_deref(), accepts_any_name);
+        let tls = ClientStores { cipher_suites, ..stores }.config();
         options.tls = Some(tls.map_err(|error| error.to_string())?);
     }
     Client::new(&url, options).map_err(|error| error.to_string())

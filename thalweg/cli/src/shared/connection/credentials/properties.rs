@@ -8,6 +8,7 @@ use thalweg_admin::failure::Failure;
 use thalweg_client::SaslMechanism;
 use thalweg_common::{text_file, values};
 use thalweg_security::Secret;
+use thalweg_security::stores::ClientStores;
 
 use super::Credentials;
 use super::tls_settings::{TlsFiles, TlsSettings};
@@ -22,6 +23,8 @@ pub struct ClientProperties {
     pub protocol: String,
     /// The settings for a schema registry.
     pub registry: BTreeMap<String, String>,
+    /// An error here stops only a command that uses the registry.
+    pub registry_tls: Option<Result<Box<ClientStores>, String>>,
     /// The settings that the command has not taken yet.
     rest: BTreeMap<String, String>,
 }
@@ -55,6 +58,7 @@ impl ClientProperties {
         }
         (file.registry, file.rest) =
             std::mem::take(&mut file.rest).into_iter().partition(|(key, _)| is_for_registry(key));
+        file.registry_tls = file.take_registry_tls();
         file.brokers = file.any(&["bootstrap.servers", "metadata.broker.list"]);
         let protocol = file.any(&["security.protocol"]).unwrap_or_default().to_ascii_uppercase();
         if !["", "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&protocol.as_str()) {
@@ -75,6 +79,22 @@ impl ClientProperties {
         let TlsFiles { ca: tls_ca, certificate: tls_cert, key: tls_key } = files;
         self.credentials = Credentials { tls: true, tls_ca, tls_cert, tls_key, tls_settings, ..Credentials::default() };
         Ok(())
+    }
+
+    fn take_registry_tls(&mut self) -> Option<Result<Box<ClientStores>, String>> {
+        let mut pairs = BTreeMap::new();
+        self.rest.retain(|key, value| {
+            let own = key.strip_prefix("schema.registry.");
+            pairs.extend(own.map(|key| (key.to_owned(), value.clone())));
+            own.is_none()
+        });
+        let taken = TlsSettings::take(&mut pairs);
+        self.rest.extend(pairs.into_iter().map(|(key, value)| (format!("schema.registry.{key}"), value)));
+        match taken {
+            Ok((TlsFiles { ca: None, certificate: None, .. }, settings)) if settings.is_empty() => None,
+            Ok((files, settings)) => Some(Ok(Box::new(settings.stores(files)))),
+            Err(cause) => Some(Err(format!("for the schema registry, {cause}"))),
+        }
     }
 
     fn read_sasl(&mut self) -> Result<(), String> {
@@ -128,9 +148,8 @@ impl fmt::Debug for ClientProperties {
 }
 
 fn is_for_registry(key: &str) -> bool {
-    let is_tls_file = key.starts_with("schema.registry.ssl.") && key.ends_with(".location");
     let is_login = key.strip_prefix("schema.registry.").unwrap_or(key).starts_with("basic.auth.");
-    key == "schema.registry.url" || is_tls_file || is_login
+    key == "schema.registry.url" || is_login
 }
 
 /// The options of `MODULE required name="value" name = 'value';`.
