@@ -9,6 +9,7 @@ use thalweg_security::oauth::{KeySet, TokenRules};
 use thalweg_security::principal_rules::PrincipalRules;
 use thalweg_security::sasl::{ClientExchange, CredentialStore, SaslMechanism, ServerExchange, ServerStep};
 use thalweg_security::scram::{Credential, Mechanism};
+use thalweg_security::stores::{Passwords, Purpose};
 use thalweg_security::{Secret, distinguished_name};
 
 /// Each line is a token. No password fits the stored credential, so no input may log in.
@@ -70,6 +71,15 @@ pub fn principal_names(data: &[u8]) {
     }
     if let Some(rules) = std::str::from_utf8(data).ok().and_then(|text| text.parse::<PrincipalRules>().ok()) {
         assert_ne!(rules.user("CN=orders,O=Example").as_deref(), Some(""));
+    }
+}
+
+/// The input is read with the store's password, and without it, which skips the checksum and so reaches the keys.
+pub fn key_stores(data: &[u8]) {
+    let password = Some(Secret::new("changeit".to_owned()));
+    let passwords = Passwords { trust_store: password.clone(), key_store: None, key: password };
+    for purpose in [Purpose::Trust, Purpose::Identity] {
+        assert!(passwords.count_entries(data, purpose).unwrap_or(0) <= data.len());
     }
 }
 

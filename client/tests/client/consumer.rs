@@ -140,3 +140,43 @@ async fn the_poll_that_discards_a_response_from_before_a_seek_starts_the_next_fe
     };
     assert_eq!(tokio::time::timeout(Duration::from_secs(30), scenario).await, Ok(Some(20)));
 }
+
+/// Goal: the follower serves, and no failure of it loses a record or reaches the application. Method: the leader redirects every
+/// fetch with a rack, the follower fails after offset 0, and the high watermark tells who responded.
+#[tokio::test]
+async fn a_consumer_in_a_rack_reads_from_the_follower_until_that_fails() {
+    let served =
+        |offset, by| PartitionData { high_watermark: by, records: Some(batch_at(offset)), ..Default::default() };
+    let redirect = |to| PartitionData { preferred_read_replica: to, ..Default::default() };
+    let refusal = |code: ErrorCode| Some(PartitionData { error_code: code.code(), ..Default::default() });
+    for failure in [None, refusal(ErrorCode::OffsetOutOfRange), refusal(ErrorCode::CorruptMessage), Some(redirect(1))] {
+        let follower = Fake::start(move |fake, header, body| match (header.api, &failure) {
+            (Api::Fetch, _) if fake.count(Api::Fetch) == 1 => fetched(header, body, |offset| served(offset, 200)),
+            (Api::Fetch, Some(failure)) => fetched(header, body, |_| failure.clone()),
+            _ => fake.default_reply(header, body),
+        })
+        .await;
+        let leader = Fake::start(move |fake, header, body| match header.api {
+            Api::Fetch => {
+                let rack = FetchRequest::decode_body(body, header.api_version).unwrap().rack_id;
+                fetched(header, body, |offset| if rack == "b" { redirect(2) } else { served(offset, 100) })
+            }
+            Api::Metadata => {
+                let mut metadata = fake.metadata(header, body);
+                let second = MetadataResponseBroker { node_id: 2, port: follower.port, ..metadata.brokers[0].clone() };
+                metadata.brokers.push(second);
+                reply(header, &metadata)
+            }
+            _ => fake.default_reply(header, body),
+        })
+        .await;
+        let client = Client::connect(leader.config()).await.unwrap();
+        client.set_rack("b");
+        let mut consumer = Consumer::new(&client, ConsumerConfig::default()).unwrap();
+        consumer.assign([(topic_partition("t", 0).unwrap(), StartAt::Offset(Offset(0)))]).unwrap();
+        for expected in [(0, 200), (1, 100)] {
+            let mut set = consumer.poll(Duration::from_secs(30)).await.unwrap().unwrap();
+            assert_eq!((set.next().unwrap().unwrap().offset.0, set.high_watermark.0), expected);
+        }
+    }
+}

@@ -12,10 +12,10 @@ use thalweg_security::subject::{Subject, now};
 use thalweg_security::tls::{Identity, ServerFiles};
 
 /// `root` signed `policy`, which signed `issuing`, which signed `leaf`.
-struct Company(tempfile::TempDir);
+pub struct Company(pub tempfile::TempDir);
 
 impl Company {
-    fn new() -> Company {
+    pub fn new() -> Company {
         let company = Company(tempfile::tempdir().unwrap());
         company.issue("root", "-days 400");
         company.issue("policy", "-days 300 -CA root.pem -CAkey root.key");
@@ -24,7 +24,7 @@ impl Company {
         company
     }
 
-    fn issue(&self, name: &str, flags: &str) {
+    pub fn issue(&self, name: &str, flags: &str) {
         let key = format!("-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key");
         self.openssl(&format!("req -x509 {key} -subj /CN={name} -out {name}.pem {flags}"));
     }
@@ -35,16 +35,16 @@ impl Company {
         );
     }
 
-    fn openssl(&self, line: &str) {
+    pub fn openssl(&self, line: &str) {
         let ran = Command::new("openssl").current_dir(self.0.path()).args(line.split(' ')).output().unwrap();
         assert!(ran.status.success(), "{line}: {ran:?}");
     }
 
-    fn cat(&self, names: &str) -> String {
+    pub fn cat(&self, names: &str) -> String {
         names.split(' ').map(|name| fs::read_to_string(self.0.path().join(name)).unwrap()).collect()
     }
 
-    fn file(&self, contents: impl AsRef<[u8]>) -> PathBuf {
+    pub fn file(&self, contents: impl AsRef<[u8]>) -> PathBuf {
         let path = self.0.path().join("file");
         fs::write(&path, contents).unwrap();
         path

@@ -4,3 +4,5 @@ mod certificates;
 mod corpus;
 #[path = "../../../fuzz/src/security_targets.rs"]
 mod security_targets;
+mod servers;
+mod stores;

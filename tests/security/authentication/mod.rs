@@ -1,6 +1,7 @@
 //! TLS, SASL and quotas on a node's listeners. Certificates come from the `openssl` command.
 
 mod certificates;
+mod client_properties;
 mod configuration;
 mod fixture;
 mod image;
