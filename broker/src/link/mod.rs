@@ -4,6 +4,7 @@ pub(crate) mod copy;
 pub(crate) mod follow;
 pub(crate) mod login_sharing;
 pub(crate) mod logins;
+mod old_formats;
 pub(crate) mod orders;
 pub(crate) mod report;
 pub(crate) mod schemas;

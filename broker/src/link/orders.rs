@@ -14,7 +14,7 @@ use thalweg_wire::re2::{Alphabet, translate};
 use tokio::time::timeout;
 
 use super::report::summary;
-use super::{Links, follow, schemas, source};
+use super::{Links, follow, old_formats, schemas, source};
 use crate::cluster::link_client;
 use crate::cluster::rpc::kafka_code;
 use crate::config::Advertised;
@@ -107,6 +107,7 @@ async fn create(
     }
     let plan = timeout(PLAN_TIMEOUT, follow::plan(links, &source, &link)).await;
     let mut plan = plan.map_err(|_| silent(&link, PLAN_TIMEOUT))?.map_err(invalid)?;
+    plan.warnings.extend(old_formats::warnings(&source, &link.source_cluster_id, &plan.topics).await);
     let schemas = schemas::plan(links, &link, &source, login.as_ref()).await.map_err(invalid)?;
     plan.schemas = schemas.summary;
     plan.warnings.extend(schemas.missing.into_iter().chain(schemas.warnings));
