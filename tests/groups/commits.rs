@@ -215,6 +215,7 @@ fn only_members_commit_to_a_group_that_has_some() {
     assert_eq!(committed(&mut conn, 8, &group, &topic).0, 5);
     let elsewhere = Commit { group: &unique("g"), ..own.clone() };
     assert_eq!(elsewhere.call(&mut conn), ErrorCode::IllegalGeneration.code(), "no such group, but a generation");
+    assert_eq!(Commit { version: 9, ..elsewhere }.call(&mut conn), ErrorCode::GroupIdNotFound.code());
     leave(&mut conn, &member);
     assert_eq!(Commit { generation: 1, ..own }.call(&mut conn), unknown, "the member is gone");
     assert_eq!(Commit::simple(&group, &topic, 8).call(&mut conn), 0);

@@ -58,7 +58,8 @@ impl Queues {
             self.remove_session(&mut sessions, member);
         }
         let is_same = |other: &Connection| other.ptr_eq(&connection);
-        if !sessions.connection(member).is_some_and(is_same)
+        if epoch == INITIAL_EPOCH
+            && !sessions.connection(member).is_some_and(is_same)
             && sessions.members_with(is_same).len() >= SESSIONS_PER_CONNECTION_MAX
         {
             return Err(ErrorCode::ShareSessionLimitReached);

@@ -235,7 +235,7 @@ impl Membership {
                 self.forget(false);
                 Next::JoinAgain
             }
-            ErrorCode::UnknownMemberId => {
+            ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound => {
                 self.forget(true);
                 Next::JoinAgain
             }
@@ -318,6 +318,14 @@ mod tests {
         member.on_heartbeat_answer(ErrorCode::UnknownMemberId, &of, MonoTime::ZERO);
         assert_eq!((member.member_id(), member.generation().generation_id), ("", -1));
         assert!(member.take_lost() && !member.take_lost());
+    }
+
+    #[test]
+    fn a_member_of_a_deleted_group_joins_again() {
+        let mut member = stable();
+        let of = member.generation();
+        assert_eq!(member.on_commit_answer(ErrorCode::GroupIdNotFound, &of), Next::JoinAgain);
+        assert!(member.take_lost() && member.member_id().is_empty());
     }
 
     #[test]

@@ -114,6 +114,9 @@ impl Groups {
         match self.groups.get_mut(&commit.group_id) {
             // It knows more than the registries: who has left since the last generation, also if nobody is left.
             Some(group) => group.check_commit(now, commit),
+            None if commit.generation_id >= 0 && !is_stored(state, &commit.group_id) => {
+                Err(error(ErrorCode::GroupIdNotFound, format!("there is no group '{:.255}'", commit.group_id)))
+            }
             None => offsets::check_committer(state, commit),
         }
     }
@@ -347,4 +350,11 @@ fn described_empty(id: &str, stored: &GroupRecord) -> DescribedGroup {
         generation_id: stored.generation_id,
         ..DescribedGroup::default()
     }
+}
+
+fn is_stored(state: &State, id: &str) -> bool {
+    state.group(id).is_some()
+        || state.consumers.get(id).is_some()
+        || state.streams.get(id).is_some()
+        || state.has_share_group(id)
 }

@@ -254,3 +254,12 @@ def delete_groups(s, v):
     for names in (["nowhere"], [""], [], [used], [group], [group], [used, "nowhere"]):
         s.ask("DeleteGroups", v, {"groupsNames": names}, f"{[n[-5:] for n in names]}")
     s.ask("OffsetFetch", 5, {"groupId": group, "topics": None}, "its offsets")
+
+
+@conversation("OffsetCommit", versions=[8, 9])
+def commit_of_a_member_without_a_group(s, v):
+    topic, group = s.topic("t"), s.prefix
+    s.find_coordinator(group)
+    s.ask("OffsetCommit", v, commit_body(group, topic, generation=1, member="m"), "unknown group")
+    s.ask("OffsetCommit", v, commit_body(group, topic), "no member")
+    s.ask("OffsetCommit", v, commit_body(group, topic, generation=1, member="m"), "a group with only offsets")

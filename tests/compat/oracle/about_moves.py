@@ -83,3 +83,9 @@ def update_features(s, v):
             for kind in (1, 2, 3, 0, 9):
                 s.ask("UpdateFeatures", v, body(name, level, upgradeType=kind) | {"validateOnly": True}, f"{name[:7]} to {level}, kind {kind}")
     s.ask("UpdateFeatures", v, {"timeoutMs": 60000, "featureUpdates": []}, "nothing")
+
+
+@conversation("DescribeConfigs", versions=[4])
+def unset_throttles(s, v):
+    keys = [f"{side}.replication.throttled.rate" for side in ("leader", "follower")] + ["replica.alter.log.dirs.io.max.bytes.per.second"]
+    s.ask("DescribeConfigs", v, {"resources": [{"resourceType": 4, "resourceName": "1", "configurationKeys": keys}]}, "unset throttles")

@@ -146,3 +146,23 @@ def share_offsets(s, v):
             s.ask(api, 0, change | changes, str(changes))
         await_start(f"after {api}", start)
     s.ask("DeleteShareGroupOffsets", 0, change, "again")
+
+
+@conversation("ShareFetch", versions=[1])
+def session_ends_with_the_connection_that_opened_it(s, v):
+    worker = Worker(s, v)
+    worker.acquire("first connection")
+    first, s.socket = s.socket, None
+    worker.send("ShareFetch", "second connection")
+    s.close()
+    time.sleep(1)
+    worker.send("ShareFetch", "after the second has closed")
+    worker.send("ShareFetch", "new session", shareSessionEpoch=0)
+    first.close()
+    time.sleep(1)
+    worker.send("ShareFetch", "after the connection of an earlier session has closed")
+    opener, s.socket = s.socket, None
+    worker.send("ShareFetch", "another connection")
+    opener.close()
+    time.sleep(1)
+    worker.send("ShareFetch", "after its own has closed")

@@ -151,3 +151,14 @@ def streams_configs(s, _):
     }.items():
         for value in values:
             configure(s, s.prefix, f"streams.{key}", value, quiet=False)
+
+
+@conversation(API, versions=[1])
+def standby_count_of_a_stable_group(s, v):
+    topic, group = s.topic("t", 2), s.prefix
+    s.find_coordinator(group)
+    threads = [Thread(s, v, group, name, topic) for name in "ab"]
+    settle([2, 0], *threads)
+    for count in (1, 0):
+        configure(s, group, "streams.num.standby.replicas", str(count))
+        settle([2, count], *threads)

@@ -93,7 +93,9 @@ impl Member {
     fn refused(&mut self, error: ErrorCode) {
         match error {
             ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId => self.forget(),
-            ErrorCode::IllegalGeneration | ErrorCode::RebalanceInProgress => self.leave_generation(),
+            ErrorCode::IllegalGeneration | ErrorCode::GroupIdNotFound | ErrorCode::RebalanceInProgress => {
+                self.leave_generation()
+            }
             _ => {}
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! - Every known key is shown, with where its value comes from: topic 1, this broker's dynamic value 2, that of all brokers
 //!   3, the configuration file 4, the built-in default 5. Synonyms list all of these that have a value, the effective first.
+//! - A throttle that is not set is left out, as in Kafka, unless the request asks for documentation.
 //! - Keys null asks for all, and so does an empty list (as in Kafka).
 //! - Version 3 adds the type and, on request, a sentence of documentation (KIP-569).
 //! - A broker without a name stands for what is set for all brokers. Another broker is 42, a missing topic 3, another kind 42.
@@ -222,7 +223,13 @@ impl View<'_> {
             let is_fixed = !matches!(property.scope, Scope::TopicDefault(_) | Scope::Running | Scope::Cluster);
             self.entry(property.name, property.kind, property.doc, is_fixed, &levels)
         };
-        Ok(PROPERTIES.iter().map(entry).chain(of_addresses).collect())
+        // Tools take a listed throttle for one that is set. Our command line asks for documentation, and lists every key.
+        let is_listed = |entry: &DescribeConfigsResourceResult| {
+            self.include_documentation
+                || entry.config_source != Source::Default as i8
+                || !THROTTLES.contains(&entry.name.as_str())
+        };
+        Ok(PROPERTIES.iter().map(entry).filter(is_listed).chain(of_addresses).collect())
     }
 
     /// This broker's own value before that of all brokers.
@@ -289,6 +296,12 @@ fn shown(level: &Level<'_>) -> Option<String> {
         && groups::definition(level.name).is_none();
     (!is_absent).then(|| level.value.to_owned())
 }
+
+const THROTTLES: [&str; 3] = [
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
 
 #[cfg(test)]
 mod tests {
@@ -399,6 +412,20 @@ mod tests {
         let count = |keys| describe(&image, &Properties::default(), 2, "a", keys).configs.len();
         assert_eq!(count(None), count(Some(&[])));
         assert_eq!(count(Some(&["no.such.key", "segment.ms"])), 1);
+    }
+
+    #[test]
+    fn a_throttle_is_listed_only_if_it_is_set() {
+        let view = View {
+            image: &image(&[(Resource::Broker, "", THROTTLES[0], "5")]),
+            properties: &Properties::default(),
+            own: NodeId(3),
+            own_text: "3".to_owned(),
+            include_synonyms: true,
+            include_documentation: false,
+        };
+        let listed = view.broker("3").unwrap();
+        assert_eq!(THROTTLES.map(|key| listed.iter().any(|entry| entry.name == key)), [true, false, false]);
     }
 
     #[test]

@@ -23,6 +23,7 @@ pub struct Session<C> {
     pub partitions: BTreeSet<PartitionId>,
     next_epoch: i32,
     fetch_count: usize,
+    /// The one that opened the session. Others may use the session, but it ends with this one, as in Kafka.
     connection: C,
 }
 
@@ -52,7 +53,7 @@ impl<C> ShareSessions<C> {
         if epoch != session.next_epoch && epoch != FINAL_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
-        (session.next_epoch, session.connection) = (session.next_epoch.checked_add(1).unwrap_or(1), connection);
+        session.next_epoch = session.next_epoch.checked_add(1).unwrap_or(1);
         Ok(session)
     }
 
@@ -78,3 +79,17 @@ impl<C> Session<C> {
 
 pub const INITIAL_EPOCH: i32 = 0;
 pub const FINAL_EPOCH: i32 = -1;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_belongs_to_the_connection_that_opened_it() {
+        let (mut sessions, member) = (ShareSessions::new(1), Member { group: "g".into(), id: "m".into() });
+        for (epoch, connection, owner) in [(INITIAL_EPOCH, 'a', 'a'), (1, 'b', 'a'), (INITIAL_EPOCH, 'b', 'b')] {
+            assert!(sessions.advance(&member, epoch, connection).is_ok());
+            assert_eq!(sessions.connection(&member), Some(&owner));
+        }
+    }
+}

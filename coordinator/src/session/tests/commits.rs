@@ -134,7 +134,7 @@ fn a_commit_is_a_sign_of_life() {
 fn who_is_no_member_commits_only_to_a_group_without_members() {
     let mut leader = Leader::new();
     leader.with_topic();
-    assert_eq!(leader.commit_as("", 3, &[(0, 1, "")]), [22], "there are no generations");
+    assert_eq!(leader.commit_as("", 3, &[(0, 1, "")]), [69], "there is no group");
     assert_eq!(leader.commit_as("", -1, &[(0, 42, "")]), [0]);
     assert_eq!(leader.describe().state, "Empty");
     assert_eq!(leader.describe().protocol_type, "");
@@ -177,7 +177,7 @@ fn many_groups_commit_in_one_call_and_each_stands_alone() {
     let ticket = leader.call(Call::Commit(CommitRequest { groups }));
     let Reply::Commit(answer) = leader.reply(ticket) else { panic!() };
     let codes: Vec<i32> = answer.groups.iter().map(|group| group.errors[0].code).collect();
-    assert_eq!(codes, [0, 0, 22, 3]);
+    assert_eq!(codes, [0, 0, 69, 3]);
     assert!(leader.machine.state().group("c").is_none(), "a commit of nothing makes no group");
 }
 
