@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredentialProvider};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::prefix::PrefixStore;
@@ -27,9 +27,7 @@ pub(crate) type Login = Box<dyn Fn() -> BoxFuture<'static, object_store::Result<
 
 /// Sends no request. The error may contain a secret.
 pub(crate) fn connect(remote: &Remote, environment: &Environment) -> Result<Connection, String> {
-    // reqwest takes the process's provider. An error means that it is installed already.
-    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but it is the one provider of this build")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    install_tls_provider();
     let built = match remote.service {
         Service::S3 => s3(remote, environment)?.build().map(|s3| joined(remote, Arc::clone(s3.credentials()), s3)),
         Service::Azure => {
@@ -40,6 +38,30 @@ pub(crate) fn connect(remote: &Remote, environment: &Environment) -> Result<Conn
         }
     };
     built.map_err(|cause| crate::cause::chain(&cause))
+}
+
+/// The credentials that a bucket would use, for requests to another service of AWS. Sends no request.
+pub fn aws_credentials(region: &str, allows_instance_credentials: bool) -> Result<AwsCredentialProvider, String> {
+    install_tls_provider();
+    let environment = Environment::new(Environment::of_process());
+    let remote = Remote {
+        service: Service::S3,
+        name: "unused".to_owned(),
+        prefix: Default::default(),
+        endpoint: None,
+        region: Some(region.to_owned()),
+        account: None,
+        is_virtual_hosted: None,
+        allows_instance_credentials,
+    };
+    let store = s3(&remote, &environment)?.build().map_err(|cause| environment.redact(&crate::cause::chain(&cause)))?;
+    Ok(Arc::clone(store.credentials()))
+}
+
+fn install_tls_provider() {
+    // reqwest takes the process's provider. An error means that it is installed already.
+    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but it is the one provider of this build")]
+    let _ = rustls::crypto::ring::default_provider().install_default();
 }
 
 fn joined<C: Send + Sync + 'static>(
