@@ -4,6 +4,7 @@ pub mod avro_targets;
 pub mod bucket_targets;
 pub mod counting_allocator;
 pub mod group_targets;
+pub mod iceberg_targets;
 pub mod json_schema_targets;
 pub mod protobuf_targets;
 pub mod security_targets;

@@ -59,6 +59,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("client", &["model", "security", "wire", "world"]),
     ("schema", &[]),
     ("schema/registry", &["proto", "schema", "security"]),
+    ("iceberg", &["bucket", "schema", "security"]),
     ("thalweg/common", &[LIBRARIES]),
     ("thalweg/admin", &[LIBRARIES, "common"]),
     ("thalweg/console", &[LIBRARIES, "common", "admin"]),

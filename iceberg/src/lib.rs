@@ -1,0 +1,33 @@
+//! Appends to Iceberg tables of format version 2, through a REST catalog (docs/decisions/0015-iceberg-tables.md).
+//!
+//! This crate is internal to the `thalweg` binary, and promises nothing to other programs.
+#![doc(hidden)]
+
+mod append;
+mod catalog;
+mod container;
+#[cfg(test)]
+mod corpus;
+mod files;
+pub mod history;
+pub mod manifest;
+mod metadata;
+pub mod properties;
+mod transport;
+
+pub use append::{Append, NextSchema};
+pub use catalog::{Catalog, Table, TableName};
+pub use files::Files;
+pub use metadata::Metadata;
+pub use transport::Login;
+
+/// A message can quote a server, so it may hold control characters.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// Another attempt may succeed. The outcome of a write is unknown.
+    #[error("{0}")]
+    Unavailable(String),
+    /// An operator must change something.
+    #[error("{0}")]
+    Unusable(String),
+}

@@ -1,0 +1,190 @@
+//! Sends one request to the catalog, with its login.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
+use object_store::client::HttpRequest;
+use serde_json::Value;
+use thalweg_security::oauth::TokenSource;
+use thalweg_security::{Secret, tls};
+use url::{Host, Url};
+
+use crate::Error;
+use crate::properties::{CREDENTIALS, HEADER, OAUTH_SERVER, Properties, SCOPE, SIGNING_NAME, SIGNING_REGION};
+
+#[derive(Debug)]
+pub enum Login {
+    Token(Secret),
+    /// `ID:SECRET` of an OAuth client.
+    Credential(Secret),
+}
+
+pub(crate) struct Transport {
+    client: reqwest::Client,
+    headers: HeaderMap,
+    authorization: Authorization,
+}
+
+enum Authorization {
+    None,
+    Token(Secret),
+    OAuth(TokenSource),
+    Signature { credentials: AwsCredentialProvider, service: String, region: String },
+}
+
+pub(crate) struct Response {
+    pub status: StatusCode,
+    /// Null unless it is JSON.
+    pub body: Value,
+}
+
+impl Transport {
+    /// `api` ends in `/v1`. The properties are the user's, so that a catalog cannot send the login elsewhere.
+    pub fn new(api: &Url, login: Option<Login>, properties: &Properties) -> Result<Transport, String> {
+        let tls = if api.scheme() == "https" {
+            (*tls::client_config(None, None).map_err(|error| error.to_string())?).clone()
+        } else {
+            // A container may have no CA files, and plain HTTP needs none.
+            rustls::ClientConfig::builder_with_provider(tls::provider())
+                .with_safe_default_protocol_versions()
+                .map_err(|error| error.to_string())?
+                .with_root_certificates(rustls::RootCertStore::empty())
+                .with_no_client_auth()
+        };
+        let builder = reqwest::Client::builder()
+            .tls_backend_preconfigured(tls)
+            .user_agent(concat!("thalweg/", env!("CARGO_PKG_VERSION")))
+            .redirect(reqwest::redirect::Policy::none())
+            .connect_timeout(CONNECT_TIMEOUT)
+            .timeout(TIMEOUT);
+        let builder = if is_loopback(api) { builder.no_proxy() } else { builder };
+        let mut headers = HeaderMap::new();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        headers.insert("x-iceberg-access-delegation", HeaderValue::from_static("vended-credentials"));
+        for (name, value) in properties.iter().filter_map(|(key, value)| Some((key.strip_prefix(HEADER)?, value))) {
+            let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
+            let (name, value) = header.ok_or_else(|| format!("{HEADER}{name} is not a valid HTTP header"))?;
+            headers.insert(name, value);
+        }
+        let client = builder.build().map_err(|error| root_cause(&error))?;
+        Ok(Transport { client, headers, authorization: Authorization::new(api, login, properties)? })
+    }
+
+    /// A GET, or a POST of `body`. Makes one attempt.
+    pub async fn send(&self, url: Url, body: Option<&Value>) -> Result<Response, Error> {
+        let origin = url.origin().ascii_serialization();
+        let silent = |error: reqwest::Error| {
+            Error::Unavailable(format!("the catalog at {origin} does not answer: {}", root_cause(&error)))
+        };
+        let method = if body.is_some() { Method::POST } else { Method::GET };
+        let body = Bytes::from(body.map(Value::to_string).unwrap_or_default());
+        let mut request = HttpRequest::new(body.clone().into());
+        *request.method_mut() = method.clone();
+        *request.headers_mut() = self.headers.clone();
+        *request.uri_mut() = url.as_str().parse().map_err(|_| Error::Unusable("the URL is not valid".to_owned()))?;
+        self.authorization.apply(&mut request).await?;
+        let request = self.client.request(method, url).headers(request.into_parts().0.headers).body(body);
+        let (mut response, mut bytes) = (request.send().await.map_err(silent)?, Vec::new());
+        while let Some(chunk) = response.chunk().await.map_err(silent)? {
+            if bytes.len() + chunk.len() > RESPONSE_BYTES_MAX {
+                return Err(Error::Unusable("the catalog sent over 256 MiB; expire the table's snapshots".to_owned()));
+            }
+            bytes.extend_from_slice(&chunk);
+        }
+        Ok(Response { status: response.status(), body: serde_json::from_slice(&bytes).unwrap_or_default() })
+    }
+}
+
+impl Authorization {
+    fn new(api: &Url, login: Option<Login>, properties: &Properties) -> Result<Authorization, String> {
+        let (server, scope) = (properties.get(OAUTH_SERVER), properties.get(SCOPE));
+        if server.or(scope).is_some() && !matches!(login, Some(Login::Credential(_))) {
+            return Err(format!("{OAUTH_SERVER} and {SCOPE} need THALWEG_CATALOG_CREDENTIAL"));
+        }
+        match (login, properties.get(SIGNING_NAME).cloned(), properties.get(SIGNING_REGION).cloned()) {
+            (None, None, None) => Ok(Authorization::None),
+            (Some(Login::Token(token)), None, None) => Ok(Authorization::Token(token)),
+            (Some(Login::Credential(pair)), None, None) => {
+                let (id, secret) = pair.expose().split_once(':').ok_or("THALWEG_CATALOG_CREDENTIAL is ID:SECRET")?;
+                let server = server.cloned().unwrap_or_else(|| format!("{api}/oauth/tokens"));
+                let server = server.parse().map_err(|expected| format!("{OAUTH_SERVER}: expected {expected}"))?;
+                let scope = scope.map_or("catalog", String::as_str);
+                Ok(Authorization::OAuth(TokenSource::client_credentials(server, id, secret, Some(scope))))
+            }
+            (None, Some(service), Some(region)) => {
+                if !service.chars().chain(region.chars()).all(|c| c.is_ascii_alphanumeric() || c == '-') {
+                    return Err(format!("{SIGNING_NAME} and {SIGNING_REGION} have only letters, digits and `-`"));
+                }
+                let credentials = thalweg_bucket::aws_credentials(&region, properties.contains_key(CREDENTIALS))?;
+                Ok(Authorization::Signature { credentials, service, region })
+            }
+            _ => Err(format!("signed requests need both {SIGNING_NAME} and {SIGNING_REGION}, and no other login")),
+        }
+    }
+
+    async fn apply(&self, request: &mut HttpRequest) -> Result<(), Error> {
+        let token = match self {
+            Authorization::None => return Ok(()),
+            Authorization::Token(token) => token.clone(),
+            Authorization::OAuth(tokens) => tokio::task::block_in_place(|| tokens.token()).map_err(|error| {
+                let kind = if error.is_transient { Error::Unavailable } else { Error::Unusable };
+                kind(format!("no token: {error}; check THALWEG_CATALOG_CREDENTIAL, {OAUTH_SERVER} and {SCOPE}"))
+            })?,
+            Authorization::Signature { credentials, service, region } => {
+                let failed = |why: &str| Error::Unavailable(format!("cannot sign the catalog's request: {why}"));
+                let found = tokio::time::timeout(TIMEOUT, credentials.get_credential()).await;
+                // The cause can quote a token.
+                let credential = found.ok().and_then(Result::ok).ok_or_else(|| failed("AWS gave no credentials"))?;
+                let signed = AwsAuthorizer::new(&credential, service, region).try_authorize(request, None);
+                return signed.map_err(|error| failed(&error.to_string()));
+            }
+        };
+        let invalid = |_| Error::Unusable("THALWEG_CATALOG_TOKEN contains a control character".to_owned());
+        let mut header = HeaderValue::try_from(format!("Bearer {}", token.expose())).map_err(invalid)?;
+        header.set_sensitive(true);
+        request.headers_mut().insert(AUTHORIZATION, header);
+        Ok(())
+    }
+}
+
+impl Response {
+    /// The body of a success. `what` continues "the catalog refused to".
+    pub fn accepted(self, what: &str) -> Result<Value, Error> {
+        if self.status.is_success() {
+            return Ok(self.body);
+        }
+        let reason = self.body["error"]["message"].as_str().or(self.body["message"].as_str());
+        let reason = reason.map(|reason| format!(": {reason:.1000}")).unwrap_or_default();
+        let message = format!("the catalog refused to {what} ({}){reason}", self.status);
+        Err(match self.status.as_u16() {
+            401 | 403 => Error::Unusable(format!(
+                "{message}; check the login and its rights: THALWEG_CATALOG_TOKEN, THALWEG_CATALOG_CREDENTIAL or \
+                 {SIGNING_NAME}"
+            )),
+            408 | 409 | 419 | 429 | 500.. => Error::Unavailable(message),
+            _ => Error::Unusable(message),
+        })
+    }
+}
+
+fn is_loopback(url: &Url) -> bool {
+    match url.host() {
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.is_loopback(),
+        host => host == Some(Host::Domain("localhost")),
+    }
+}
+
+fn root_cause(mut cause: &dyn std::error::Error) -> String {
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    cause.to_string()
+}
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(60);
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
