@@ -246,7 +246,7 @@ pub struct LinkedTopic {
     pub cleared_ends: BTreeMap<i32, i64>,
     pub is_forced: bool,
     /// `link reverse` has begun, and has not finished with this topic.
-    pub awaits_rewind: bool,
+    pub needs_rewind: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]

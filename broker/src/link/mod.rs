@@ -1,6 +1,7 @@
 //! Cluster links: the tasks that copy topics from another cluster, and their connections to it.
 
 pub(crate) mod copy;
+mod failback;
 pub(crate) mod follow;
 pub(crate) mod login_sharing;
 pub(crate) mod logins;

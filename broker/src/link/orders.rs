@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use thalweg_client::{Client, ClientConfig};
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, TopicId};
 use thalweg_proto::LEVEL_OF_LINKS;
 use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::{LinkPromotion, LinkRecord, LinkRemoval, LinkUpdate, LinkedTopicNames};
@@ -14,7 +14,7 @@ use thalweg_wire::re2::{Alphabet, translate};
 use tokio::time::timeout;
 
 use super::report::summary;
-use super::{Links, follow, old_formats, schemas, source};
+use super::{Links, failback, follow, old_formats, schemas, source};
 use crate::cluster::link_client;
 use crate::cluster::rpc::kafka_code;
 use crate::config::Advertised;
@@ -49,6 +49,12 @@ pub(crate) async fn carry_out(links: &Arc<Links>, subject: &str) -> Result<Value
             (name, Kind::CancelPromotion(LinkedTopicNames { names: topics }))
         }
         LinkOrder::Retry { name, topics } => (name, Kind::Retry(LinkedTopicNames { names: topics })),
+        LinkOrder::Hold { name, topics, groups } => {
+            let hold =
+                failback::hold(&links.manager.image(), &*find(links, &name)?, topics, groups).map_err(invalid)?;
+            (name, hold)
+        }
+        LinkOrder::Rewind { name, topic_id, partitions } => (name, failback::rewind(TopicId(topic_id), &partitions)),
         LinkOrder::Delete { name } => (name, Kind::Remove(LinkRemoval {})),
     };
     change(links, &*find(links, &name)?, kind).await.map(|()| json!({}))

@@ -75,6 +75,7 @@ fn topic(image: &Image, record: &LinkedTopicRecord) -> LinkedTopic {
         partition_count: stored.map_or(0, |topic| topic.partitions.len().try_into().unwrap_or(i32::MAX)),
         failure: Some(record.failure.clone()).filter(|failure| !failure.is_empty()),
         is_forced: record.is_forced,
+        needs_rewind: record.needs_rewind,
         ..LinkedTopic::default()
     };
     let partitions = stored.into_iter().flat_map(|topic| topic.partitions.keys().map(|index| (topic.id, *index)));

@@ -28,6 +28,7 @@ mod following;
 mod guard;
 mod leading;
 mod link;
+mod rewind;
 #[cfg(test)]
 mod testing;
 mod tier;

@@ -262,6 +262,7 @@ impl Reconciler {
             let configuration = configurations.get(&partition.topic).cloned();
             let tier = tier_metadata(image, &partition);
             let is_linked = image.is_linked(partition.topic_id);
+            let rewind = image.linked_partition(partition.topic_id, partition.index).and_then(|linked| linked.rewind);
             partition.set_codecs(image.codec_config(partition.topic.as_str(), node, &manager.config.properties));
             told.push(async move {
                 let order = move |writer: &mut PartitionWriter| {
@@ -272,6 +273,9 @@ impl Reconciler {
                         writer.configure(configuration);
                     }
                     writer.set_accepted_loss(accepted_loss);
+                    if let Some(rewind) = rewind {
+                        writer.rewind(rewind, &registration);
+                    }
                     if compacts {
                         writer.check_election(accepted_loss, &registration);
                     }

@@ -3,6 +3,7 @@
 use thalweg_model::{ErrorCode, NodeId, TopicId};
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::metadata::{Command, Record, record};
+use thalweg_proto::v1::link_change::Kind as LinkKind;
 use thalweg_proto::v1::{
     BrokerRecord, ClusterRecord, FeatureRecord, InitCluster, Levels, RaiseLevel, RegisterBrokerRequest,
 };
@@ -69,6 +70,9 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
         Kind::ChangeStreamsGroup(_) => thalweg_proto::LEVEL_OF_STREAMS_GROUPS,
         Kind::StartAutomaticPlan(_) => thalweg_proto::LEVEL_OF_AUTO_REBALANCE,
         Kind::CommitHeads(_) | Kind::ClaimBucket(_) | Kind::ForgetTopics(_) => thalweg_proto::LEVEL_OF_TIERING,
+        Kind::ChangeLink(change) if matches!(change.kind, Some(LinkKind::Hold(_) | LinkKind::Rewind(_))) => {
+            thalweg_proto::LEVEL_OF_FAILBACK
+        }
         Kind::ChangeLink(_) => thalweg_proto::LEVEL_OF_LINKS,
         Kind::ChangeSchemas(_) => thalweg_proto::LEVEL_OF_SCHEMAS,
         Kind::ExpireShareGroups(_) | Kind::ReportDrained(_) => thalweg_proto::LEVEL_OF_SHARE_EXPIRY,

@@ -92,11 +92,10 @@ pub(crate) fn replace_group_member(state: &State, command: &ReplaceMember) -> (O
 
 /// Deletes an empty group and its offsets.
 pub(crate) fn delete_group(state: &State, group_id: &str) -> (Outcome, Vec<Record>) {
-    let Some(group) = state.group(group_id) else {
+    if state.group(group_id).is_none() {
         return refused(ErrorCode::GroupIdNotFound, format!("there is no group '{group_id}'"));
-    };
-    let member_count = state.consumers.get(group_id).map_or(group.members.len(), |group| group.members.len());
-    let member_count = state.streams.get(group_id).map_or(member_count, |group| group.members.len());
+    }
+    let member_count = member_count(state, group_id);
     if member_count > 0 {
         let message = format!("group '{group_id}' has {member_count} members; stop them first");
         return refused(ErrorCode::NonEmptyGroup, message);
@@ -107,6 +106,13 @@ pub(crate) fn delete_group(state: &State, group_id: &str) -> (Outcome, Vec<Recor
     records.extend(state.streams.removal(group_id));
     records.push(group_removal(group_id));
     (Outcome::Done, records)
+}
+
+/// Of a classic, consumer or streams group.
+pub(super) fn member_count(state: &State, group_id: &str) -> usize {
+    let classic = state.group(group_id).map_or(0, |group| group.members.len());
+    let count = state.consumers.get(group_id).map_or(classic, |group| group.members.len());
+    state.streams.get(group_id).map_or(count, |group| group.members.len())
 }
 
 pub(crate) fn group_removal(group_id: &str) -> Record {

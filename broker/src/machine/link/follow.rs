@@ -3,7 +3,7 @@
 //! The shell polls the source in rounds and passes each response here. Only differences become commands, so a source that does
 //! not change costs no Raft entry. A successor needs none of this state.
 
-mod configs;
+pub(crate) mod configs;
 pub(crate) mod items;
 pub(crate) mod offsets;
 pub(crate) mod promotion;

@@ -112,12 +112,12 @@ impl PartitionWriter {
         }
     }
 
-    fn store_removal_state(&mut self) -> Result<(), LogError> {
+    pub(super) fn store_removal_state(&mut self) -> Result<(), LogError> {
         self.partition.compaction.publish(self.tombstones.mark());
         self.log.set_removal_state(self.tombstones.state())
     }
 
-    fn local_log(&self, is_eligible: bool) -> LocalLog {
+    pub(super) fn local_log(&self, is_eligible: bool) -> LocalLog {
         LocalLog { log_end_offset: self.log.log_end_offset(), last_epoch: self.last_epoch(), is_eligible }
     }
 

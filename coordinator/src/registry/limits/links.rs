@@ -43,6 +43,22 @@ pub(super) fn check(change: &LinkChange) -> Checked {
                 _ => None,
             }));
         }
+        Some(Kind::Hold(hold)) => {
+            check_count(hold.topics.len().max(hold.groups.len()), PARTITIONS_MAX, "topics or groups")?;
+            check_ids(
+                hold.topics
+                    .iter()
+                    .flat_map(|topic| [topic.link_id.len(), topic.topic_id.len(), topic.source_topic_id.len()]),
+            )?;
+            let settings = hold.topics.iter().flat_map(|topic| &topic.configs).flat_map(|(key, value)| [key, value]);
+            return check_strings(
+                hold.topics.iter().flat_map(|topic| [&topic.name, &topic.failure]).chain(&hold.groups).chain(settings),
+            );
+        }
+        Some(Kind::Rewind(rewind)) => {
+            check_ids([rewind.topic_id.len()])?;
+            return check_count(rewind.partitions.len(), PARTITIONS_MAX, "partitions");
+        }
         Some(Kind::Promote(promotion)) => &promotion.names,
         Some(Kind::Retry(topics) | Kind::StopCopying(topics) | Kind::CancelPromotion(topics)) => &topics.names,
         Some(Kind::Remove(_)) | None => return Ok(()),

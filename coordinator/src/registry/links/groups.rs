@@ -77,7 +77,7 @@ impl<'a> Change<'a> {
 
     fn copied_topic_of(&self, offset: &SourceOffset) -> Option<&'a str> {
         let topic = self.topic_by_id(topic_id(&offset.topic_id).ok()?)?;
-        (topic.follows_source() && offset.offset >= 0).then_some(&topic.name)
+        (topic.follows_source() && !topic.needs_rewind && offset.offset >= 0).then_some(&topic.name)
     }
 
     fn committed_offsets<'b>(
@@ -187,13 +187,13 @@ fn restarted_retention(state: &State, context: &Context, id: &str) -> Vec<Record
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Mark {
+pub(super) enum Mark {
     Held,
     Local,
     Removed,
 }
 
-fn group_record(link: LinkId, id: &str, mark: Mark) -> Record {
+pub(super) fn group_record(link: LinkId, id: &str, mark: Mark) -> Record {
     let (is_local, removed) = (mark == Mark::Local, mark == Mark::Removed);
     record(Kind::LinkedGroup(LinkedGroupRecord { link_id: id_bytes(link), group_id: id.to_owned(), is_local, removed }))
 }

@@ -1,5 +1,6 @@
 //! Cluster links: their settings, and the topics, offsets, ACLs and quotas that they copy. See docs/MIGRATING.md.
 
+mod failback;
 mod groups;
 mod items;
 mod promotion;
@@ -95,6 +96,8 @@ fn try_decide(
         Kind::Remove(_) => change.remove(),
         Kind::Promote(promotion) => change.promote(promotion),
         Kind::CancelPromotion(topics) => change.cancel_promotion(&topics.names),
+        Kind::Hold(hold) => change.hold(hold),
+        Kind::Rewind(rewind) => change.rewind(rewind),
         Kind::Retry(topics) => change.retry(&topics.names),
         Kind::FollowTopics(source) => supervisor().map(|()| change.follow_topics(request, &source.topics)),
         Kind::FollowOffsets(source) => supervisor().map(|()| change.follow_offsets(&source.groups)),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
+use thalweg_model::{ErrorCode, NodeId, TopicId};
 use thalweg_proto::metadata::record::Kind as RecordKind;
 use thalweg_proto::v1::linked_partition_report::Kind;
 use thalweg_proto::v1::{
@@ -12,7 +12,7 @@ use thalweg_proto::v1::{
 use super::topics::unpromoted_id;
 use super::{Change, Checked, Decided, check_running, invalid, shortened};
 use crate::registry::error;
-use crate::registry::state::{id_bytes, record_of_partition, topic_id};
+use crate::registry::state::{id_bytes, topic_id};
 
 type Reported = BTreeMap<(TopicId, i32), LinkedPartitionRecord>;
 
@@ -56,7 +56,7 @@ impl<'a> Change<'a> {
     pub(super) fn retry(&mut self, names: &[String]) -> Decided {
         for (id, topic) in self.copied(names)? {
             self.clear_partition_failures(id);
-            if !topic.failure.is_empty() {
+            if !topic.failure.is_empty() && !topic.needs_rewind {
                 self.push(RecordKind::LinkedTopic(LinkedTopicRecord { failure: String::new(), ..topic.clone() }));
             }
         }
@@ -138,12 +138,12 @@ impl<'a> Change<'a> {
     /// The new leader epochs fence appends that the link has in progress.
     fn begin_clearing(&mut self, id: TopicId, topic: LinkedTopicRecord) {
         self.clear_partition_failures(id);
-        self.set_state(&LinkedTopicRecord { failure: String::new(), ..topic }, LinkedTopicState::Clearing);
+        self.set_state(
+            &LinkedTopicRecord { failure: String::new(), needs_rewind: false, ..topic },
+            LinkedTopicState::Clearing,
+        );
         for (index, partition) in self.state.partitions_of(id) {
-            let mut next = partition.clone();
-            next.leader_epoch = LeaderEpoch(next.leader_epoch.0.saturating_add(1));
-            next.partition_epoch = PartitionEpoch(next.partition_epoch.0.saturating_add(1));
-            self.records.push(record_of_partition(id, index, &next));
+            self.begin_epoch(id, index, partition);
         }
     }
 

@@ -48,7 +48,7 @@ fn refusal(error: ClientError) -> Failure {
             _ if error.refusal() == Some(Refusal::NoLinks) => Failure::failed(
                 "this broker is too old for links: upgrade every node, then run `thalweg cluster upgrade finalize`",
             ),
-            _ => Failure::failed(printable(detail)),
+            _ => Failure::failed(printable(detail)).with_error_code(*code),
         },
         _ => error.into(),
     }

@@ -35,20 +35,7 @@ pub struct Create {
 impl Create {
     pub async fn run(mut self) -> Result<(), Failure> {
         self.settings.default_to_file();
-        let (changes, login) = (self.settings.changes()?, self.settings.login()?);
-        let settings = LinkSettings {
-            bootstrap: changes
-                .bootstrap
-                .ok_or_else(|| Failure::usage("name the source's brokers with --from HOST:PORT"))?,
-            topics: changes.topics.unwrap_or_default(),
-            excluded_topics: changes.excluded_topics.unwrap_or_default(),
-            groups: changes.groups.unwrap_or_else(|| vec![".*".to_owned()]),
-            copies_acls: changes.copies_acls.unwrap_or(true),
-            skips_schemas: changes.skips_schemas.unwrap_or(false),
-            schema_registry_url: changes.schema_registry_url.unwrap_or_default(),
-            copies_quotas: changes.copies_quotas.unwrap_or(true),
-            follows_trims: changes.follows_trims.unwrap_or(false),
-        };
+        let (settings, login) = (self.settings.for_new_link()?, self.settings.login()?);
         let (client, name) = (self.connection.open().await?, &self.name);
         let creation =
             LinkOrder::Create { name: name.clone(), settings, login: login.clone(), is_dry_run: self.dry_run };
@@ -105,7 +92,7 @@ struct CreationView<'a> {
 }
 
 /// So that the next command finds them. `link status` explains a topic that stays missing.
-async fn wait_for_topics(client: &Client, name: &str, plan: &LinkPlan) {
+pub async fn wait_for_topics(client: &Client, name: &str, plan: &LinkPlan) {
     let deadline = Instant::now() + TOPICS_WAIT;
     while Instant::now() < deadline
         && let Ok(status) = LinkStatus::fetch(client, name, &mut Notes::new()).await

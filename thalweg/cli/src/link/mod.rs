@@ -7,6 +7,7 @@ mod patterns;
 mod pause;
 mod promote;
 mod retry;
+mod reverse;
 mod settings;
 mod status;
 mod update;
@@ -26,6 +27,8 @@ pub enum LinkCommand {
     Status(status::Status),
     /// Wait until nothing is missing, then stop copying and make the topics writable
     Promote(promote::Promote),
+    /// Make an old primary copy from the cluster that took over, and set aside what only it has
+    Reverse(Box<reverse::Reverse>),
     /// Change a link's patterns, address or login
     Update(Box<update::Update>),
     /// Stop reading the source until the link is resumed
@@ -44,6 +47,7 @@ pub async fn run(command: LinkCommand) -> Result<(), Failure> {
         LinkCommand::List(verb) => verb.run().await,
         LinkCommand::Status(verb) => verb.run().await,
         LinkCommand::Promote(verb) => verb.run().await,
+        LinkCommand::Reverse(verb) => Box::pin(verb.run()).await,
         LinkCommand::Update(verb) => verb.run().await,
         LinkCommand::Pause(verb) => verb.run(true).await,
         LinkCommand::Resume(verb) => verb.run(false).await,

@@ -15,15 +15,17 @@ pub struct TopicChoice {
 
 impl TopicChoice {
     pub fn matcher(&self) -> Result<impl Fn(&str) -> bool + use<>, Failure> {
-        let invalid =
-            |pattern: &str| Failure::usage(format!("'{pattern}' is not a regular expression; '.*' matches any text"));
-        let patterns = if self.topics.is_empty() { vec![".*".to_owned()] } else { split(&self.topics) };
-        let translated =
-            patterns.iter().map(|pattern| translate(pattern, Alphabet::Ascii).ok_or_else(|| invalid(pattern)));
-        let set =
-            RegexSet::new(translated.collect::<Result<Vec<_>, _>>()?).map_err(|_| invalid(&patterns.join(",")))?;
-        Ok(move |name: &str| set.is_match(name.as_bytes()))
+        matcher(&if self.topics.is_empty() { vec![".*".to_owned()] } else { split(&self.topics) })
     }
+}
+
+/// Whether one of the patterns matches a topic's whole name.
+pub fn matcher(patterns: &[String]) -> Result<impl Fn(&str) -> bool + use<>, Failure> {
+    let invalid =
+        |pattern: &str| Failure::usage(format!("'{pattern}' is not a regular expression; '.*' matches any text"));
+    let translated = patterns.iter().map(|pattern| translate(pattern, Alphabet::Ascii).ok_or_else(|| invalid(pattern)));
+    let set = RegexSet::new(translated.collect::<Result<Vec<_>, _>>()?).map_err(|_| invalid(&patterns.join(",")))?;
+    Ok(move |name: &str| set.is_match(name.as_bytes()))
 }
 
 /// Splits at commas that are outside brackets and not escaped, and drops empty patterns.

@@ -2,8 +2,9 @@
 
 use clap::{Arg, Args};
 use thalweg_admin::failure::Failure;
+use thalweg_client::Security;
 use thalweg_schema_registry::client as registry;
-use thalweg_wire::link::{LinkChanges, LinkLogin};
+use thalweg_wire::link::{LinkChanges, LinkLogin, LinkSettings};
 
 use super::patterns::split;
 use crate::shared::connection::credentials::properties::ClientProperties;
@@ -71,6 +72,31 @@ impl Settings {
 
     fn registry_url(&self) -> Option<&str> {
         self.from_schema_registry.as_deref().filter(|url| !url.is_empty())
+    }
+
+    pub fn for_new_link(&self) -> Result<LinkSettings, Failure> {
+        let changes = self.changes()?;
+        Ok(LinkSettings {
+            bootstrap: changes
+                .bootstrap
+                .ok_or_else(|| Failure::usage("name the source's brokers with --from HOST:PORT"))?,
+            topics: changes.topics.unwrap_or_default(),
+            excluded_topics: changes.excluded_topics.unwrap_or_default(),
+            groups: changes.groups.unwrap_or_else(|| vec![".*".to_owned()]),
+            copies_acls: changes.copies_acls.unwrap_or(true),
+            skips_schemas: changes.skips_schemas.unwrap_or(false),
+            schema_registry_url: changes.schema_registry_url.unwrap_or_default(),
+            copies_quotas: changes.copies_quotas.unwrap_or(true),
+            follows_trims: changes.follows_trims.unwrap_or(false),
+        })
+    }
+
+    /// For this process's own connections to the source.
+    pub fn security(&self) -> Result<Security, Failure> {
+        let Some(file) = &self.source_config else { return Ok(Security::default()) };
+        let (_, mut protocols) = split_listener_names(self.from.as_deref().unwrap_or_default())?;
+        protocols.push(file.protocol.clone());
+        file.credentials.clone().for_protocols(&protocols)?.load()
     }
 
     /// A new link may take its address from the file.

@@ -16,6 +16,10 @@ pub struct Confirm {
 }
 
 impl Confirm {
+    pub fn is_given(&self) -> bool {
+        self.yes
+    }
+
     /// # Errors
     /// The answer is not `yes`, or there is no terminal to ask on.
     pub fn ask(&self) -> Result<(), Failure> {

@@ -80,8 +80,8 @@ pub(super) fn keep_everything() -> BTreeMap<String, String> {
     RETENTION_KEYS.iter().map(|key| ((*key).to_owned(), UNLIMITED.to_owned())).collect()
 }
 
-fn stays_local(key: &str) -> bool {
-    matches!(key, "durability" | "unclean.leader.election.enable")
+pub(crate) fn stays_local(key: &str) -> bool {
+    matches!(key, "durability" | "min.insync.replicas" | "unclean.leader.election.enable")
         || key.ends_with(".replication.throttled.replicas")
         || topic_config::is_tier_key(key)
 }

@@ -1,0 +1,205 @@
+//! A link takes over local topics in two steps: the hold stops all writes, and the rewind truncates the logs (REPLICATION K7).
+
+use std::collections::BTreeSet;
+
+use thalweg_model::{ErrorCode, LeaderEpoch, PartitionEpoch, TopicId};
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{
+    AcceptedLossRecord, LinkRecord, LinkedPartitionRecord, LinkedTopicRecord, LogRewind, OffsetRecord, PartitionRewind,
+    SharePartitionRecord, ShareState, TopicRewind, TopicsHold,
+};
+
+use super::groups::{Mark, group_record};
+use super::{Change, Checked, Decided, invalid, topics};
+use crate::registry::election::Partition;
+use crate::registry::state::{State, id_bytes, record_of_partition, topic_id};
+use crate::registry::{error, groups};
+
+impl Change<'_> {
+    pub(super) fn hold(&mut self, hold: &TopicsHold) -> Decided {
+        let (state, mut ids) = (self.state, BTreeSet::new());
+        for topic in &hold.topics {
+            let id = state.topic(&topic.name).map(|stored| stored.id).filter(|id| id.0[..] == topic.topic_id);
+            let id = id.ok_or_else(|| invalid(format!("topic '{}' was deleted meanwhile", topic.name)))?;
+            if ids.insert(id) {
+                self.hold_topic(id, topic)?;
+            }
+        }
+        check_unused(state, &ids)?;
+        for id in hold.groups.iter().filter(|id| state.group(id).is_some() || state.has_share_group(id)) {
+            check_stopped(state, id)?;
+            self.records.push(group_record(self.id, id, Mark::Held));
+        }
+        Ok(Vec::new())
+    }
+
+    fn hold_topic(&mut self, id: TopicId, topic: &LinkedTopicRecord) -> Checked {
+        let (state, name) = (self.state, &topic.name);
+        let is_held = self.topic_by_id(id).is_some_and(|stored| stored.needs_rewind);
+        let has_topic = |link| state.links.topic(link, name).is_some_and(|stored| stored.topic_id == topic.topic_id);
+        if !is_held {
+            if let Some((_, link)) = state.links.links().find(|(link, _)| has_topic(*link)) {
+                return Err(invalid(format!("topic '{name}' belongs to link '{}'", link.name)));
+            }
+            if let Some(stale) = state.links.topic(self.id, name) {
+                self.records.extend(topics::removals(state, stale));
+            }
+            for (index, partition) in state.partitions_of(id) {
+                self.begin_epoch(id, index, partition);
+            }
+        }
+        self.push(Kind::LinkedTopic(LinkedTopicRecord {
+            link_id: self.link.link_id.clone(),
+            name: name.clone(),
+            topic_id: id_bytes(id),
+            source_topic_id: topic.source_topic_id.clone(),
+            configs: topic.configs.clone(),
+            failure: UNFINISHED.to_owned(),
+            needs_rewind: true,
+            ..Default::default()
+        }));
+        Ok(())
+    }
+
+    pub(super) fn rewind(&mut self, rewind: &TopicRewind) -> Decided {
+        let state = self.state;
+        let id = topic_id(&rewind.topic_id).map_err(|_| invalid("a topic's id has 16 bytes"))?;
+        let topic = self.topic_by_id(id).filter(|topic| topic.needs_rewind);
+        let topic = topic.ok_or_else(|| invalid("the topic was reversed, promoted or deleted meanwhile"))?;
+        if rewind.partitions.len() != state.partition_count_of(id) {
+            return Err(invalid(format!("the order does not name each partition of '{}'", topic.name)));
+        }
+        check_unused(state, &BTreeSet::from([id]))?;
+        for ((index, partition), wanted) in state.partitions_of(id).zip(&rewind.partitions) {
+            self.rewind_partition(id, index, partition, wanted)?;
+        }
+        self.lower_offsets(id, &topic.name, &rewind.partitions);
+        self.push(Kind::LinkedTopic(LinkedTopicRecord {
+            failure: String::new(),
+            needs_rewind: false,
+            ..topic.clone()
+        }));
+        // The supervisor then writes all offsets again.
+        let deletion_count = self.link.deletion_count.wrapping_add(1);
+        self.push(Kind::Link(LinkRecord { deletion_count, ..self.link.clone() }));
+        Ok(Vec::new())
+    }
+
+    fn rewind_partition(
+        &mut self,
+        id: TopicId,
+        index: i32,
+        partition: &Partition,
+        wanted: &PartitionRewind,
+    ) -> Checked {
+        // The hold began a new epoch, so an end that was read in the current one is final.
+        if partition.leader_epoch.0 != wanted.leader_epoch {
+            return Err(error(ErrorCode::FencedLeaderEpoch, format!("partition {index} has had an election")));
+        }
+        if !(0..=wanted.common_end_offset).contains(&wanted.kept_end_offset.unwrap_or(0)) {
+            return Err(invalid(format!("the offsets for partition {index} are out of order")));
+        }
+        let leader_epoch = self.begin_epoch(id, index, partition).0;
+        if let Some(end) = wanted.kept_end_offset {
+            // Uploaded offsets are never reused (S7).
+            if self.state.tiering.head(id, index).is_some_and(|head| head.is_unverified || head.end_offset > end) {
+                let message = format!("partition {index} must end at offset {end}, and the bucket has later records");
+                return Err(error(ErrorCode::PolicyViolation, message));
+            }
+            // For a replica that returns after the link's records are gone.
+            self.push(Kind::AcceptedLoss(AcceptedLossRecord {
+                topic_id: id_bytes(id),
+                partition: index,
+                leader_epoch,
+            }));
+        }
+        self.push(Kind::LinkedPartition(LinkedPartitionRecord {
+            topic_id: id_bytes(id),
+            partition: index,
+            caught_up_at_ms: self.context.time.0,
+            rewind: wanted.kept_end_offset.map(|end_offset| LogRewind { end_offset, leader_epoch }),
+            ..Default::default()
+        }));
+        Ok(())
+    }
+
+    /// Progress beyond the common end would skip the source's records at those offsets.
+    fn lower_offsets(&mut self, id: TopicId, name: &str, partitions: &[PartitionRewind]) {
+        let state = self.state;
+        let end_of = |index: i32| Some(partitions.get(usize::try_from(index).ok()?)?.common_end_offset);
+        for (group, offsets) in state.offsets_in(name) {
+            for (index, stored) in offsets {
+                self.push(Kind::Offset(OffsetRecord {
+                    group_id: group.to_owned(),
+                    topic: name.to_owned(),
+                    topic_id: stored.topic_id.clone(),
+                    partition: *index,
+                    offset: stored.offset.min(end_of(*index).unwrap_or(0)),
+                    // Records that are copied again get other epochs.
+                    leader_epoch: -1,
+                    metadata: stored.metadata.clone(),
+                    committed_at_ms: self.context.time.0,
+                }));
+            }
+        }
+        for stored in state.shares.partitions_in(id) {
+            let end = stored.key.as_ref().and_then(|key| end_of(key.partition)).unwrap_or(0);
+            self.push(Kind::SharePartition(SharePartitionRecord {
+                key: stored.key.clone(),
+                writer: stored.writer,
+                state: stored.state.clone().map(|progress| below(progress, end)),
+                ..Default::default()
+            }));
+        }
+    }
+
+    pub(super) fn begin_epoch(&mut self, id: TopicId, index: i32, partition: &Partition) -> LeaderEpoch {
+        let mut next = partition.clone();
+        next.leader_epoch = LeaderEpoch(next.leader_epoch.0.saturating_add(1));
+        next.partition_epoch = PartitionEpoch(next.partition_epoch.0.saturating_add(1));
+        self.records.push(record_of_partition(id, index, &next));
+        next.leader_epoch
+    }
+}
+
+/// A member would keep a position beyond the common end, and a transaction could commit without its records.
+fn check_unused(state: &State, topics: &BTreeSet<TopicId>) -> Checked {
+    for id in topics {
+        let committed = state.offsets_in(state.topic_name(*id).unwrap_or_default()).map(|(group, _)| group);
+        let shared = state.shares.partitions_in(*id).filter_map(|one| Some(one.key.as_ref()?.group_id.as_str()));
+        committed.chain(shared).try_for_each(|group| check_stopped(state, group))?;
+    }
+    let all = state.transactions();
+    match all.all().find(|one| all.partitions_of(one.producer_id).any(|(id, _)| topics.contains(&id))) {
+        Some(open) => Err(error(
+            ErrorCode::ConcurrentTransactions,
+            format!(
+                "transaction '{}' is open here; stop its producer, and see `thalweg txn abort`",
+                open.transactional_id
+            ),
+        )),
+        None => Ok(()),
+    }
+}
+
+fn check_stopped(state: &State, id: &str) -> Checked {
+    if groups::member_count(state, id) > 0 || state.shares.group(id).is_some_and(|group| !group.members.is_empty()) {
+        return Err(error(ErrorCode::NonEmptyGroup, format!("group '{id}' has members here; stop them")));
+    }
+    if state.transactions().staged().has_group(id) {
+        let message = format!("a transaction is open here on the offsets of group '{id}'; see `thalweg txn list`");
+        return Err(error(ErrorCode::ConcurrentTransactions, message));
+    }
+    Ok(())
+}
+
+fn below(mut progress: ShareState, end: i64) -> ShareState {
+    progress.ranges.retain(|range| range.first_offset < end);
+    for range in &mut progress.ranges {
+        range.count = range.count.min(u32::try_from(end.saturating_sub(range.first_offset)).unwrap_or(u32::MAX));
+    }
+    ShareState { end_offset: progress.end_offset.min(end), leader_epoch: -1, ..progress }
+}
+
+const UNFINISHED: &str = "`thalweg link reverse` has not finished; if it has stopped, run it again, or make the topic \
+                          writable as it is with `thalweg link promote --force`";

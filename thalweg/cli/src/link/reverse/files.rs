@@ -1,0 +1,113 @@
+//! The folder with the records that a failback sets aside. A file is durable before its records are removed, and never replaced.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+use tempfile::NamedTempFile;
+use thalweg_admin::failure::Failure;
+use thalweg_common::record_json::{Printed, print_json};
+use thalweg_wire::records::Record;
+
+use super::report::TopicReport;
+
+/// Of one topic in one failback.
+pub struct Folder(PathBuf);
+
+/// Without a folder, it only counts.
+pub struct RecordFile<'a> {
+    folder: Option<&'a Folder>,
+    topic: &'a str,
+    partition: i32,
+    count: u64,
+    /// With the first and the last offset.
+    open: Option<(BufWriter<NamedTempFile>, i64, i64)>,
+}
+
+impl Folder {
+    pub fn at(path: PathBuf) -> Folder {
+        Folder(path)
+    }
+
+    pub fn store_report(&self, report: &TopicReport) -> Result<(), Failure> {
+        let store = || -> io::Result<()> {
+            let mut file = self.new_file()?;
+            file.write_all(&serde_json::to_vec_pretty(report)?)?;
+            file.as_file().sync_all()?;
+            file.persist(self.0.join(REPORT))?;
+            sync_dir(&self.0)
+        };
+        store().map_err(|error| self.failure(&error))
+    }
+
+    /// Of an earlier run.
+    pub fn report(&self) -> Option<TopicReport> {
+        serde_json::from_slice(&fs::read(self.0.join(REPORT)).ok()?).ok()
+    }
+
+    pub fn check_writable(&self) -> Result<(), Failure> {
+        self.new_file().map(drop).map_err(|error| self.failure(&error))
+    }
+
+    /// Only its owner may read it.
+    fn new_file(&self) -> io::Result<NamedTempFile> {
+        let new_count = self.0.ancestors().take_while(|dir| !dir.exists()).count();
+        fs::create_dir_all(&self.0)?;
+        self.0.ancestors().skip(1).take(new_count).try_for_each(sync_dir)?;
+        NamedTempFile::new_in(&self.0)
+    }
+
+    fn failure(&self, error: &io::Error) -> Failure {
+        Failure::failed(format!("cannot write to {}: {error}", self.0.display()))
+    }
+}
+
+impl<'a> RecordFile<'a> {
+    pub fn new(folder: Option<&'a Folder>, topic: &'a str, partition: i32) -> RecordFile<'a> {
+        RecordFile { folder, topic, partition, count: 0, open: None }
+    }
+
+    pub fn push(&mut self, record: &Record) -> Result<(), Failure> {
+        self.count += 1;
+        let Some(folder) = self.folder else { return Ok(()) };
+        let (offset, failure) = (record.offset.0, |error| folder.failure(&error));
+        let (mut out, first, _) = match self.open.take() {
+            Some(open) => open,
+            None => (BufWriter::new(folder.new_file().map_err(failure)?), offset, offset),
+        };
+        let printed = Printed {
+            topic: self.topic,
+            partition: self.partition,
+            offset,
+            timestamp: record.timestamp.0,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &record.headers,
+        };
+        print_json(&mut out, &printed).map_err(failure)?;
+        self.open = Some((out, first, offset));
+        Ok(())
+    }
+
+    /// Returns the count, and the path if there is a file. A repeat that finds other records gives it another name.
+    pub fn finish(self, kind: &str) -> Result<(u64, Option<PathBuf>), Failure> {
+        let (Some(folder), Some((out, first, last))) = (self.folder, self.open) else { return Ok((self.count, None)) };
+        let path = folder.0.join(format!("{}-{first}-{last}-{}.{kind}.ndjson", self.partition, self.count));
+        let store = || -> io::Result<()> {
+            let file = out.into_inner()?;
+            file.as_file().sync_all()?;
+            if !path.exists() {
+                file.persist(&path)?;
+            }
+            sync_dir(&folder.0)
+        };
+        store().map_err(|error| folder.failure(&error))?;
+        Ok((self.count, Some(path)))
+    }
+}
+
+fn sync_dir(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+const REPORT: &str = "report.json";

@@ -1,0 +1,98 @@
+//! What `link reverse` prints.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use thalweg_admin::failure::Failure;
+use thalweg_wire::link::LinkWarning;
+
+use crate::link::status::print_warnings;
+use crate::shared::output::{Format, Table, print_line, print_report};
+
+#[derive(Default, Serialize)]
+pub struct Report {
+    pub link: String,
+    pub dry_run: bool,
+    pub source_cluster_id: String,
+    pub set_aside_count: u64,
+    pub unverified_count: u64,
+    /// They match the patterns, and stay as they are.
+    pub local_only_topics: Vec<String>,
+    pub topics: Vec<TopicReport>,
+    pub warnings: Vec<LinkWarning>,
+}
+
+#[derive(Default, Deserialize, Serialize)]
+pub struct TopicReport {
+    pub name: String,
+    /// Why the topic is not reversed.
+    pub refusal: Option<String>,
+    pub partitions: Vec<PartitionReport>,
+}
+
+/// All ends are exclusive.
+#[derive(Deserialize, Serialize)]
+pub struct PartitionReport {
+    pub partition: i32,
+    /// Of the local log before the failback.
+    pub end_offset: i64,
+    pub common_end_offset: i64,
+    pub kept_end_offset: i64,
+    pub set_aside_count: u64,
+    pub file: Option<PathBuf>,
+    pub unverified_count: u64,
+    pub unverified_file: Option<PathBuf>,
+    /// The groups' offsets here before the failback.
+    pub groups: Vec<GroupReport>,
+}
+
+#[derive(Deserialize, Serialize)]
+pub struct GroupReport {
+    pub group: String,
+    pub offset: i64,
+}
+
+impl Report {
+    pub fn print(&mut self, format: Format) -> Result<(), Failure> {
+        self.topics.sort_by(|one, other| one.name.cmp(&other.name));
+        let partitions = || self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)));
+        self.set_aside_count = partitions().map(|(_, one)| one.set_aside_count).sum();
+        self.unverified_count = partitions().map(|(_, one)| one.unverified_count).sum();
+        if format.is_data() {
+            return print_report(format, &*self);
+        }
+        let mut table =
+            Table::new(&["TOPIC", "PARTITION", "END", "COMMON", "KEPT", "SET-ASIDE", "UNVERIFIED", "GROUPS-AHEAD"]);
+        for (topic, one) in partitions() {
+            let ahead = one.groups.iter().filter(|group| group.offset > one.common_end_offset);
+            let ahead: Vec<&str> = ahead.map(|group| group.group.as_str()).collect();
+            let mut row = vec![topic.name.clone(), one.partition.to_string()];
+            row.extend([one.end_offset, one.common_end_offset, one.kept_end_offset].map(|end| end.to_string()));
+            row.extend([one.set_aside_count, one.unverified_count].map(|count| count.to_string()));
+            row.push(if ahead.is_empty() { "-".to_owned() } else { ahead.join(",") });
+            table.row(row);
+        }
+        table.print()?;
+        print_line(&format!("\nOnly this cluster has {} record(s).", self.set_aside_count))?;
+        if self.unverified_count > 0 {
+            print_line(&format!(
+                "{} more are unverified: the source has removed their offsets, or their transaction has not ended.",
+                self.unverified_count
+            ))?;
+        }
+        if !self.local_only_topics.is_empty() {
+            print_line(&format!(
+                "The source lacks these topics, which stay as they are: {}",
+                self.local_only_topics.join(", ")
+            ))?;
+        }
+        print_warnings(&self.warnings)
+    }
+
+    pub fn check_refusals(&self) -> Result<(), Failure> {
+        let refusal =
+            |topic: &TopicReport| Some(format!("{} is not reversed: {}", topic.name, topic.refusal.as_ref()?));
+        let refusals: Vec<String> = self.topics.iter().filter_map(refusal).collect();
+        if refusals.is_empty() { Ok(()) } else { Err(Failure::failed(refusals.join("\n"))) }
+    }
+}

@@ -1,0 +1,140 @@
+//! The steps of a failback: hold the topics, set records aside, and rewind. Each may be repeated.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use serde::de::IgnoredAny;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::link::order;
+use thalweg_model::{ErrorCode, Offset};
+use thalweg_wire::link::{HeldTopic, LinkOrder, PartitionRewind};
+
+use super::files::{Folder, RecordFile};
+use super::history::{Fork, Log, Verdict};
+use super::logs::Site;
+use super::report::{GroupReport, PartitionReport, TopicReport};
+use super::survey::{GroupOffsets, Subject, Survey, offsets};
+use crate::shared::output::note;
+
+pub struct Failback {
+    pub link: String,
+    pub local: Site,
+    pub source: Site,
+}
+
+impl Failback {
+    /// After a crash, the applications' memberships and transactions first have to time out.
+    pub async fn hold(&self, survey: &Survey) -> Result<(), Failure> {
+        let at_source = offsets(&self.source.client).await?;
+        let names = survey.pending.iter().map(|subject| &subject.local.name).chain(&survey.source_only);
+        let partitions = names.filter_map(|name| at_source.get(name)).flatten();
+        let groups: BTreeSet<String> = partitions.flat_map(|(_, groups)| groups.keys().cloned()).collect();
+        let topics = survey.pending.iter().map(|Subject { local, source, .. }| HeldTopic {
+            name: local.name.clone(),
+            topic_id: local.id.0,
+            source_topic_id: source.id.0,
+        });
+        let hold =
+            LinkOrder::Hold { name: self.link.clone(), topics: topics.collect(), groups: Vec::from_iter(groups) };
+        let (deadline, mut noted) = (Instant::now() + PATIENCE, String::new());
+        while let Err(failure) = order::<IgnoredAny>(&self.local.client, &hold).await {
+            let is_in_use =
+                matches!(failure.error_code(), Some(ErrorCode::NonEmptyGroup | ErrorCode::ConcurrentTransactions));
+            if !is_in_use || Instant::now() > deadline {
+                return Err(failure);
+            }
+            if noted != failure.message() {
+                noted = failure.message().to_owned();
+                note(&format!("waiting: {noted}"));
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Writes the records that the source lacks, if there is a `folder`. A failure becomes the topic's refusal.
+    pub async fn compare(&mut self, subject: &Subject, groups: &GroupOffsets, folder: Option<&Folder>) -> TopicReport {
+        let mut report = TopicReport { name: subject.local.name.clone(), ..TopicReport::default() };
+        let compared = self.compare_partitions(subject, groups, folder, &mut report).await;
+        let stored = compared.and_then(|()| folder.map_or(Ok(()), |folder| folder.store_report(&report)));
+        report.refusal = stored.err().map(|failure| failure.message().to_owned());
+        report
+    }
+
+    async fn compare_partitions(
+        &mut self,
+        subject: &Subject,
+        groups: &GroupOffsets,
+        folder: Option<&Folder>,
+        report: &mut TopicReport,
+    ) -> Result<(), Failure> {
+        let (mut ours, mut theirs) =
+            (self.local.extent(&subject.local).await?, self.source.extent(&subject.source).await?);
+        for partition in 0..ours.topic.partition_count() {
+            let (mut local, mut source) =
+                (self.local.log(&mut ours, partition)?, self.source.log(&mut theirs, partition)?);
+            let promoted_at = subject.promoted_at.get(&partition).copied().map(Offset);
+            let fork = Fork::find(&mut local, &mut source, subject.is_compacted, promoted_at).await?;
+            let [mut lost, mut unverified] = [(); 2].map(|()| RecordFile::new(folder, &subject.local.name, partition));
+            fork.set_aside(&mut local, &mut source, &mut |verdict, record| match verdict {
+                Verdict::Lost => lost.push(record),
+                Verdict::Unverified => unverified.push(record),
+            })
+            .await?;
+            let (set_aside_count, file) = lost.finish("lost")?;
+            let (unverified_count, unverified_file) = unverified.finish("unverified")?;
+            let groups = groups.get(&subject.local.name).and_then(|topic| topic.get(&partition)).into_iter().flatten();
+            let groups =
+                groups.filter_map(|(group, offset)| Some(GroupReport { group: group.clone(), offset: (*offset)? }));
+            report.partitions.push(PartitionReport {
+                partition,
+                end_offset: local.offsets().end.0,
+                common_end_offset: fork.common_end.0,
+                kept_end_offset: fork.kept_end.0,
+                set_aside_count,
+                file,
+                unverified_count,
+                unverified_file,
+                groups: groups.collect(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Removes no record that `report` has not covered: the ends are read again, in epochs that the coordinator checks.
+    pub async fn rewind(&self, subject: &Subject, report: &TopicReport) -> Result<(), Failure> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let now = self.local.extent(&subject.local).await?;
+            if !now.offsets.iter().map(|offsets| offsets.end.0).eq(report.partitions.iter().map(|one| one.end_offset)) {
+                return Err(Failure::failed("its log has changed since the comparison; run this command again"));
+            }
+            let partitions = now.topic.partitions.iter().zip(&report.partitions).map(|(led, one)| PartitionRewind {
+                leader_epoch: led.leader_epoch.0,
+                common_end_offset: one.common_end_offset,
+                kept_end_offset: Some(one.kept_end_offset).filter(|kept| *kept < one.end_offset),
+            });
+            let rewind = LinkOrder::Rewind {
+                name: self.link.clone(),
+                topic_id: now.topic.id.0,
+                partitions: partitions.collect(),
+            };
+            let Err(failure) = order::<IgnoredAny>(&self.local.client, &rewind).await else { return Ok(()) };
+            let remedy = match failure.error_code() {
+                Some(ErrorCode::FencedLeaderEpoch) if Instant::now() < deadline => {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                    continue;
+                }
+                Some(ErrorCode::PolicyViolation) => TIERED_REMEDY,
+                _ => "run this command again",
+            };
+            return Err(Failure::failed(format!("{}; {remedy}", failure.message())));
+        }
+    }
+}
+
+const TIERED_REMEDY: &str = "a bucket cannot be truncated. The records after the common end are set aside. Save any that are \
+    older than the source's with `thalweg export`, and run `thalweg topic delete` here. The link then copies the topic afresh; \
+    enable its tiering again";
+const PATIENCE: Duration = Duration::from_secs(90);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
