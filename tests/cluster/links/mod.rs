@@ -2,6 +2,7 @@
 
 mod commands;
 mod copying;
+mod failback;
 mod following;
 mod promotion;
 mod schemas;

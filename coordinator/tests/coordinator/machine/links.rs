@@ -339,3 +339,40 @@ fn a_link_changes_only_the_acls_and_quotas_that_it_created() {
     assert_eq!(follow(&mut cluster, None), "local edited=1 local=1");
     assert_eq!(cluster.link_records().len(), 2);
 }
+
+#[test]
+fn a_rewind_needs_stopped_groups_and_ends_that_were_read_after_the_hold_and_happens_once() {
+    let mut cluster = Cluster::linked();
+    assert_eq!([cluster.copy_offset("app", false, 8), cluster.copy_offset("queue", true, 8)], [0, 0]);
+    cluster.force_promotion();
+    let topic = cluster.linked_topic("t");
+    let hold = Change::Hold(TopicsHold { topics: vec![topic.clone()], groups: vec!["app".into()] });
+    assert!(cluster.link(hold.clone()).unwrap_err().contains("belongs to link 'old'"));
+    cluster.link(Change::Remove(LinkRemoval {})).unwrap();
+    cluster.link(Change::Create(link("back"))).unwrap();
+    let rewind = |cluster: &Cluster| {
+        let leader_epoch = cluster.partition("t", 0).leader_epoch;
+        let partitions =
+            [3, 9].map(|end| PartitionRewind { leader_epoch, common_end_offset: end, kept_end_offset: Some(end) });
+        Change::Rewind(TopicRewind { topic_id: topic.topic_id.clone(), partitions: partitions.into() })
+    };
+    let early = rewind(&cluster);
+    assert!(cluster.link(early.clone()).is_err());
+    for (generation_id, members) in [(1, vec![GroupMember::default()]), (2, Vec::new())] {
+        let group = Some(GroupRecord { group_id: "app".into(), generation_id, members, ..Default::default() });
+        cluster.apply(Kind::SaveGeneration(SaveGeneration { group }));
+        assert_eq!(cluster.link(hold.clone()).is_ok(), generation_id == 2);
+    }
+    assert!(cluster.link(early).unwrap_err().contains("election"));
+    cluster.copy_offset("app", false, 1);
+    cluster.link(rewind(&cluster)).unwrap();
+    assert!(cluster.link(rewind(&cluster)).is_err() && cluster.link(hold).is_err());
+
+    assert_eq!(cluster.offsets("app"), [Some(3), Some(8)]);
+    let starts = cluster.state().all_records().filter_map(|record| match record.kind? {
+        Record::SharePartition(partition) => Some(partition.state?.end_offset),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(starts), [3, 8]);
+    assert_eq!((cluster.copy_offset("app", false, 5), cluster.offsets("app")), (0, [Some(5); 2]));
+}

@@ -1,0 +1,200 @@
+//! `link reverse`: the pair's source is the old primary, and copies back through a link named `back`.
+
+use serde_json::{Value, json};
+use thalweg_tests::calls::{append, produce};
+use thalweg_tests::link::{Pair, Site, commit, committed_offset};
+use thalweg_tests::transaction::Producer;
+use thalweg_tests::{Batch, Cli, Cluster, Node, S3, until, until_value};
+
+fn reverse_line(at: &Cli, name: &str, from: &dyn Site) -> String {
+    format!("link reverse {name} --from {} --topics .* --yes --set-aside {}", from.bootstrap(), at.home().display())
+}
+
+fn write(at: &Cli, topic: &str, words: &str) {
+    let flags = if words.contains(':') { "-p 0 -K:" } else { "-p 0" };
+    at.ok_with(&format!("topic produce {topic} {flags}"), words.replace(' ', "\n").as_bytes());
+}
+
+fn read(at: &Cli, words: &str) -> String {
+    at.ok(&format!("topic consume {words}")).out.trim().replace('\n', " ")
+}
+
+/// The kept end of the topic's first partition, and the values in its file.
+fn outcome(report: &Value, topic: &str) -> (i64, String) {
+    let partition =
+        &report["topics"].as_array().unwrap().iter().find(|one| one["name"] == topic).unwrap()["partitions"][0];
+    let text = partition["file"].as_str().map(|path| std::fs::read_to_string(path).unwrap()).unwrap_or_default();
+    let value = |line| serde_json::from_str::<Value>(line).unwrap()["payload"].as_str().unwrap().to_owned();
+    let values = Vec::from_iter(text.lines().map(value));
+    assert_eq!(partition["set_aside_count"], values.len());
+    (partition["kept_end_offset"].as_i64().unwrap(), values.join(" "))
+}
+
+fn fail_over<S: Site>(pair: &Pair<S>, topics: &[&str]) {
+    pair.link("--topics .*");
+    topics.iter().for_each(|topic| _ = pair.until_copied(topic));
+    pair.new.ok("link promote old --force --yes");
+}
+
+#[test]
+fn groups_and_queues_go_on_where_the_new_primary_left_them_in_both_directions() {
+    let pair = Pair::start();
+    let (old, new) = (&pair.old, &pair.new);
+    old.ok("topic create t");
+    old.ok("group seek workers -t t --to earliest --share");
+    write(old, "t", "a b");
+    fail_over(&pair, &["t"]);
+    write(old, "t", "c d e f g");
+    assert_eq!(read(old, "t -G workers --share -c 7"), "a b c d e f g");
+    ["moved", "stayed"].iter().for_each(|group| commit(&mut pair.source.conn(), group, "t", 7, 0, ""));
+    new.ok("group seek workers -t t --to 2 --share");
+    write(new, "t", "x");
+    assert_eq!(read(new, "t -G workers --share -c 1"), "x");
+    assert_eq!(read(new, "t -G moved -o beginning -c 3"), "a b x");
+    write(new, "t", "y z");
+
+    let forth = reverse_line(new, "old", &pair.source);
+    assert!(new.run(&forth).err.contains("may have the newer records"));
+    let back = reverse_line(old, "back", &pair.target);
+    assert_eq!(old.json(&format!("{back} --dry-run"))["set_aside_count"], 5);
+    assert_eq!(old.json("link list"), json!([]));
+    let report = old.json(&back);
+    assert_eq!(outcome(&report, "t"), (2, "c d e f g".to_owned()));
+    assert_eq!(old.json(&back)["topics"], report["topics"]);
+    pair.assert_same_log("t", 0);
+    new.ok("link delete old");
+    assert!(new.run(&forth).err.contains("the source still copies t"));
+    old.ok("link promote back");
+    assert_eq!(committed_offset(&mut pair.source.conn(), "stayed", "t").0, 2);
+    assert_eq!(read(old, "t -G moved -c 2"), "y z");
+    assert_eq!(read(old, "t -G workers --share -c 2"), "y z");
+
+    old.ok(&format!(
+        "topic produce t --json --file {}",
+        report["topics"][0]["partitions"][0]["file"].as_str().unwrap()
+    ));
+    assert_eq!(new.json(&forth)["set_aside_count"], 0);
+    new.ok("link promote old");
+    assert_eq!(read(new, "t -G workers --share -c 5"), "c d e f g");
+    assert_eq!(read(new, "t -e"), "a b x y z c d e f g");
+}
+
+#[test]
+fn a_torn_transaction_is_set_aside_whole_and_compacted_values_come_back() {
+    let pair = Pair::start();
+    let (old, mut conn) = (&pair.old, pair.source.conn());
+    old.ok("topic create t");
+    old.ok("topic create keyed -c cleanup.policy=compact");
+    old.ok("topic create purged");
+    write(old, "keyed", "k:common other:kept");
+    let mut producer = Producer::new(&mut conn);
+    assert_eq!(producer.add(&mut conn, 3, "t", &[0]), [0]);
+    assert_eq!(producer.send(&mut conn, 9, "t", 0, "A"), 0);
+    fail_over(&pair, &["t", "keyed", "purged"]);
+    assert_eq!(producer.send(&mut conn, 9, "t", 1, "B"), 0);
+    write(old, "keyed", "k:lost");
+    old.ok("topic compact keyed");
+    assert_eq!(read(old, "keyed -e"), "kept lost");
+    write(old, "purged", "gone");
+    old.ok("topic trim purged --to 1");
+    write(&pair.new, "purged", "x y");
+
+    let reversal = old.start(&format!("{} --format json", reverse_line(old, "back", &pair.target)));
+    until("the link exists", || old.run("link status back").code == 0);
+    assert_eq!(producer.end(&mut conn, 3, true), 0);
+    let ran = reversal.end();
+    assert_eq!(ran.code, 0, "{ran:?}");
+    let report = serde_json::from_str(&ran.out).unwrap();
+    assert_eq!([outcome(&report, "t"), outcome(&report, "keyed")], [(1, "A B".to_owned()), (0, "lost".to_owned())]);
+    old.ok("link promote back");
+    let mut producer = producer.successor(&mut conn);
+    assert_eq!(producer.add(&mut conn, 3, "t", &[0]), [0]);
+    assert_eq!(producer.send(&mut conn, 9, "t", 0, "C"), 0);
+    assert_eq!(producer.end(&mut conn, 3, true), 0);
+    assert_eq!(read(old, "t --committed -c 1"), "C");
+    assert_eq!([read(old, "keyed -e"), read(old, "purged -e")], ["common kept", "x y"]);
+}
+
+#[test]
+fn an_unfinished_failback_keeps_all_records_across_a_crash_and_can_go_on_or_be_given_up() {
+    let mut pair = Pair::start();
+    let topics = ["goes-on", "given-up"];
+    for topic in topics {
+        pair.old.ok(&format!("topic create {topic} -p 1"));
+        write(&pair.old, topic, "a");
+    }
+    fail_over(&pair, &topics);
+    for topic in topics {
+        pair.old.ok(&format!("topic add-partitions {topic} --to 2"));
+        write(&pair.old, topic, "b");
+    }
+    let back = reverse_line(&pair.old, "back", &pair.target);
+    assert!(pair.old.run(&back).err.contains("partition 1 does not exist at the source"));
+    pair.source.kill();
+    pair.source.restart();
+    pair.old.run("link retry back");
+    assert!(pair.old.run("link promote back").err.contains("has not finished"));
+    assert_ne!(
+        produce(&mut pair.source.leader_conn("goes-on"), "goes-on", Batch::values(&["c"]).encode()).error_code,
+        0
+    );
+
+    pair.old.ok("link promote back --topics given-up --force --yes");
+    pair.new.ok("topic add-partitions goes-on --to 2");
+    assert_eq!(outcome(&pair.old.json(&format!("{back} --exclude-topics given-up")), "goes-on"), (1, "b".to_owned()));
+    pair.old.ok("link promote back");
+    topics.iter().for_each(|topic| write(&pair.old, topic, "c"));
+    pair.source.kill();
+    pair.source.restart();
+    assert_eq!(topics.map(|topic| read(&pair.old, &format!("{topic} -e"))), ["a c", "a b c"]);
+}
+
+#[test]
+fn replicas_that_were_down_truncate_also_after_the_link_is_gone() {
+    let mut pair = Pair::of(Cluster::start(4, &["broker.heartbeat.interval.ms = 200"]), Node::start(&[]));
+    pair.old.ok("topic create t -r 4 -c min.insync.replicas=1");
+    pair.source.until_in_sync("t", 4);
+    pair.write("t", &["a"]);
+    fail_over(&pair, &["t"]);
+    pair.write("t", &["b", "c", "d"]);
+    append(&mut pair.target.leader_conn("t"), "t", Batch::values(&["x"]).encode());
+    pair.source.stop(2);
+    pair.source.stop(3);
+
+    let old = pair.source.cli();
+    assert_eq!(outcome(&old.json(&reverse_line(&old, "back", &pair.target)), "t"), (1, "b c d".to_owned()));
+    pair.source.restart(2);
+    pair.source.until_in_sync("t", 3);
+    old.ok("link promote back");
+    old.ok("link delete back");
+    pair.source.restart(3);
+    pair.source.until_in_sync("t", 4);
+    assert_eq!(read(&old, "t -e"), "a x");
+    until("equal replicas", || (1..4).all(|broker| pair.source.segment(broker, "t") == pair.source.segment(0, "t")));
+}
+
+#[test]
+fn a_topic_whose_bucket_has_other_records_is_set_aside_and_copied_after_its_deletion() {
+    let s3 = S3::start();
+    let pair = Pair::of(Node::start_with_variables(&[], &s3.variables()), Node::start(&[]));
+    let (old, topics) = (&pair.old, ["same", "forked"]);
+    old.ok(&format!("cluster config set remote.storage.url {}", s3.url()));
+    for topic in topics {
+        old.ok(&format!("topic create {topic} -c remote.storage.enable=true -c remote.upload.interval.ms=100"));
+        write(old, topic, "a");
+    }
+    fail_over(&pair, &topics);
+    write(old, "forked", "b");
+    for (topic, end) in topics.into_iter().zip([1, 2]) {
+        write(&pair.new, topic, "x");
+        let described = || old.json(&format!("topic describe {topic}"));
+        until_value("the upload", described, |all| all[0]["partitions"][0]["tier"]["uploaded_end_offset"] == end);
+    }
+
+    let ran = old.run(&format!("{} --format json", reverse_line(old, "back", &pair.target)));
+    assert!(ran.code == 1 && ran.err.contains("forked is not reversed") && ran.err.contains("topic delete"), "{ran:?}");
+    assert_eq!(outcome(&serde_json::from_str(&ran.out).unwrap(), "forked").1, "b");
+    old.ok("topic delete forked");
+    topics.iter().for_each(|topic| pair.assert_same_log(topic, 0));
+    old.ok("link promote back");
+}
