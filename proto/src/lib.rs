@@ -81,6 +81,10 @@ pub const LEVEL_OF_KAFKA_VALUES: u32 = 12;
 #[doc(hidden)]
 pub const LEVEL_OF_FAILBACK: u32 = 13;
 
+/// The level at which the coordinators count the offsets that a link's source deleted before they were copied.
+#[doc(hidden)]
+pub const LEVEL_OF_EXPIRED_COUNTS: u32 = 13;
+
 /// The level of cluster links.
 pub const LEVEL_OF_LINKS: u32 = 12;
 

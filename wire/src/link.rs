@@ -244,6 +244,8 @@ pub struct LinkedTopic {
     pub failed_partitions: Vec<FailedPartition>,
     /// By partition, the exclusive end of the source's records. Known from the last step of the promotion.
     pub cleared_ends: BTreeMap<i32, i64>,
+    /// The offsets that the source deleted before the link read them, as far as the leaders have reported.
+    pub expired_count: i64,
     pub is_forced: bool,
     /// `link reverse` has begun, and has not finished with this topic.
     pub needs_rewind: bool,
@@ -294,6 +296,10 @@ pub struct LinkedPartitionStatus {
     pub open_transaction_count: u64,
     /// By this leader.
     pub copied_bytes: u64,
+    /// The offsets that the source deleted before the link read them.
+    pub expired_count: i64,
+    /// Of the local log; `None` from a broker of release 0.3.0.
+    pub log_start_offset: Option<i64>,
     /// Of the last attempt. The leader tries again.
     pub error: Option<String>,
 }

@@ -81,6 +81,7 @@ fn topic(image: &Image, record: &LinkedTopicRecord) -> LinkedTopic {
     let partitions = stored.into_iter().flat_map(|topic| topic.partitions.keys().map(|index| (topic.id, *index)));
     for one in partitions.filter_map(|(id, index)| image.linked_partition(id, index)) {
         topic.cleared_ends.extend(one.cleared_end_offset.map(|end| (one.partition, end)));
+        topic.expired_count = topic.expired_count.saturating_add(one.expired.map_or(0, |expired| expired.count));
         if !one.failure.is_empty() {
             topic.failed_partitions.push(FailedPartition { partition: one.partition, failure: one.failure.clone() });
         }

@@ -5,7 +5,8 @@ use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::metadata::{Command, Record, record};
 use thalweg_proto::v1::link_change::Kind as LinkKind;
 use thalweg_proto::v1::{
-    BrokerRecord, ClusterRecord, FeatureRecord, InitCluster, Levels, RaiseLevel, RegisterBrokerRequest,
+    BrokerRecord, ClusterRecord, FeatureRecord, InitCluster, Levels, LinkChange, RaiseLevel, RegisterBrokerRequest,
+    linked_partition_report,
 };
 
 pub use super::compat::features::{first_command, founding, init, is_first, level_of, raise};
@@ -73,10 +74,16 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
         Kind::ChangeLink(change) if matches!(change.kind, Some(LinkKind::Hold(_) | LinkKind::Rewind(_))) => {
             thalweg_proto::LEVEL_OF_FAILBACK
         }
+        Kind::ChangeLink(change) if reports_expiry(change) => thalweg_proto::LEVEL_OF_EXPIRED_COUNTS,
         Kind::ChangeLink(_) => thalweg_proto::LEVEL_OF_LINKS,
         Kind::ChangeSchemas(_) => thalweg_proto::LEVEL_OF_SCHEMAS,
         Kind::ExpireShareGroups(_) | Kind::ReportDrained(_) => thalweg_proto::LEVEL_OF_SHARE_EXPIRY,
     }
+}
+
+fn reports_expiry(change: &LinkChange) -> bool {
+    let Some(LinkKind::Report(sent)) = &change.kind else { return false };
+    sent.reports.iter().any(|report| matches!(report.kind, Some(linked_partition_report::Kind::Expired(_))))
 }
 
 /// A command at the level that it needs.

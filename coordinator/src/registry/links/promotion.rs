@@ -104,6 +104,9 @@ impl<'a> Change<'a> {
                 // Also if it is earlier: the stored time may come from a clock that was ahead.
                 next.caught_up_at_ms = self.context.time.0.saturating_sub((*age_ms).max(0));
             }
+            (Some(Kind::Expired(expired)), _) => {
+                next.expired = next.expired.filter(|stored| stored.end_offset >= expired.end_offset).or(Some(*expired));
+            }
             // A later leader may repeat the clearing, but the first report has the end of the source's records.
             (Some(Kind::ClearedEndOffset(offset)), false) => drop(next.cleared_end_offset.get_or_insert(*offset)),
             _ => return Err(invalid("the report does not fit the topic's state")),

@@ -289,6 +289,7 @@ impl PartitionCopy {
             open_transaction_count: self.open_transaction_count,
             copied_bytes: self.copied_bytes,
             error: self.error.clone(),
+            ..LinkedPartitionStatus::default()
         }
     }
 
