@@ -62,11 +62,12 @@ fn batches_and_transactions_are_copied_unchanged_and_their_producers_end_with_th
 #[test]
 fn a_copy_starts_where_its_source_does_and_fails_alone_when_it_is_overtaken() {
     let mut pair = Pair::start();
-    let topics = ["expired", "overtaken", "app-x-repartition"];
+    let topics = ["expired", "overtaken", "app-x-repartition", "limited"];
     for topic in topics {
         pair.old.ok(&format!("topic create {topic} -c retention.ms=-1"));
         pair.write(topic, &["a"; 1000]);
     }
+    pair.old.ok("topic alter limited --set retention.bytes=1000000000");
     pair.old.ok("topic trim expired --to 1000");
     pair.link("--topics .*");
     let mut target = pair.target.leader_conn("expired");
@@ -89,12 +90,36 @@ fn a_copy_starts_where_its_source_does_and_fails_alone_when_it_is_overtaken() {
     pair.assert_same_log("expired", 1000);
     pair.assert_same_log("app-x-repartition", 1005);
     assert_eq!(start_and_end(&mut target, "overtaken"), (0, 1000));
-    assert_eq!(start_and_end(&mut target, "app-x-repartition"), (0, 1006));
+    until_value("the purge", || start_and_end(&mut target, "app-x-repartition"), |ends| *ends == (1005, 1006));
+    pair.assert_same_log("limited", 1005);
+    assert_eq!(start_and_end(&mut target, "limited"), (0, 1006));
 
     pair.new.ok("link update old --follow-trims");
     pair.new.ok("link retry old");
     until_value("the copy follows the trim", || start_and_end(&mut target, "overtaken"), |ends| *ends == (1005, 1006));
     pair.assert_same_log("overtaken", 1005);
+    pair.new.ok("link promote old");
+    let status = pair.status();
+    let counts: Vec<_> =
+        status["topics"].as_array().unwrap().iter().map(|topic| topic["expired_count"].clone()).collect();
+    assert_eq!(counts, [5, 0, 5, 5]);
+}
+
+#[test]
+fn a_promotion_appends_nothing_to_a_log_without_transactions() {
+    let mut pair = Pair::start();
+    pair.old.ok("topic create t");
+    // Each cluster's first producer writes its first batch.
+    pair.old.ok_with("topic produce t", b"old\n");
+    pair.link("--topics t");
+    pair.new.ok("link promote old");
+    pair.assert_same_log("t", 0);
+    pair.target.kill();
+    pair.target.restart();
+    pair.new.ok_with("topic produce t", b"new\n");
+    let batches = batch_bytes(&mut pair.target.leader_conn("t"), "t", 0);
+    let ids: Vec<_> = batches.iter().map(|batch| i64::from_be_bytes(batch[43..51].try_into().unwrap())).collect();
+    assert!(matches!(ids[..], [old, new] if old >= 0 && new >= 0 && old != new), "{ids:?}");
 }
 
 #[test]

@@ -1,15 +1,17 @@
 //! Lists the partitions of a link that this broker leads.
 
-use thalweg_model::{TopicConfig, TopicId};
+use thalweg_model::{Offset, TopicConfig, TopicId};
+use thalweg_proto::LEVEL_OF_EXPIRED_COUNTS;
 use thalweg_proto::v1::LinkRecord;
 
 use crate::machine::image::Image;
-use crate::machine::link::copy::{Assignment, Mode};
+use crate::machine::link::copy::{Assignment, Expired, Mode, Retention};
 use crate::partition::manager::ReplicaManager;
 
 /// A mode and its leader epoch come from one image, so no record is copied in the epoch of the clearing (REPLICATION K6).
 pub(super) fn of(manager: &ReplicaManager, image: &Image, link: &LinkRecord) -> Vec<Assignment> {
     let (node, now_ms) = (manager.registered_id(), manager.clock.bounds().latest.0);
+    let zero_ms = now_ms.saturating_sub((manager.clock.mono().0 / 1_000_000).cast_signed());
     let mut assignments = Vec::new();
     for linked in image.linked_topics(&link.link_id).filter(|topic| !topic.is_promoted()) {
         let Ok(id) = linked.topic_id[..].try_into().map(TopicId) else { continue };
@@ -27,6 +29,8 @@ pub(super) fn of(manager: &ReplicaManager, image: &Image, link: &LinkRecord) -> 
                 true | false => Mode::Hold,
             };
             let reported_ms = record.map(|record| record.caught_up_at_ms).filter(|at_ms| *at_ms > 0);
+            let stored = record.and_then(|record| record.expired).unwrap_or_default();
+            let expired = Expired { end: Offset(stored.end_offset), count: stored.count };
             assignments.push(Assignment {
                 key: (id, partition.index),
                 topic: topic.name.clone(),
@@ -34,8 +38,9 @@ pub(super) fn of(manager: &ReplicaManager, image: &Image, link: &LinkRecord) -> 
                 epoch: led.leader_epoch,
                 mode,
                 tombstone_ms: config.cleanup_policy.compact.then_some(config.delete_retention_ms),
-                follows_trims: link.follows_trims,
-                may_skip: link.follows_trims || is_purged_by_streams(topic.name.as_str(), &config),
+                follows_trims: link.follows_trims || is_purged_by_streams(topic.name.as_str(), &config),
+                retention: retention(&config, zero_ms),
+                expired: (image.level() >= LEVEL_OF_EXPIRED_COUNTS).then_some(expired),
                 complete_ms_ago: now_ms.saturating_sub(reported_ms.unwrap_or(link.created_at_ms)),
                 is_reported: reported_ms.is_some(),
             });
@@ -44,13 +49,21 @@ pub(super) fn of(manager: &ReplicaManager, image: &Image, link: &LinkRecord) -> 
     assignments
 }
 
+/// `zero_ms` is the wall time at which the monotonic clock showed zero.
+fn retention(config: &TopicConfig, zero_ms: i64) -> Retention {
+    let applies = |limit: i64| config.cleanup_policy.delete && limit >= 0;
+    Retention {
+        expired_at_zero_ms: applies(config.retention_ms).then_some(zero_ms.saturating_sub(config.retention_ms)),
+        has_size_limit: applies(config.retention_bytes),
+    }
+}
+
 /// Kafka Streams deletes the records of its repartition topics as soon as it has processed them, and no retention does.
 fn is_purged_by_streams(name: &str, config: &TopicConfig) -> bool {
     let suffixes = ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
     // Unnamed foreign-key joins put a number before `-topic`.
     let is_join = name.contains("-KTABLE-FK-JOIN-SUBSCRIPTION-") && name.ends_with("-topic");
     (is_join || suffixes.iter().any(|suffix| name.ends_with(suffix)))
-        && config.retention_ms < 0
-        && config.retention_bytes < 0
+        && (config.retention_ms < 0 || config.retention_ms == i64::MAX)
         && !config.cleanup_policy.compact
 }

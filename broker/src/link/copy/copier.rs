@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::linked_partition_report::Kind;
-use thalweg_proto::v1::{LinkRecord, LinkedPartitionReport, LinkedPartitionReports, link_change};
+use thalweg_proto::v1::{ExpiredOffsets, LinkRecord, LinkedPartitionReport, LinkedPartitionReports, link_change};
 use thalweg_wire::link::LinkedPartitionStatus;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tracing::{debug, warn};
@@ -40,8 +40,8 @@ impl Copier {
     }
 
     pub fn status(&self) -> Vec<LinkedPartitionStatus> {
-        let high_watermark = |key| Some(self.local.partition(key)?.high_watermark());
-        lock(&self.machine).status(self.links.manager.clock.mono(), high_watermark)
+        let committed = |key| self.local.partition(key).map(|local| local.log_start_offset()..local.high_watermark());
+        lock(&self.machine).status(self.links.manager.clock.mono(), committed)
     }
 
     pub async fn run(&self) {
@@ -130,6 +130,7 @@ impl Copier {
             kind: Some(match news {
                 News::Failed(failure) => Kind::Failure(failure.clone()),
                 News::Cleared(end) => Kind::ClearedEndOffset(end.0),
+                News::Expired(all) => Kind::Expired(ExpiredOffsets { count: all.count, end_offset: all.end.0 }),
                 News::Complete(at_ms) => Kind::CaughtUpMsAgo(now_ms.saturating_sub(*at_ms)),
             }),
         };

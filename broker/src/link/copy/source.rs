@@ -6,23 +6,23 @@ use std::time::Duration;
 
 use thalweg_client::link::fetch::{Source, SourceBroker};
 use thalweg_client::{ClientError, Metadata, TopicInfo};
-use thalweg_model::{ErrorCode, NodeId, Offset, TopicId, TopicName};
+use thalweg_model::{ErrorCode, NodeId, Offset, TopicName};
 use thalweg_proto::v1::LinkRecord;
-use thalweg_wire::messages::fetch::{FetchPartition, FetchTopic};
 use thalweg_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use thalweg_wire::messages::{FetchRequest, ListOffsetsRequest};
 use tokio::sync::OnceCell;
 
 use super::lock;
 use crate::link::Links;
-use crate::machine::link::copy::{Answer, PARTITION_BYTES, RESPONSE_BYTES, Read, SourceTopic};
+use crate::machine::link::copy::session::{SourceSession, TOPIC_ID_VERSION};
+use crate::machine::link::copy::{Answer, Read, SourceTopic};
 
 pub(super) struct SourceReader {
     links: Arc<Links>,
     link: Arc<LinkRecord>,
     source: OnceCell<Source>,
     /// Those without a fetch in flight.
-    connections: Mutex<BTreeMap<NodeId, SourceBroker>>,
+    connections: Mutex<BTreeMap<NodeId, (SourceBroker, SourceSession)>>,
 }
 
 impl SourceReader {
@@ -43,12 +43,14 @@ impl SourceReader {
     /// An error closes the connection, and the next fetch opens another.
     pub async fn fetch(&self, node: NodeId, reads: Vec<Read>, may_wait: bool) -> Result<Vec<Option<Answer>>, String> {
         let known = lock(&self.connections).remove(&node);
-        let broker = match known {
-            Some(broker) => broker,
-            None => self.source().await?.connect(node).await.map_err(|error| failed(&error))?,
+        let (broker, mut session) = match known {
+            Some(known) => known,
+            None => {
+                (self.source().await?.connect(node).await.map_err(|error| failed(&error))?, SourceSession::default())
+            }
         };
-        let answers = fetch(&broker, &reads, if may_wait { FETCH_WAIT } else { Duration::ZERO }).await?;
-        lock(&self.connections).insert(node, broker);
+        let answers = fetch(&broker, &mut session, &reads, if may_wait { FETCH_WAIT } else { Duration::ZERO }).await?;
+        lock(&self.connections).insert(node, (broker, session));
         Ok(answers)
     }
 
@@ -70,56 +72,22 @@ fn source_topic(metadata: &Metadata, topic: &TopicInfo) -> SourceTopic {
     }
 }
 
-/// As a consumer with `read_uncommitted`, without a session: each response then names the end of every partition.
-async fn fetch(broker: &SourceBroker, reads: &[Read], wait: Duration) -> Result<Vec<Option<Answer>>, String> {
+async fn fetch(
+    broker: &SourceBroker,
+    session: &mut SourceSession,
+    reads: &[Read],
+    wait: Duration,
+) -> Result<Vec<Option<Answer>>, String> {
     let version_max = if reads.iter().any(|read| read.source_id.is_zero()) { TOPIC_ID_VERSION - 1 } else { i16::MAX };
     let version = broker.version_of::<FetchRequest>(version_max).map_err(|error| failed(&error))?;
-    let partition = |read: &Read| FetchPartition {
-        partition: read.ticket.key.1.0,
-        current_leader_epoch: read.source_epoch.0,
-        fetch_offset: read.offset.0,
-        partition_max_bytes: PARTITION_BYTES,
-        ..Default::default()
-    };
-    // The order matters, so a topic may appear more than once.
-    let topics = reads.chunk_by(|one, next| one.topic == next.topic).map(|run| FetchTopic {
-        topic: run[0].topic.to_string(),
-        topic_id: run[0].source_id,
-        partitions: run.iter().map(partition).collect(),
-    });
-    let request = FetchRequest {
-        max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(0),
-        min_bytes: 1,
-        max_bytes: RESPONSE_BYTES,
-        topics: topics.collect(),
-        ..Default::default()
-    };
+    let request = session.request(version, reads, wait);
     let response = broker.call(&request, version, wait).await.map_err(|error| failed(&error))?;
-    if response.error_code != 0 {
-        return Err(refusal(response.error_code));
-    }
-    let places = reads.iter().enumerate();
-    let mut places: BTreeMap<_, _> = places
-        .map(|(place, read)| (name_in(version, read.topic.as_str(), read.source_id, read.ticket.key.1.0), place))
-        .collect();
-    let (mut answers, mut out_of_range) = (vec![None; reads.len()], Vec::new());
-    for topic in &response.responses {
-        for data in &topic.partitions {
-            let name = name_in(version, &topic.topic, topic.topic_id, data.partition_index);
-            let Some(place) = places.remove(&name) else { continue };
-            let (start, end) = (Offset(data.log_start_offset), Offset(data.high_watermark));
-            let records = data.records.clone().unwrap_or_default();
-            answers[place] = match data.error_code {
-                // A quota may have kept the records back.
-                0 if records.is_empty() && response.throttle_time_ms > 0 => None,
-                0 if end >= Offset::ZERO => Some(Answer::Records { start, end, records }),
-                0 => None,
-                code => Some(Answer::Error(refusal(code))),
-            };
-            if data.error_code == ErrorCode::OffsetOutOfRange.code() {
-                out_of_range.push(place);
-            }
+    let (mut answers, mut out_of_range) = (Vec::with_capacity(reads.len()), Vec::new());
+    for reply in session.replies(reads, &response).map_err(refusal)? {
+        if reply.as_ref().is_err_and(|code| *code == ErrorCode::OffsetOutOfRange.code()) {
+            out_of_range.push(answers.len());
         }
+        answers.push(reply.unwrap_or_else(|code| Some(Answer::Error(refusal(code)))));
     }
     if !out_of_range.is_empty() {
         // Kafka's error names neither end of the log.
@@ -133,11 +101,6 @@ async fn fetch(broker: &SourceBroker, reads: &[Read], wait: Duration) -> Result<
         }
     }
     Ok(answers)
-}
-
-/// A partition as a Fetch response of this version names it.
-fn name_in(version: i16, topic: &str, id: TopicId, index: i32) -> (&str, TopicId, i32) {
-    if version < TOPIC_ID_VERSION { (topic, TopicId::ZERO, index) } else { ("", id, index) }
 }
 
 async fn list_offsets(broker: &SourceBroker, reads: &[&Read], timestamp: i64) -> Result<Vec<Option<Offset>>, String> {
@@ -178,6 +141,5 @@ fn failed(error: &ClientError) -> String {
 }
 
 const FETCH_WAIT: Duration = Duration::from_millis(400);
-const TOPIC_ID_VERSION: i16 = 13;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;

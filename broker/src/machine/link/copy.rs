@@ -9,11 +9,14 @@
 
 pub mod batches;
 mod completeness;
+mod expiry;
 mod partition;
 mod reading;
+pub(crate) mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +24,7 @@ use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset, PartitionI
 use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::link::LinkedPartitionStatus;
 
+pub use self::expiry::{Expired, Retention};
 use self::partition::PartitionCopy;
 use self::reading::Arrival;
 
@@ -55,8 +59,9 @@ pub struct Assignment {
     /// `delete.retention.ms`, if the topic is compacted.
     pub tombstone_ms: Option<i64>,
     pub follows_trims: bool,
-    /// The copy may continue after records that the source has deleted.
-    pub may_skip: bool,
+    pub retention: Retention,
+    /// What the coordinators have; `None` at a level at which they cannot store it.
+    pub expired: Option<Expired>,
     /// How long ago the copy was complete, as far as the coordinators know.
     pub complete_ms_ago: i64,
     /// That time comes from a report, not from the link's creation.
@@ -219,6 +224,7 @@ pub enum News {
     Cleared(Offset),
     /// The copy was complete at this time, in milliseconds on the monotonic clock.
     Complete(i64),
+    Expired(Expired),
 }
 
 /// The fetches from one source broker.
@@ -323,8 +329,13 @@ impl LinkCopy {
         std::mem::take(&mut self.out.effects)
     }
 
-    pub fn status(&self, now: MonoTime, high_watermark: impl Fn(Key) -> Option<Offset>) -> Vec<LinkedPartitionStatus> {
-        self.partitions.iter().filter_map(|(key, copy)| Some(copy.status(now, high_watermark(*key)?))).collect()
+    /// `committed` gives the offsets from a local log's start to its high watermark.
+    pub fn status(
+        &self,
+        now: MonoTime,
+        committed: impl Fn(Key) -> Option<Range<Offset>>,
+    ) -> Vec<LinkedPartitionStatus> {
+        self.partitions.iter().filter_map(|(key, copy)| Some(copy.status(now, committed(*key)?))).collect()
     }
 
     /// Changes a partition unless the ticket is outdated, and fetches at once if records wait for it.
@@ -443,8 +454,8 @@ impl LinkCopy {
 
 pub const TICK: Duration = Duration::from_millis(100);
 /// What a fetch asks for. A larger batch arrives alone.
-pub(crate) const RESPONSE_BYTES: i32 = 8 << 20;
-pub(crate) const PARTITION_BYTES: i32 = 4 << 20;
+const RESPONSE_BYTES: i32 = 8 << 20;
+const PARTITION_BYTES: i32 = 4 << 20;
 /// No fetch leaves while the uncommitted responses of its broker, or of the whole link, have this size.
 const BROKER_BYTES_MAX: usize = 32 << 20;
 const HELD_BYTES_MAX: usize = 256 << 20;

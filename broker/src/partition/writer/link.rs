@@ -89,12 +89,13 @@ impl PartitionWriter {
         Ok(self.open_transaction_count())
     }
 
-    /// Aborts the source's open transactions and forgets its producers. Returns the end of the source's records. A repeat appends
+    /// Aborts the source's open transactions and forgets their producers. Returns the end of the source's records. A repeat appends
     /// only what an earlier leader's attempt has left undone.
     pub(crate) fn clear_for_promotion(&mut self, epoch: LeaderEpoch) -> Result<Offset, LocalError> {
         let tag = self.clearing_tag();
         let source_end = self.end_before_markers(tag).map_err(|error| LocalError::unreadable(&error))?;
-        if !self.log.producers().is_empty() {
+        // Some consumers fail at a marker, and other producers can stay: their ids are not this cluster's (P4).
+        if self.knows_transactions() {
             let mut markers = self.aborts(Some(tag));
             let offset = self.log.log_end_offset().plus(markers.len() as i64);
             markers.push(self.abort_marker(offset, CLEARING_PRODUCER_ID, ProducerEpoch(0), tag));
@@ -105,6 +106,13 @@ impl PartitionWriter {
 
     pub(crate) fn open_transaction_count(&self) -> u64 {
         self.log.producers().open_transactions().size_hint().0 as u64
+    }
+
+    fn knows_transactions(&self) -> bool {
+        let producers = self.log.producers();
+        let all = producers.describe(ProducerId(-1), usize::MAX).producers;
+        let mut states = all.iter().filter_map(|producer| producers.transaction_state(ProducerId(producer.id)));
+        states.any(|state| state.is_open || state.coordinator_epoch >= 0)
     }
 
     fn write_linked(&mut self, epoch: LeaderEpoch, batches: &[&[u8]]) -> Result<(), LocalError> {
@@ -139,9 +147,11 @@ impl PartitionWriter {
             .expect("an abort marker always fits a batch")
     }
 
-    /// The coordinator epoch of this topic's clearing markers. The source may have such markers of its own, from a link before.
+    /// The coordinator epoch of this promotion's markers. The log may end with those of an earlier one, here or at the source.
     fn clearing_tag(&self) -> i32 {
-        ((crc32c::crc32c(&self.partition.topic_id.0) >> 2) | (1 << 30)).cast_signed()
+        let (image, id) = (self.env.image.load(), self.partition.topic_id);
+        let link_id = image.linked_topic(id).map(|topic| &topic.link_id[..]).unwrap_or_default();
+        ((crc32c::crc32c_append(crc32c::crc32c(&id.0), link_id) >> 2) | (1 << 30)).cast_signed()
     }
 
     /// The log's end without the markers that have `tag`.

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use thalweg_broker::machine::link::copy::{
-    Answer, Assignment, Effect, Event, LinkCopy, LocalError, Mode, News, Read, Report, SourceTopic, Tail, Ticket,
-    batches,
+    Answer, Assignment, Effect, Event, Expired, LinkCopy, LocalError, Mode, News, Read, Report, Retention, SourceTopic,
+    Tail, Ticket, batches,
 };
 use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 use thalweg_wire::batch::{BatchHeader, Batches, verify_crc};
 use thalweg_wire::compression::Compression;
+use thalweg_wire::link::LinkedPartitionStatus;
 use thalweg_wire::records::{RecordBatchBuilder, Records};
 
 use crate::rng::Rng;
@@ -49,6 +50,8 @@ pub struct Source {
     pub end: Offset,
     /// Below `end` while a new leader waits for its followers.
     pub high_watermark: Option<Offset>,
+    /// Until then it sends no records and no error, as while it waits for a bucket.
+    pub slow_until_ms: u64,
     pub leader: NodeId,
     pub epoch: LeaderEpoch,
 }
@@ -60,6 +63,7 @@ pub struct Local {
     pub committed: Offset,
     pub failure: Option<String>,
     pub complete_at_ms: Option<i64>,
+    pub expired: Expired,
 }
 
 enum Running {
@@ -71,6 +75,11 @@ enum Running {
 impl Local {
     pub fn end(&self) -> Offset {
         self.batches.last().map_or(Offset::ZERO, |last| header(last).next_offset())
+    }
+
+    /// The batches with records that no trim has deleted.
+    pub fn readable(&self) -> Vec<Bytes> {
+        self.records().into_iter().filter(|batch| header(batch).next_offset() > self.start).collect()
     }
 
     pub fn records(&self) -> Vec<Bytes> {
@@ -86,6 +95,7 @@ impl World {
             start: Offset::ZERO,
             end: Offset::ZERO,
             high_watermark: None,
+            slow_until_ms: 0,
             leader: NodeId(index % 2),
             epoch: LeaderEpoch(40),
         };
@@ -105,7 +115,8 @@ impl World {
                 mode: Mode::Copy,
                 tombstone_ms: None,
                 follows_trims: false,
-                may_skip: false,
+                retention: Retention::default(),
+                expired: None,
                 complete_ms_ago: 0,
                 is_reported: false,
             },
@@ -190,6 +201,12 @@ impl World {
         self.run(3000);
     }
 
+    pub fn status(&self) -> Vec<LinkedPartitionStatus> {
+        self.machine.status(self.now(), |(_, index)| {
+            self.locals.get(index.0 as usize).map(|local| local.start..local.committed)
+        })
+    }
+
     pub fn now(&self) -> MonoTime {
         MonoTime::ZERO.plus_ms(self.now_ms)
     }
@@ -213,6 +230,7 @@ impl World {
             mode: if local.failure.is_some() { Mode::Hold } else { self.template.mode },
             complete_ms_ago: self.now_ms.cast_signed() + self.clock_error_ms - local.complete_at_ms.unwrap_or(0),
             is_reported: local.complete_at_ms.is_some(),
+            expired: Some(local.expired),
             ..self.template.clone()
         };
         let assignments = self.locals.iter().zip(0..).map(assignment).collect();
@@ -257,7 +275,7 @@ impl World {
         match effect {
             Effect::Inspect(ticket) => {
                 let last = local.batches.last().map(header).filter(|_| end > start);
-                let records_from = local.records().first().map_or(end, |first| header(first).base_offset).max(start);
+                let records_from = local.readable().first().map_or(end, |first| header(first).base_offset).max(start);
                 Event::Inspected(
                     ticket,
                     fault.map(|()| Tail { start, records_from, end, last, open_transaction_count: 0 }),
@@ -324,6 +342,7 @@ impl World {
                     match news {
                         News::Failed(failure) => local.failure = Some(failure),
                         News::Complete(at_ms) => local.complete_at_ms = Some(at_ms),
+                        News::Expired(expired) => local.expired = local.expired.max(expired),
                         News::Cleared(_) => self.template.mode = Mode::Hold,
                     }
                 }
@@ -343,6 +362,9 @@ impl World {
         let (start, end) = (source.start, source.high_watermark.unwrap_or(source.end));
         if read.offset < start || read.offset > source.end {
             return Answer::OutOfRange { start, end };
+        }
+        if self.now_ms < source.slow_until_ms {
+            return Answer::Records { start, end, records: Bytes::new() };
         }
         let (mut records, mut limit) = (Vec::new(), self.response_bytes.saturating_sub(*sent));
         for batch in source.batches.iter().filter(|batch| (read.offset..end).contains(&header(batch).last_offset())) {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use thalweg_broker::machine::link::copy::Mode;
+use thalweg_broker::machine::link::copy::{Mode, Retention};
 use thalweg_model::{LeaderEpoch, NodeId, Offset, TopicId};
 use thalweg_sim::links::run;
 use thalweg_sim::links::world::{World, header};
@@ -29,14 +29,14 @@ fn without_record(batch: &Bytes, index: usize) -> Bytes {
 #[test]
 fn a_copy_is_exact_or_fails_because_its_source_lost_records() {
     let seed_count = crate::seed_count(100);
-    // The seed modulo 4 selects the kind of loss, and 0 is none.
-    let mut failed_counts = [0; 4];
+    // The seed modulo 5 selects the kind of loss. The first two fail no copy.
+    let mut failed_counts = [0; 5];
     for seed in 0..seed_count {
         let failed_count = run(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
-        failed_counts[seed as usize % 4] += failed_count as u64;
+        failed_counts[seed as usize % 5] += failed_count as u64;
     }
-    let expected = seed_count / 20..seed_count * 19 / 20;
-    assert!(failed_counts[1..].iter().all(|count| expected.contains(count)), "{failed_counts:?}");
+    let expected = seed_count / 25..seed_count * 19 / 25;
+    assert!(failed_counts[2..].iter().all(|count| expected.contains(count)), "{failed_counts:?}");
 }
 
 #[cfg(feature = "mutants")]
@@ -90,22 +90,68 @@ fn a_new_copy_starts_where_its_source_does() {
 }
 
 #[test]
-fn retention_that_overtakes_the_copy_is_named_unless_records_may_be_skipped() {
-    // The source's start lies in the next batch, or in the one after it.
-    for (start, may_skip) in [(10, false), (13, false), (13, true)] {
-        let mut world = copied(None);
-        world.template.may_skip = may_skip;
+fn an_overtaken_copy_counts_the_offsets_and_keeps_its_records_unless_they_have_expired() {
+    let by_time = |zero_ms| Retention { expired_at_zero_ms: Some(zero_ms), has_size_limit: false };
+    let (old, young, unlimited) = (by_time(0), by_time(-60_000), Retention::default());
+    let by_size = Retention { has_size_limit: true, ..unlimited };
+    // The last column has the local start, unless the copy fails.
+    for (retention, is_compacted, start) in [
+        (old, false, Some(13)),
+        (old, true, Some(13)),
+        (by_size, false, Some(0)),
+        (by_size, true, Some(13)),
+        (young, false, None),
+        (young, true, None),
+        (unlimited, false, None),
+    ] {
+        let mut world = copied(is_compacted.then_some(60_000));
+        world.template.retention = retention;
         world.pause(100);
         (0..2).for_each(|_| world.write(0, 3, 0));
-        world.sources[0].start = Offset(start);
-        world.run(2000);
-        match (start, may_skip) {
-            (10, _) => world.assert_copied(0),
-            (_, false) => world.assert_failed(0, "deleted offsets 9 to 11 before"),
-            (_, true) => assert_eq!((world.locals[0].records().len(), world.locals[0].end()), (4, Offset(15))),
+        world.sources[0].start = Offset(13);
+        world.run(3000);
+        world.fail_over();
+        world.run(500);
+        assert_eq!(world.locals[0].start.0, start.unwrap_or(0), "{retention:?} {is_compacted}");
+        match start {
+            Some(_) => assert_eq!((world.locals[0].end(), world.status()[0].expired_count), (Offset(15), 3)),
+            None => world.assert_failed(0, "deleted offsets 9 to 11 before"),
         }
-        assert_eq!(world.locals[0].start, Offset::ZERO);
     }
+}
+
+#[test]
+fn a_start_inside_the_next_batch_skips_nothing() {
+    let mut world = copied(None);
+    world.write(0, 3, 0);
+    world.sources[0].start = Offset(10);
+    world.run(2000);
+    world.assert_copied(0);
+    assert_eq!((world.locals[0].start, world.locals[0].expired.count), (Offset::ZERO, 0));
+}
+
+#[test]
+fn an_overtaken_first_copy_starts_again() {
+    let mut world = World::new(1, 1);
+    world.response_bytes = 0;
+    (0..100).for_each(|_| world.write(0, 1, 0));
+    world.run(500);
+    let copied_count = world.locals[0].end().0;
+    world.sources[0].start = Offset(90);
+    world.run(3000);
+    let local = &world.locals[0];
+    assert_eq!((local.start, local.expired.count), (Offset(90), 90 - copied_count));
+    assert!(local.readable() == world.sources[0].batches[90..]);
+}
+
+#[test]
+fn the_source_may_compact_the_last_batch_away_before_its_policy_is_known_here() {
+    let mut world = copied(None);
+    world.pause(100);
+    world.write(0, 1, 0);
+    world.sources[0].batches.remove(2);
+    world.run(2000);
+    assert_eq!((&world.locals[0].failure, world.locals[0].end()), (&None, Offset(10)));
 }
 
 #[test]
@@ -120,18 +166,16 @@ fn a_trim_is_followed_only_on_request() {
 }
 
 #[test]
-fn gaps_above_2_31_and_at_the_end_are_filled() {
+fn gaps_above_2_31_are_filled_and_one_at_the_end_waits_for_the_next_record() {
     let mut world = copied(Some(60_000));
     world.sources[0].end = Offset(1 << 35);
     world.write(0, 1, 0);
     world.sources[0].end.0 += 7;
-    world.run(10_000);
+    world.run(20_000);
     assert_eq!(world.locals[0].end(), Offset((1 << 35) + 1), "a slow read looks like a gap");
-    world.run(10_000);
     world.write(0, 1, 0);
     world.run(500);
     world.assert_copied(0);
-    assert_eq!(header(&world.locals[0].batches[world.locals[0].batches.len() - 2]).last_offset_delta, 6);
     world.sources[0].end = Offset(1 << 50);
     world.write(0, 1, 0);
     world.run(500);
@@ -139,13 +183,20 @@ fn gaps_above_2_31_and_at_the_end_are_filled() {
 }
 
 #[test]
-fn a_silent_source_leaves_no_gap_in_a_topic_without_compaction() {
-    let mut world = copied(None);
-    world.sources[0].end.0 += 7;
-    world.run(40_000);
-    let status = &world.machine.status(world.now(), |_| Some(world.locals[0].end()))[0];
-    assert_eq!(status.lag_count, Some(7));
-    assert!(status.error.as_ref().unwrap().contains("sends no records from offset 9") && status.lag_ms > Some(39_000));
+fn a_silent_source_is_reported_and_leaves_no_gap() {
+    for tombstone_ms in [None, Some(60_000)] {
+        let mut world = copied(tombstone_ms);
+        world.sources[0].slow_until_ms = 42_000;
+        world.write(0, 7, 0);
+        world.run(40_000);
+        let status = &world.status()[0];
+        assert_eq!(status.lag_count, Some(7));
+        assert!(
+            status.error.as_ref().unwrap().contains("sends no records from offset") && status.lag_ms > Some(39_000)
+        );
+        world.run(3000);
+        world.assert_copied(0);
+    }
 }
 
 #[test]
@@ -190,7 +241,7 @@ fn a_copy_that_failed_by_a_wrong_clock_continues_once_the_clock_is_right() {
 #[test]
 fn the_time_lag_grows_while_the_source_is_silent() {
     let mut world = copied(None);
-    let lag_ms = |world: &World| world.machine.status(world.now(), |_| Some(world.locals[0].end()))[0].lag_ms;
+    let lag_ms = |world: &World| world.status()[0].lag_ms;
     assert_eq!(lag_ms(&world), Some(0));
     world.frozen_broker = Some(world.sources[0].leader);
     world.run(10_000);

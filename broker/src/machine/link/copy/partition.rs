@@ -1,6 +1,7 @@
 //! The life of one partition's copy. [`super::reading`] handles the source's answers.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset, mutant};
@@ -8,7 +9,7 @@ use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::link::LinkedPartitionStatus;
 
 use super::completeness::{Completeness, millis};
-use super::{Assignment, Effect, LocalError, Mode, News, Outbox, Read, Report, SourceTopic, Tail, Ticket};
+use super::{Assignment, Effect, Expired, LocalError, Mode, News, Outbox, Read, Report, SourceTopic, Tail, Ticket};
 
 /// Transitions:
 /// - `Idle` to `Busy` with an inspection or the clearing, by the mode.
@@ -26,6 +27,9 @@ pub(super) struct PartitionCopy {
     pub completeness: Completeness,
     pub seen: Option<Seen>,
     pub copied_bytes: u64,
+    pub expired: Expired,
+    /// What the coordinators are being told.
+    reported_expired: Expired,
     /// 0 while `Idle`.
     generation: u64,
     retry_at: MonoTime,
@@ -66,14 +70,14 @@ pub(super) struct Cursor {
     pub is_blank: bool,
     /// When the first copy began, until it is complete.
     pub first_read_at: Option<MonoTime>,
-    /// Answers without records from below the source's end, in a row: since when, how many, and that end.
-    pub silence: Option<(MonoTime, u32, Offset)>,
+    /// Answers without records from below the source's end, in a row: since when, and how many.
+    pub silence: Option<(MonoTime, u32)>,
     /// The ends of the appends that are not committed.
     pub pending: VecDeque<Offset>,
     pub committed: Offset,
-    /// The log start may rise to this offset without deleting a record that the source had when the link began.
+    /// The log start may rise to this offset, where the copy began or began again.
     pub trimmable: Offset,
-    start: Offset,
+    pub start: Offset,
     /// `None` while a trim is under way.
     trim_at: Option<MonoTime>,
 }
@@ -96,6 +100,8 @@ impl PartitionCopy {
     pub fn new(now: MonoTime, assignment: Assignment) -> PartitionCopy {
         PartitionCopy {
             completeness: Completeness::new(now, assignment.complete_ms_ago, assignment.is_reported),
+            expired: assignment.expired.unwrap_or_default(),
+            reported_expired: Expired::default(),
             assignment,
             leader: None,
             turn: 0,
@@ -121,6 +127,7 @@ impl PartitionCopy {
                 self.completeness.confirm(now, assignment.complete_ms_ago);
             }
         }
+        self.expired = self.expired.max(assignment.expired.unwrap_or_default());
         PartitionCopy { assignment, ..self }
     }
 
@@ -145,6 +152,11 @@ impl PartitionCopy {
     /// What to fetch; `None` while the partition has no leader, or waits for its log.
     pub fn read(&self) -> Option<Read> {
         let (Stage::Reading(cursor), Some((_, source_epoch))) = (&self.stage, self.leader) else { return None };
+        // Else: 1. the copy skips a tombstone; 2. the leader dies before the trim; 3. the next one keeps the deleted key.
+        let awaits_trim = cursor.seek.is_some() && cursor.trimmable >= cursor.end && cursor.start < cursor.end;
+        if awaits_trim && self.assignment.tombstone_ms.is_some() && !cursor.is_blank && !mutant!("link-trim-first") {
+            return None;
+        }
         let offset = match cursor.check {
             Check::Due if cursor.pending.is_empty() => cursor.end.plus(-1),
             Check::ProbeEnd => cursor.end,
@@ -157,6 +169,10 @@ impl PartitionCopy {
 
     /// `generation` is new.
     pub fn tick(&mut self, now: MonoTime, generation: u64, out: &mut Outbox) {
+        if self.assignment.expired.is_some_and(|stored| stored.end.max(self.reported_expired.end) < self.expired.end) {
+            self.reported_expired = self.expired;
+            out.reports.push(Report { ticket: self.ticket(), news: News::Expired(self.expired) });
+        }
         match &self.stage {
             Stage::Idle if self.retry_at <= now => {
                 let effect = match self.assignment.mode {
@@ -165,6 +181,8 @@ impl PartitionCopy {
                     Mode::Hold => return,
                 };
                 (self.stage, self.generation) = (Stage::Busy, generation);
+                // The outcome of a report with an earlier ticket is ignored.
+                self.reported_expired = Expired::default();
                 out.effects.push(effect(self.ticket()));
             }
             Stage::Reading(cursor) if !cursor.is_blank => {
@@ -247,6 +265,9 @@ impl PartitionCopy {
     pub fn trimmed(&mut self, now: MonoTime, start: Option<Offset>) {
         if let Stage::Reading(cursor) = &mut self.stage {
             (cursor.start, cursor.trim_at) = (start.unwrap_or(cursor.start), Some(now.plus(TRIM_INTERVAL)));
+            if start.is_none() {
+                self.error = Some("the records that the source has deleted cannot be deleted here now".to_owned());
+            }
         }
     }
 
@@ -263,7 +284,8 @@ impl PartitionCopy {
     /// After a report that ends the work, the mode changes. If it does not, the report was lost or an operator asked for a retry.
     pub fn reported(&mut self, now: MonoTime, news: &News, is_accepted: bool) {
         match news {
-            News::Complete(_) if is_accepted => {}
+            News::Complete(_) | News::Expired(_) if is_accepted => {}
+            News::Expired(_) => self.reported_expired = Expired::default(),
             News::Complete(_) => self.completeness.report_failed(),
             News::Failed(_) | News::Cleared(_) => {
                 self.stop();
@@ -272,7 +294,8 @@ impl PartitionCopy {
         }
     }
 
-    pub fn status(&self, now: MonoTime, high_watermark: Offset) -> LinkedPartitionStatus {
+    pub fn status(&self, now: MonoTime, log: Range<Offset>) -> LinkedPartitionStatus {
+        let high_watermark = log.end;
         let lag_count = self.seen.map(|seen| seen.end.since(high_watermark).max(0));
         // A new leader does not know how long the copy has been behind.
         let lag_ms = self.completeness.age_ms(now).min(millis(now) - millis(self.assigned_at));
@@ -289,7 +312,8 @@ impl PartitionCopy {
             open_transaction_count: self.open_transaction_count,
             copied_bytes: self.copied_bytes,
             error: self.error.clone(),
-            ..LinkedPartitionStatus::default()
+            expired_count: self.expired.count,
+            log_start_offset: Some(log.start.0),
         }
     }
 

@@ -7,6 +7,7 @@ use thalweg_model::{MonoTime, Offset, mutant};
 use thalweg_wire::batch::BatchHeader;
 
 use super::batches::{self, Flaw, SPAN};
+use super::expiry::Overtaken;
 use super::partition::{Check, Cursor, FRESH_COPY, PartitionCopy, Seen, Stage, diverged};
 use super::{Answer, Assignment, Effect, Outbox, Write};
 
@@ -63,7 +64,7 @@ impl PartitionCopy {
         };
         let Stage::Reading(cursor) = &mut self.stage else { return false };
         self.seen = Some(Seen { start, end, at: now });
-        if cursor.is_blank {
+        if cursor.is_blank || (cursor.seek.is_some() && cursor.start >= cursor.end) {
             self.completeness.begins(arrival.sent_at);
             cursor.first_read_at = Some(now);
         }
@@ -81,6 +82,9 @@ impl PartitionCopy {
             Ok(Step::Wait) => self.took(arrival, end),
             Ok(Step::Compare(batch)) => out.effects.push(Effect::Compare { ticket, response: arrival.response, batch }),
             Ok(Step::Append(write)) => {
+                if write.is_skip {
+                    self.expired.add(write.from..write.fill_to);
+                }
                 self.copied_bytes += write.batches.len() as u64;
                 out.effects.push(Effect::Append { ticket, response: arrival.response, write });
                 self.took(arrival, end);
@@ -105,6 +109,9 @@ impl Reading<'_> {
         if asked < start {
             // The last batch is gone from the source, so there is nothing to compare.
             (self.cursor.check, self.cursor.seek) = (Check::Done, (start > end).then_some(start));
+            if start > end && self.overtaken() == Overtaken::Restarts {
+                self.cursor.trimmable = start;
+            }
             Ok(Step::Moved)
         } else if source_end < asked.min(end) {
             Err(Trouble::Doubtful(format!(
@@ -122,17 +129,16 @@ impl Reading<'_> {
             return Err(Trouble::Passing(error));
         }
         let mut first = self.first(&records)?;
-        let mut is_gap = self.is_gap_at_end(first.is_some(), records.is_empty())?;
+        self.note_silence(first.is_some())?;
         if self.cursor.check == Check::Due {
             match first {
                 None if source_end < end => {
                     self.cursor.check = Check::ProbeEnd;
                     return Ok(Step::Moved);
                 }
-                None if !is_gap => return Ok(Step::Wait),
-                None => {}
-                // Compaction has removed the batch.
-                Some(source) if source.base_offset >= end && self.assignment.tombstone_ms.is_some() => {}
+                None => return Ok(Step::Wait),
+                // Compaction has removed the batch, perhaps under a policy that the topic does not have here.
+                Some(source) if source.base_offset >= end => {}
                 Some(source) if self.cursor.last.is_some_and(|last| is_identical(&last, &source)) => {
                     records = records.slice(source.size_bytes()..);
                     self.cursor.check = Check::Done;
@@ -141,7 +147,6 @@ impl Reading<'_> {
                     if first.is_none() && source_end > end {
                         return Ok(Step::Moved);
                     }
-                    is_gap = false;
                 }
                 Some(source) => {
                     self.cursor.check = Check::Comparing { source, is_valid: true };
@@ -150,7 +155,7 @@ impl Reading<'_> {
             }
             self.cursor.check = Check::Done;
         }
-        self.copy(&records, first, is_gap)
+        self.copy(&records, first)
     }
 
     fn first(&self, records: &[u8]) -> Result<Option<BatchHeader>, Trouble> {
@@ -161,45 +166,55 @@ impl Reading<'_> {
         })
     }
 
-    /// Whether compaction has removed every batch from the offset asked for to the source's end. No answer says so: a full
-    /// response and a slow read from a bucket look the same. So only a compacted topic that stays silent counts (K2).
-    fn is_gap_at_end(&mut self, has_batch: bool, is_empty: bool) -> Result<bool, Trouble> {
+    /// A full response, a slow read from a bucket and an end that compaction has emptied all look the same, so the copy waits (K2).
+    fn note_silence(&mut self, has_batch: bool) -> Result<(), Trouble> {
         let (Arrival { now, offset, had_room, .. }, source_end) = (self.arrival, self.source_end);
         if has_batch || source_end <= offset {
             self.cursor.silence = None;
-            return Ok(false);
+            return Ok(());
         }
-        let (since, count, _) =
-            self.cursor.silence.filter(|(.., end)| *end == source_end).unwrap_or((now, 0, source_end));
-        let count = count + u32::from(had_room);
-        self.cursor.silence = Some((since, count, source_end));
-        if count < SILENT_ANSWERS_MIN || now.since(since) < SILENCE_MIN {
-            return Ok(false);
-        }
-        self.cursor.silence = None;
-        if is_empty && self.assignment.tombstone_ms.is_some() {
-            return Ok(true);
+        let (since, count) = self.cursor.silence.get_or_insert((now, 0));
+        *count += u32::from(had_room);
+        if *count < SILENT_ANSWERS_MIN || now.since(*since) < SILENCE_MIN {
+            return Ok(());
         }
         Err(Trouble::Passing(format!(
-            "the source sends no records from offset {offset}, though it ends at {source_end}"
+            "the source sends no records from offset {offset}, though it ends at {source_end}; if compaction has removed them \
+             all, write one record to this partition at the source"
         )))
     }
 
-    fn copy(&mut self, records: &Bytes, first: Option<BatchHeader>, is_gap: bool) -> Result<Step, Trouble> {
+    fn overtaken(&self) -> Overtaken {
+        Overtaken::of(self.assignment, self.cursor, self.arrival.now)
+    }
+
+    fn copy(&mut self, records: &Bytes, first: Option<BatchHeader>) -> Result<Step, Trouble> {
         let (from, source_end) = (self.cursor.end, self.source_end);
         // The source's start may lie inside a batch, which it then sends whole.
         let position = match (self.cursor.seek, first) {
-            (None, None) if !is_gap && source_end > from => return Ok(Step::Wait),
+            (None, None) if source_end > from => return Ok(Step::Wait),
             (None, _) => from,
             (Some(start), Some(first)) => first.base_offset.clamp(from, start),
-            (Some(start), None) if is_gap || source_end <= start => start,
+            (Some(start), None) if source_end <= start => start,
             (Some(_), None) => return Ok(Step::Wait),
         };
         let is_skip = position > from && !self.cursor.is_blank;
-        if is_skip && !self.assignment.may_skip && !mutant!("link-no-skip") {
-            let last = position.plus(-1);
-            let cause = format!("the source deleted offsets {from} to {last} before they were copied");
-            return Err(Trouble::Final(format!("{cause}; {FRESH_COPY}")));
+        if is_skip && self.cursor.trimmable < position {
+            match self.overtaken() {
+                // Since the last answer. The trim comes first.
+                Overtaken::Restarts => {
+                    self.cursor.trimmable = self.arrival.offset;
+                    return Ok(Step::Moved);
+                }
+                Overtaken::Continues => {}
+                Overtaken::Fails => {
+                    return Err(Trouble::Final(format!(
+                        "the source deleted offsets {from} to {} before they were copied, and the topic's retention does not \
+                         explain it; if such trims are intended, run link update --follow-trims and link retry; else {FRESH_COPY}",
+                        position.plus(-1)
+                    )));
+                }
+            }
         }
         if first.is_some_and(|first| first.base_offset < from) {
             return Err(Trouble::Final(diverged(from)));
@@ -207,7 +222,6 @@ impl Reading<'_> {
         let run = first.map(|first| batches::run(records, first, position, source_end));
         let fill_to = match first {
             Some(first) if batches::is_too_far(&first, position) => first.base_offset,
-            None if is_gap => source_end,
             Some(_) | None => position,
         };
         if fill_to > position || run.is_some_and(|run| run.has_removals) {
