@@ -220,6 +220,17 @@ fn a_completeness_time_from_a_clock_that_was_ahead_is_replaced() {
 }
 
 #[test]
+fn a_late_report_does_not_lower_the_count_of_expired_offsets() {
+    let mut cluster = Cluster::linked();
+    let reports = [(3, 10), (8, 20), (3, 10)].map(|(count, end_offset)| ExpiredOffsets { count, end_offset });
+    for expired in reports {
+        assert_eq!(cluster.report(0, Report::Expired(expired)), 0);
+    }
+    let Some(Record::LinkedPartition(stored)) = cluster.link_records().pop() else { panic!() };
+    assert_eq!(stored.expired, Some(reports[1]));
+}
+
+#[test]
 fn a_paused_link_takes_nothing_from_the_source_but_can_be_promoted_by_force() {
     let mut cluster = Cluster::linked();
     cluster.report(0, Report::Failure("diverged".into()));

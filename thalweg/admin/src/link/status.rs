@@ -163,6 +163,12 @@ impl LinkStatus {
 }
 
 impl TopicStatus {
+    /// The offsets that the source deleted before the link read them. Leaders know of them before the coordinators do.
+    pub fn expired_count(&self) -> i64 {
+        let counts = self.partitions.values().map(|partition| partition.expired_count);
+        counts.fold(0, i64::saturating_add).max(self.stored.expired_count)
+    }
+
     pub fn is_copied(&self) -> bool {
         matches!(self.stored.state, LinkedState::Copying | LinkedState::Promoting)
     }
@@ -216,6 +222,7 @@ impl TopicStatus {
             failure: self.failure(),
             failed_partitions: &self.stored.failed_partitions,
             forced: self.stored.is_forced,
+            expired_count: self.expired_count(),
             partitions: self.partitions.values().collect(),
         }
     }
@@ -263,6 +270,7 @@ pub struct TopicView<'a> {
     pub failure: Option<String>,
     pub failed_partitions: &'a [FailedPartition],
     pub forced: bool,
+    pub expired_count: i64,
     pub partitions: Vec<&'a LinkedPartitionStatus>,
 }
 

@@ -76,7 +76,25 @@ fn print_summary(status: &LinkStatus) -> Result<(), Failure> {
         [(settings.copies_acls, "ACLs"), (settings.copies_quotas, "quotas"), (settings.follows_trims, "trims")];
     row("also follows", list(others.into_iter().filter(|(is_on, _)| *is_on).map(|(_, name)| name)));
     row("lag", status.lag().map_or("unknown".to_owned(), |lag| format!("{} record(s), {}", lag.count, span(lag.ms))));
+    for (name, count, meaning) in deleted_counts(status).into_iter().filter(|(_, count, _)| *count > 0) {
+        row(name, format!("{count} offset(s) {meaning}"));
+    }
     table.print()
+}
+
+fn deleted_counts(status: &LinkStatus) -> [(&'static str, i64, &'static str); 3] {
+    let expired_count = status.topics.iter().fold(0, |sum: i64, topic| sum.saturating_add(topic.expired_count()));
+    let (mut kept_count, mut dropped_count) = (0_i64, 0_i64);
+    for partition in status.copied().flat_map(|topic| topic.partitions.values()) {
+        let Some((here, there)) = partition.log_start_offset.zip(partition.source_start_offset) else { continue };
+        kept_count = kept_count.saturating_add(there.min(partition.high_watermark).saturating_sub(here).max(0));
+        dropped_count = dropped_count.saturating_add(here.saturating_sub(there).max(0));
+    }
+    [
+        ("expired", expired_count, "that the source deleted before they were copied"),
+        ("kept", kept_count, "below the source's log start, until retention or --follow-trims deletes them"),
+        ("deleted here", dropped_count, "that the source still has"),
+    ]
 }
 
 fn print_topics(status: &LinkStatus) -> Result<(), Failure> {
