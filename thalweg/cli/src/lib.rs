@@ -101,7 +101,7 @@ enum Command {
     /// Copy topics and offsets from another cluster, to move from it or to stand by
     #[command(subcommand)]
     Link(link::LinkCommand),
-    /// Export records to JSON or Parquet files, exactly once
+    /// Export records to JSON or Parquet files or an Iceberg table, exactly once
     Export(export::Export),
     /// Measure throughput and latency from this machine
     #[command(subcommand)]
@@ -332,6 +332,12 @@ mod tests {
             "topic produce t --json --value-schema s",
             "schema get s --id 1",
             "export t --dir d",
+            "export t --table n.t",
+            "export t --table t --catalog u",
+            "export t --table n.t --catalog u --to 5",
+            "export t --table n.t --catalog u --interval 1s",
+            "export t --table n.t --catalog u --follow --reset",
+            "export t --group g --dir d --follow",
             "export t --group g",
             "export t --group g --dir d --max-file-bytes 0",
             "export t --group g --dir d --from sometime",

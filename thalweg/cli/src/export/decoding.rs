@@ -297,6 +297,6 @@ async fn first_records(client: &Client, tasks: &[(&TopicPartition, &Task)]) -> R
     Ok(Vec::new())
 }
 
-const SAMPLES_MAX: usize = 100;
+pub const SAMPLES_MAX: usize = 100;
 /// Of all versions of a subject together.
 const FIELDS_MAX: usize = 500_000;

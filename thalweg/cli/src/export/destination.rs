@@ -50,9 +50,7 @@ impl Destination {
             let folder = Folder::open(dir).map_err(|error| Failure::failed(format!("{}: {error}", dir.display())))?;
             return Ok(Destination::Folder(folder));
         };
-        if file_bytes_max > UPLOAD_BYTES_MAX {
-            return Err(Failure::usage("--max-file-bytes is at most 2GiB for a bucket"));
-        }
+        check_upload_size(file_bytes_max)?;
         let bucket = Bucket::open_new(url).map_err(|error| Failure::usage(error.to_string()))?;
         let earlier = keys(&bucket).await?;
         Ok(Destination::Bucket(Uploads { bucket, url: url.to_owned(), earlier, uploading: Mutex::new(()) }))
@@ -174,6 +172,13 @@ impl Pending<'_> {
             }
         }
     }
+}
+
+pub fn check_upload_size(file_bytes_max: u64) -> Result<(), Failure> {
+    if file_bytes_max > UPLOAD_BYTES_MAX {
+        return Err(Failure::usage("--max-file-bytes is at most 2GiB for a bucket"));
+    }
+    Ok(())
 }
 
 async fn keys(bucket: &Bucket) -> Result<BTreeMap<String, u64>, Failure> {

@@ -1,4 +1,4 @@
-//! `thalweg export`: a topic's range into files, once.
+//! `thalweg export`: a topic's range into files, once. [`table`] exports into an Iceberg table instead.
 //!
 //! What a file holds is decided by the group's stored offset alone: 1. the range is stored with the group; 2. records go
 //! to a file that has no name yet; 3. the file is synced, named after its offsets, and the name is synced; 4. the offset
@@ -18,6 +18,7 @@ mod range;
 mod reader;
 mod rows;
 mod schemas;
+mod table;
 mod table_columns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -26,6 +27,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::builder::ArgPredicate;
 use clap::{Args, ValueEnum};
 use thalweg_admin::failure::Failure;
 use thalweg_admin::group::history::{self, GroupHistory};
@@ -45,44 +47,48 @@ use self::files::Covered;
 use self::partition::Exporting;
 use self::progress::{Counts, Progress};
 use self::range::{DECODED, Known, Task, Wanted, task};
+use self::table::TableOptions;
 use crate::shared::connection::Connection;
 use crate::shared::output::{note, print_line};
 use crate::shared::stop::Stop;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Repeat the command to resume an interrupted export, or to export the records written since\n\
-                        the last one. Prints the path of each finished file. Skips records of open and aborted\n\
+                        the last one. Prints each finished file or snapshot. Skips records of open and aborted\n\
                         transactions.")]
 pub struct Export {
     /// Topics, or topic:partition,partition
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<Selection>,
     /// The output directory, created if missing, or a bucket such as s3://BUCKET/PREFIX
-    #[arg(long, value_name = "FOLDER")]
-    dir: PathBuf,
-    /// The group that stores the export's progress; no consumer may use it
-    #[arg(short = 'G', visible_short_alias = 'g', long)]
-    group: String,
+    #[arg(long, value_name = "FOLDER", required_unless_present = "table")]
+    dir: Option<PathBuf>,
+    /// The group that stores the export's progress, or with --table only shows its lag; no consumer may use it
+    #[arg(short = 'G', visible_short_alias = 'g', long, required_unless_present = "table")]
+    group: Option<String>,
     /// Use the group even if an application committed its offsets; that application then skips the exported records
-    #[arg(long)]
+    #[arg(long, requires = "group")]
     adopt_group: bool,
     #[arg(long, value_enum, default_value_t = Format::Parquet)]
     format: Format,
-    /// The start, if the group has no offset: earliest, an offset, -10 (before the end), a time (2026-01-31T12:00 in
+    /// The start, if the group or table has no offset: earliest, an offset, -10 (before the end), a time (2026-01-31T12:00 in
     /// UTC, or @1767225600000) or an age (90s, 7d)
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, default_value = "earliest")]
     from: Position,
     /// The exclusive end: as --from, or +10 (after the start)
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, default_value = "latest")]
     to: Position,
-    /// Start a new file at this size, such as 1GB
+    /// Start a new file at this size, such as 1GB; 128MiB by default with --table
     #[arg(long, value_name = "SIZE", default_value = "256MiB", value_parser = |text: &str| values::bytes(text).and_then(values::positive))]
+    #[arg(default_value_if("table", ArgPredicate::IsPresent, "128MiB"))]
     max_file_bytes: u64,
-    /// Partitions to export in parallel [default: the number of CPUs]
+    /// Partitions to export in parallel [default: the number of CPUs, with --table at most 4]
     #[arg(long, value_name = "N")]
     parallel: Option<NonZeroUsize>,
     #[command(flatten)]
     decoding: DecodeOptions,
+    #[command(flatten)]
+    table: TableOptions,
     #[command(flatten)]
     connection: Connection,
 }
@@ -116,14 +122,16 @@ impl Format {
 impl Export {
     pub async fn run(self) -> Result<(), Failure> {
         self.decoding.check(self.format)?;
+        if let Some(name) = &self.table.table {
+            return table::run(&self, name).await;
+        }
+        let dir = self.dir.as_deref().expect("the parser requires --dir without --table");
         let client = self.connection.open().await?;
         let admin = client.admin();
         let partitions = existing(&admin, &self.topics).await?;
-        thalweg_admin::group::intent::refuse_share_id(&admin, &self.group, "an export needs a --group of its own")
-            .await?;
         let had_members = self.refuse_members(&admin).await?;
-        let destination = Destination::open(&self.dir, self.max_file_bytes).await?;
-        let committed = admin.group_offsets(&self.group).await?;
+        let destination = Destination::open(dir, self.max_file_bytes).await?;
+        let committed = admin.group_offsets(self.group()).await?;
         self.refuse_foreign(&GroupHistory { had_members, offsets: &committed }, &partitions, &destination)?;
         destination
             .recover(&partitions)
@@ -135,7 +143,7 @@ impl Export {
         let exporting = Exporting {
             client,
             destination: Arc::new(destination),
-            group: self.group.clone(),
+            group: self.group().to_owned(),
             format: self.format,
             decoding: decoding.map(Arc::new),
             file_bytes_max: self.max_file_bytes,
@@ -150,9 +158,15 @@ impl Export {
         exporting.destination.check_overlaps(&partitions, self.format).await
     }
 
+    fn group(&self) -> &str {
+        self.group.as_deref().expect("the parser requires --group without --table")
+    }
+
     /// Members would commit their own offsets into the export's. Returns whether the group ever had members.
     async fn refuse_members(&self, admin: &Admin) -> Result<bool, Failure> {
-        let group = match admin.describe_group(&self.group).await {
+        thalweg_admin::group::intent::refuse_share_id(admin, self.group(), "an export needs a --group of its own")
+            .await?;
+        let group = match admin.describe_group(self.group()).await {
             Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) => return Ok(false),
             group => group?,
         };
@@ -160,7 +174,7 @@ impl Export {
             0 => Ok(!group.protocol_type.is_empty()),
             count => Err(Failure::failed(format!(
                 "group {} has {count} member(s); an export needs a --group of its own",
-                shell_word(&self.group)
+                shell_word(self.group())
             ))),
         }
     }
@@ -180,7 +194,7 @@ impl Export {
         Err(Failure::failed(format!(
             "group {} was used by something other than an export, and an application that reads with it would skip the \
              exported records; give the export a --group of its own, or add --adopt-group once if no application uses it",
-            shell_word(&self.group)
+            shell_word(self.group())
         )))
     }
 
@@ -231,7 +245,7 @@ impl Export {
         let start = committed.map_or(begin, |committed| committed.offset);
         let end = to.resolve(tp, Some(base(self.to, start))).ok_or_else(unknown)?;
         let stored = committed.map(|committed| (committed.offset, committed.metadata.as_str()));
-        let target = &format!("--topic={}:{} {}", tp.topic, tp.partition, last_argument(&self.group));
+        let target = &format!("--topic={}:{} {}", tp.topic, tp.partition, last_argument(self.group()));
         let format = &format!("{}{}", self.format.name(), if self.decoding.decode { DECODED } else { "" });
         let wanted = Wanted { target, from: begin, to: end, topic_id, dir, format };
         task(&Known { log_start, log_end, stored, files }, &wanted)
@@ -254,7 +268,7 @@ impl Export {
             .collect();
         if !changed.is_empty() {
             let offsets = changed.iter().map(|(tp, offset, text)| (*tp, *offset, text.as_str()));
-            admin.commit_group_offsets_with(&self.group, offsets).await?;
+            admin.commit_group_offsets_with(self.group(), offsets).await?;
         }
         for (tp, task) in tasks {
             for covered in &task.found {

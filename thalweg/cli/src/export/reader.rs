@@ -53,7 +53,7 @@ impl Reader {
 }
 
 /// Reads without the group: its offsets are stored by hand, its members are none.
-fn config() -> ConsumerConfig {
+pub fn config() -> ConsumerConfig {
     ConsumerConfig {
         offset_reset: OffsetReset::None,
         isolation: Isolation::ReadCommitted,
@@ -64,4 +64,4 @@ fn config() -> ConsumerConfig {
 }
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+pub const SILENCE_MAX: Duration = Duration::from_secs(60);

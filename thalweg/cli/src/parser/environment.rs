@@ -54,8 +54,19 @@ fn forget(command: Command, is_empty: &impl Fn(&std::ffi::OsStr) -> bool) -> Com
 }
 
 /// Prefixes of the variables for client commands and for the build.
-const NOT_FOR_NODES: [&str; 10] =
-    ["BROKERS", "PROFILE", "CLIENT_RACK", "TLS", "SASL_", "OAUTH_", "SCHEMA_REGISTRY", "IDENTITY_DIR", "BIN", "CACHE"];
+const NOT_FOR_NODES: [&str; 11] = [
+    "BROKERS",
+    "PROFILE",
+    "CLIENT_RACK",
+    "TLS",
+    "SASL_",
+    "OAUTH_",
+    "SCHEMA_REGISTRY",
+    "CATALOG_",
+    "IDENTITY_DIR",
+    "BIN",
+    "CACHE",
+];
 
 #[cfg(test)]
 mod tests {

@@ -72,12 +72,7 @@ impl TableColumns {
         let mut stored = json::read_fields(table.schema).ok_or_else(invalid)?;
         let legend = legend(table.property)?;
         legend.explain(&mut stored);
-        let topic_id = id_of(&stored, "topic", Leaf::String)?;
-        let partition_id = id_of(&stored, "partition", Leaf::Int32)?;
-        let offset_id = id_of(&stored, "offset", Leaf::Int64)?;
-        let timestamp_id = id_of(&stored, "timestamp", Leaf::Timestamp { is_utc: true })?;
-        let headers = headers(&stored)
-            .ok_or_else(|| conflict("headers is missing, or is no list<struct<key: string, value: binary>>"))?;
+        let ([topic_id, partition_id, offset_id, timestamp_id], headers) = record_columns(&stored)?;
         let Continued { mut slots, layouts, findings } = Continued::new(&stored, subjects, Target::Table);
         if let Some(found) = findings.conflicts.first() {
             return Err(conflict(found));
@@ -111,6 +106,22 @@ impl TableColumns {
             remarks: findings.remarks,
         })
     }
+}
+
+/// Refuses a table that lacks a column of [`first_schema`].
+pub fn check_record_columns(schema: &Value) -> Result<(), Failure> {
+    record_columns(&json::read_fields(schema).unwrap_or_default()).map(drop)
+}
+
+/// The ids of the plain columns, and [`headers`].
+fn record_columns(stored: &[Slot]) -> Result<([i32; 4], String), Failure> {
+    let topic_id = id_of(stored, "topic", Leaf::String)?;
+    let partition_id = id_of(stored, "partition", Leaf::Int32)?;
+    let offset_id = id_of(stored, "offset", Leaf::Int64)?;
+    let timestamp_id = id_of(stored, "timestamp", Leaf::Timestamp { is_utc: true })?;
+    let headers = headers(stored)
+        .ok_or_else(|| conflict("headers is missing, or is no list<struct<key: string, value: binary>>"))?;
+    Ok(([topic_id, partition_id, offset_id, timestamp_id], headers))
 }
 
 fn id_of(slots: &[Slot], name: &str, leaf: Leaf) -> Result<i32, Failure> {
