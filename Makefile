@@ -215,6 +215,14 @@ deny: packages
 	tests/tidy/cargo-tool cargo-deny 0.19.0
 	$(CACHE)/tools/bin/cargo-deny check --hide-inclusion-graph licenses bans sources
 
+# These need micromamba. tests/tables/run describes the SCENARIOS.
+.PHONY: test-tables bench-tables
+test-tables: build
+	tests/tables/run $(SCENARIOS) || [ $$? = 77 ]
+
+bench-tables: $(RELEASE_BUILD)
+	THALWEG_BIN="$(RELEASE_BIN)" tests/tables/run --exec tests/tables/bench.py
+
 # These need Chromium and chromedriver.
 .PHONY: test-console bench-console
 test-console: build

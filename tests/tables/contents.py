@@ -1,0 +1,125 @@
+"""What the table holds, also after other engines have changed it."""
+
+from faults import at_commit
+from pyiceberg.types import StringType
+
+
+def test_schema_changes_and_undecodable_records(scene):
+    scene.register({"name": "id", "type": "int"}, {"name": "town", "type": "string", "default": ""})
+    scene.send(1, town="Ulm")
+    scene.export()
+    scene.table().update_schema().add_column("remark", StringType()).commit()
+    scene.register({"name": "id", "type": "long"}, {"name": "city", "type": "string", "aliases": ["town"], "default": ""},
+                   {"name": "tags", "type": {"type": "array", "items": "string"}, "default": []})
+    scene.send(1, city="Graz", tags=["a"])
+    scene.export()
+    scene.register({"name": "id", "type": "long"})
+    scene.send(1)
+    scene.send(1, encode=lambda _: scene.prefix + b"\xff")
+    scene.send(1, encode=lambda _: None)
+    assert "1 record(s) could not be decoded" in scene.export()
+    rows = scene.rows()
+    assert [(row["value"]["city"], row["value"]["tags"] or None) for row in rows[:3]] == [("Ulm", None), ("Graz", ["a"]), (None, None)], rows
+    assert [(row["value_raw"], bool(row["value_error"])) for row in rows[3:]] == [(scene.prefix + b"\xff", True), (None, False)]
+    scene.check()
+
+
+def test_a_column_added_during_a_round(scene):
+    """The other engine takes the field id that the round's files use."""
+    def add_column(request):
+        scene.table().update_schema().add_column("remark", StringType()).commit()
+        return request.forward()
+
+    scene.step()
+    scene.register({"name": "id", "type": "int"}, {"name": "town", "type": "string", "default": "Ulm"})
+    with at_commit(scene, add_column) as url:
+        scene.step(via=url)
+    last = scene.rows()[-1]
+    assert (last["value"]["town"], last["remark"]) == ("Ulm", None)
+
+
+def test_deletes_compaction_rollback_and_expiry(scene):
+    def delete(request):
+        scene.table().delete("partition = 1 and offset = 0")
+        scene.forget([1])
+        return request.forward()
+
+    scene.step()
+    with at_commit(scene, delete) as url:
+        scene.step(via=url)
+    scene.table().overwrite(scene.table().scan().to_arrow())
+    compacted = scene.table().current_snapshot().snapshot_id
+    scene.step()
+    scene.table().manage_snapshots().rollback_to_snapshot(compacted).commit()
+    assert len(scene.rows()) == 11
+    scene.step()
+    scene.table().delete("partition = 2 and offset = 0")
+    scene.forget([2])
+    table = scene.table()
+    last = table.current_snapshot().snapshot_id
+    table.maintenance.expire_snapshots().by_ids([each.snapshot_id for each in table.snapshots() if each.snapshot_id != last]).commit()
+    scene.step()
+    scene.table().manage_snapshots().rollback_to_snapshot(last).commit()
+    scene.refused(["does not show which records", "--reset"])
+    scene.step("--reset", "--from", "8")
+
+
+def test_upkeep(scene):
+    scene.step()
+    tagged = scene.table().current_snapshot().snapshot_id
+    scene.table().manage_snapshots().create_tag(tagged, "first").commit()
+    limits = {"commit.manifest.min-count-to-merge": "4", "history.expire.min-snapshots-to-keep": "2"}
+    scene.table().transaction().set_properties(limits).commit_transaction()
+    for flags, counts in [(["--no-upkeep"], (6, 6)), ([], (4, 3))]:
+        for _ in range(5):
+            scene.send(day_of=lambda number: number // 6)
+            scene.export(*flags)
+        table = scene.table()
+        manifests = table.current_snapshot().manifests(table.io)
+        assert (len(table.snapshots()), len(manifests)) == counts, (table.snapshots(), manifests)
+    assert sorted(entry.sequence_number for manifest in manifests for entry in manifest.fetch_manifest_entry(table.io)) == list(range(1, 12))
+    assert len(table.scan(snapshot_id=tagged).to_arrow()) == 6
+    scene.check()
+    for row in scene.rows()[::5]:
+        condition = f"partition = {row['partition']} and offset = {row['offset']}"
+        for each in (condition, f"timestamp = '{row['timestamp'].isoformat()}'"):
+            assert scene.rows(each) == [row] and len(list(table.scan(each).plan_files())) == 1, each
+
+
+def test_ten_years_of_shuffled_timestamps(scene):
+    scene.send(24_000, day_of=lambda number: number * 7 % 40 * 91, encode=lambda _: bytes(1000))
+    assert "24000 record(s) in 80 file(s)" in scene.export("--parallel", "2", decode=False)
+    scene.check()
+
+
+def test_many_partitions_small_files_and_no_partitioning(scene):
+    scene.step()
+    scene.table().update_spec().remove_field("timestamp_day").commit()
+    scene.cli("topic", "add-partitions", scene.name, "--num", "37")
+    scene.partitions = 40
+    scene.connect()
+    scene.send(200, day_of=lambda number: number)
+    assert "in 1 file(s)" in scene.step()
+    assert "in 6 file(s)" in scene.step("--max-file-bytes", "1")
+
+
+def test_transactions_and_idle_topics(scene):
+    scene.forget(scene.send())
+    scene.export("--from", "latest")
+    scene.step("--from", "latest")
+    scene.connect(**{"transactional.id": scene.name})
+    scene.producer.init_transactions()
+    scene.producer.begin_transaction()
+    scene.forget(scene.send())
+    assert scene.export() == ""
+    scene.producer.abort_transaction()
+    # The next transaction starts only when the markers are written.
+    scene.producer.begin_transaction()
+    scene.send()
+    assert "0 record(s) in 0 file(s)" in scene.export()
+    scene.producer.commit_transaction()
+    scene.producer.begin_transaction()
+    scene.forget(scene.send())
+    scene.export()
+    scene.producer.abort_transaction()
+    scene.check()
