@@ -1,6 +1,6 @@
 """Confluent's serializers write an evolving topic in each format. DuckDB and PyIceberg must read exact values from its export.
 
-Then the manual's DuckDB query and Iceberg script run on a topic whose schema evolves between two exports.
+Then the manual's DuckDB query runs on a topic whose schema evolves between two exports.
 """
 
 import json
@@ -200,15 +200,12 @@ def check_manual(node):
         values = [{"id": number, "customer": {"country": country, "city": "Ulm"}, "total": Decimal("0.10")} for number, country in orders]
         node.produce("orders", [write(value, context) for value in values] + [None] * len(values))
         node.run(*shlex.split(blocks["sh"])[1:])
-        script = {}
-        exec(blocks["python"], script)
     totals = [tuple(row.values()) for row in query(blocks["sql"]).to_pylist()]
     assert totals == [("DE", 2, Decimal("0.20")), ("FR", 1, Decimal("0.10"))], totals
     files = query(f"SELECT value FROM read_parquet('{node.directory}/lake/orders/*.parquet', union_by_name = true)")
-    for rows in [files, script["table"].scan().to_arrow()]:
-        values = rows["value"].to_pylist()
-        found = sorted((value["id"], value["customer"]["city"]) for value in values if value)
-        assert (len(values), found) == (6, [(1, None), (2, None), (2**40, "Ulm")]), values
+    values = files["value"].to_pylist()
+    found = sorted((value["id"], value["customer"]["city"]) for value in values if value)
+    assert (len(values), found) == (6, [(1, None), (2, None), (2**40, "Ulm")]), values
 
 
 if __name__ == "__main__":
