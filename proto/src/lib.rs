@@ -85,6 +85,10 @@ pub const LEVEL_OF_FAILBACK: u32 = 13;
 #[doc(hidden)]
 pub const LEVEL_OF_EXPIRED_COUNTS: u32 = 13;
 
+/// The level at which links store what is missing, follow group settings and deletions, and protect groups that have moved.
+#[doc(hidden)]
+pub const LEVEL_OF_COMPLETE_LINKS: u32 = 13;
+
 /// The level of cluster links.
 pub const LEVEL_OF_LINKS: u32 = 12;
 

@@ -3,7 +3,9 @@
 use prost::Message;
 
 use crate::v1::linked_item_record::Item;
-use crate::v1::{AclRecord, LinkRecord, LinkedItemRecord, LinkedTopicRecord, LinkedTopicState, QuotaRecord};
+use crate::v1::{
+    AclRecord, ConfigRecord, LinkRecord, LinkedItemRecord, LinkedTopicRecord, LinkedTopicState, QuotaRecord,
+};
 
 impl LinkRecord {
     /// Checks what the operator chose, except the syntax of patterns. Applying a command runs this, so a change needs a new level.
@@ -41,11 +43,13 @@ impl LinkedTopicRecord {
 }
 
 impl LinkedItemRecord {
-    /// Equal for all records of one ACL, or of one entity's quota key.
+    /// Equal for all records of one ACL, quota key, group setting or missing item.
     pub fn item_key(&self) -> Vec<u8> {
         let item = self.item.clone().map(|item| match item {
             Item::Acl(acl) => Item::Acl(AclRecord { removed: false, ..acl }),
             Item::Quota(quota) => Item::Quota(QuotaRecord { value: None, ..quota }),
+            Item::GroupSetting(setting) => Item::GroupSetting(ConfigRecord { value: None, ..setting }),
+            Item::Missing(missing) => Item::Missing(missing),
         });
         LinkedItemRecord { item, ..LinkedItemRecord::default() }.encode_to_vec()
     }

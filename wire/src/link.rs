@@ -89,6 +89,8 @@ pub struct LinkSettings {
     pub excluded_topics: Vec<String>,
     pub groups: Vec<String>,
     pub copies_acls: bool,
+    /// Also ACLs that reach beyond what the link copies.
+    pub copies_wide_acls: bool,
     pub copies_quotas: bool,
     pub follows_trims: bool,
     pub skips_schemas: bool,
@@ -105,6 +107,7 @@ pub struct LinkChanges {
     pub excluded_topics: Option<Vec<String>>,
     pub groups: Option<Vec<String>>,
     pub copies_acls: Option<bool>,
+    pub copies_wide_acls: Option<bool>,
     pub copies_quotas: Option<bool>,
     pub follows_trims: Option<bool>,
     pub is_paused: Option<bool>,
@@ -172,6 +175,11 @@ pub struct LinkPlan {
     pub topics: Vec<PlannedTopic>,
     /// Sorted.
     pub groups: Vec<String>,
+    /// Each is a line for the operator.
+    pub group_settings: Vec<String>,
+    pub acls: Vec<String>,
+    /// Those of the warnings that a promotion passes only by force.
+    pub missing: Vec<Missing>,
     pub acl_count: u64,
     pub quota_count: u64,
     /// A summary for the operator.
@@ -200,6 +208,16 @@ pub struct LinkWarning {
     pub text: String,
 }
 
+/// Something that applications need and that does not follow. It fails the health check, and a promotion needs force.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(default)]
+pub struct Missing {
+    #[serde(flatten)]
+    pub warning: LinkWarning,
+    /// Empty if it concerns all topics.
+    pub topic: String,
+}
+
 /// A link as the registries have it.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
@@ -223,6 +241,8 @@ pub struct LinkReport {
     /// The index of the broker's metadata, from which `link` and `topics` come.
     pub metadata_index: u64,
     pub topics: Vec<LinkedTopic>,
+    /// As stored.
+    pub missing: Vec<Missing>,
     /// Why this broker cannot log in to the source.
     pub login_error: Option<String>,
     /// Those that this broker leads.
@@ -313,6 +333,7 @@ pub struct SupervisorStatus {
     /// Since the last poll that succeeded.
     pub poll_age_ms: Option<i64>,
     pub warnings: Vec<LinkWarning>,
+    pub missing: Vec<Missing>,
     /// The groups at the source that have offsets in the link's topics.
     pub group_count: u64,
     /// Those of them that are behind or local.

@@ -9,7 +9,7 @@ use thalweg_model::{ErrorCode, TopicId};
 use thalweg_proto::LEVEL_OF_LINKS;
 use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::{LinkPromotion, LinkRecord, LinkRemoval, LinkUpdate, LinkedTopicNames};
-use thalweg_wire::link::{CreatedLink, LinkChanges, LinkLogin, LinkOrder, LinkSettings};
+use thalweg_wire::link::{CreatedLink, LinkChanges, LinkLogin, LinkOrder, LinkSettings, Missing};
 use thalweg_wire::re2::{Alphabet, translate};
 use tokio::time::timeout;
 
@@ -18,7 +18,7 @@ use super::{Links, failback, follow, old_formats, schemas, source};
 use crate::cluster::link_client;
 use crate::cluster::rpc::kafka_code;
 use crate::config::Advertised;
-use crate::machine::link::follow::Selection;
+use crate::machine::link::follow::{Local, Selection};
 
 pub(super) type Refused = (ErrorCode, String);
 
@@ -74,6 +74,7 @@ async fn create(
         ));
     }
     let LinkSettings {
+        copies_wide_acls,
         skips_schemas,
         schema_registry_url,
         bootstrap,
@@ -96,6 +97,7 @@ async fn create(
         follows_trims,
         skips_schemas,
         schema_registry_url,
+        copies_wide_acls,
         has_login: login.is_some(),
         ..LinkRecord::default()
     })?;
@@ -115,6 +117,7 @@ async fn create(
     let mut plan = plan.map_err(|_| silent(&link, PLAN_TIMEOUT))?.map_err(invalid)?;
     plan.warnings.extend(old_formats::warnings(&source, &link.source_cluster_id, &plan.topics).await);
     let schemas = schemas::plan(links, &link, &source, login.as_ref()).await.map_err(invalid)?;
+    plan.missing.extend(schemas.missing.iter().map(|one| Missing { warning: one.clone(), topic: String::new() }));
     plan.schemas = schemas.summary;
     plan.warnings.extend(schemas.missing.into_iter().chain(schemas.warnings));
     if !is_dry_run {
@@ -138,6 +141,9 @@ async fn update(
         excluded_topics: changes.excluded_topics.unwrap_or(kept.excluded_topics),
         groups: changes.groups.unwrap_or(kept.groups),
         copies_acls: changes.copies_acls.unwrap_or(kept.copies_acls),
+        copies_wide_acls: changes
+            .copies_wide_acls
+            .unwrap_or(kept.copies_wide_acls && changes.copies_acls != Some(false)),
         copies_quotas: changes.copies_quotas.unwrap_or(kept.copies_quotas),
         follows_trims: changes.follows_trims.unwrap_or(kept.follows_trims),
         skips_schemas: changes.skips_schemas.unwrap_or(kept.skips_schemas),
@@ -146,6 +152,14 @@ async fn update(
         ..kept
     })?;
     schemas::check_settings(links, &after).map_err(invalid)?;
+    let selection = |link: &LinkRecord| LinkSettings { bootstrap: Vec::new(), ..summary(link).settings };
+    if selection(&after) != selection(&before)
+        && Local::of(Arc::clone(&links.manager.next_image()), Arc::new(before.clone())).is_finished()
+    {
+        return Err(invalid(format!(
+            "all topics of link '{name}' are promoted, so it copies nothing more; create another link"
+        )));
+    }
     let has_registry = !after.schema_registry_url.is_empty();
     let has_moved = after.bootstrap != before.bootstrap
         || (has_registry && after.schema_registry_url != before.schema_registry_url);
@@ -185,6 +199,9 @@ pub(super) async fn store_login(links: &Links, link: &LinkRecord, login: &LinkLo
 fn checked(mut link: LinkRecord) -> Result<LinkRecord, Refused> {
     link.bootstrap = ClientConfig::new(&link.bootstrap.join(",")).bootstrap;
     link.check_settings().map_err(invalid)?;
+    if link.copies_wide_acls && !link.copies_acls {
+        return Err(invalid("--wide-acls needs --acls=true"));
+    }
     link.bootstrap.iter().try_for_each(|address| address.parse::<Advertised>().map(drop)).map_err(invalid)?;
     let topics = link.topics.iter().chain(&link.excluded_topics).map(|pattern| (pattern, Alphabet::Ascii));
     for (pattern, alphabet) in topics.chain(link.groups.iter().map(|pattern| (pattern, Alphabet::Unicode))) {

@@ -6,6 +6,7 @@ use thalweg_wire::link::{FailedPartition, LinkReport, LinkSettings, LinkSummary,
 
 use super::Links;
 use crate::machine::image::Image;
+use crate::machine::link::follow::findings;
 
 /// In the order of names. An empty `name` selects all links.
 pub(crate) async fn of_links(links: &Links, name: &str) -> Vec<LinkReport> {
@@ -19,6 +20,7 @@ pub(crate) async fn of_links(links: &Links, name: &str) -> Vec<LinkReport> {
             metadata_index: image.index,
             login_error: links.login(link).await.err(),
             topics,
+            missing: findings::stored(&image, &link.link_id).into_iter().collect(),
             partitions: links.copy.partitions(&link.link_id),
             supervisor: links.follow.status(&link.link_id),
         });
@@ -56,6 +58,7 @@ pub(super) fn summary(link: &LinkRecord) -> LinkSummary {
             copies_acls,
             copies_quotas,
             follows_trims,
+            copies_wide_acls: link.copies_wide_acls,
             skips_schemas: link.skips_schemas,
             schema_registry_url: link.schema_registry_url.clone(),
         },

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use thalweg_model::NodeId;
 use thalweg_model::acl::{ANY, Operation};
+use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::messages::describe_acls::DescribeAclsResource;
 use thalweg_wire::messages::describe_client_quotas::EntryData;
 use thalweg_wire::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
 use thalweg_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use thalweg_wire::messages::metadata::MetadataRequestTopic;
 use thalweg_wire::messages::{
-    DescribeAclsRequest, DescribeClientQuotasRequest, DescribeConfigsRequest, ListOffsetsRequest, MetadataRequest,
+    ConsumerGroupDescribeRequest, DescribeAclsRequest, DescribeClientQuotasRequest, DescribeConfigsRequest,
+    ListConfigResourcesRequest, ListOffsetsRequest, MetadataRequest,
 };
 
 use crate::client::{Client, Lane};
@@ -20,20 +21,69 @@ use crate::error::{ClientError, Result};
 use crate::metadata::TopicInfo;
 use crate::offsets::Isolation;
 
+type Configs = BTreeMap<String, Result<Vec<DescribeConfigsResourceResult>>>;
+
 /// The effective configuration of each topic, or the reason why the source does not give it.
 ///
 /// # Errors
 /// No broker responds.
-pub async fn topic_configs(
-    client: &Client,
-    names: &[&str],
-) -> Result<BTreeMap<String, Result<Vec<DescribeConfigsResourceResult>>>> {
+pub async fn topic_configs(client: &Client, names: &[&str]) -> Result<Configs> {
+    configs(client, TOPIC_RESOURCE, names, None).await
+}
+
+/// As [`topic_configs`], with only the keys that decide which records are deleted.
+///
+/// # Errors
+/// No broker responds.
+pub async fn retention_configs(client: &Client, names: &[&str]) -> Result<Configs> {
+    let keys = ["cleanup.policy", "retention.bytes", "retention.ms"].map(str::to_owned);
+    configs(client, TOPIC_RESOURCE, names, Some(&keys[..])).await
+}
+
+/// As [`topic_configs`]. Before Kafka 4.0, groups have no settings.
+///
+/// # Errors
+/// No broker responds.
+pub async fn group_configs(client: &Client, ids: &[&str]) -> Result<Configs> {
+    // An older source would log an error for each request.
+    match client.call_any(&ConsumerGroupDescribeRequest::default()).await {
+        Err(ClientError::UnsupportedApi { .. }) => {
+            return Ok(ids.iter().map(|id| ((*id).to_owned(), Ok(Vec::new()))).collect());
+        }
+        other => drop(other?),
+    }
+    let mut found = configs(client, GROUP_RESOURCE, ids, None).await?;
+    for entries in found.values_mut() {
+        if entries.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::InvalidRequest)) {
+            *entries = Ok(Vec::new());
+        }
+    }
+    Ok(found)
+}
+
+/// The groups that have settings. They need not exist.
+///
+/// # Errors
+/// The source is older than Kafka 4.1, or denies DescribeConfigs on the cluster (31).
+pub async fn configured_groups(client: &Client, broker: NodeId) -> Result<Vec<String>> {
+    let connection = client.connection(broker, Lane::Control).await?;
+    // Version 0 lists only subscriptions to client metrics.
+    if connection.version_of::<ListConfigResourcesRequest>(1)? == 0 {
+        return Ok(Vec::new());
+    }
+    let request = ListConfigResourcesRequest { resource_types: vec![GROUP_RESOURCE] };
+    let response = connection.call(&request, Duration::ZERO).await?;
+    ClientError::check(response.error_code, || "ListConfigResources".to_owned(), None)?;
+    Ok(response.config_resources.into_iter().map(|resource| resource.resource_name).collect())
+}
+
+async fn configs(client: &Client, resource_type: i8, names: &[&str], keys: Option<&[String]>) -> Result<Configs> {
     let mut configs = BTreeMap::new();
     for names in names.chunks(TOPICS_PER_REQUEST) {
         let resource = |name: &&str| DescribeConfigsResource {
-            resource_type: TOPIC_RESOURCE,
+            resource_type,
             resource_name: (*name).to_owned(),
-            configuration_keys: None,
+            configuration_keys: keys.map(<[String]>::to_vec),
         };
         let request = DescribeConfigsRequest { resources: names.iter().map(resource).collect(), ..Default::default() };
         for result in client.call_any(&request).await?.results {
@@ -138,6 +188,7 @@ pub async fn quotas(client: &Client) -> Result<Vec<EntryData>> {
 }
 
 const TOPIC_RESOURCE: i8 = 2;
+const GROUP_RESOURCE: i8 = 32;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 /// A response then has about half a megabyte.

@@ -7,7 +7,9 @@ use futures_util::future::join_all;
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
 use thalweg_wire::messages::offset_fetch::OffsetFetchRequestGroup;
-use thalweg_wire::messages::{DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest};
+use thalweg_wire::messages::{
+    DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, ListGroupsRequest, OffsetFetchRequest,
+};
 
 use crate::admin::GroupListing;
 use crate::client::{Client, Lane};
@@ -50,6 +52,24 @@ async fn groups_of(client: &Client, coordinator: NodeId) -> Result<Vec<GroupList
         coordinator,
     });
     Ok(listings.collect())
+}
+
+/// A listing with which to ask for the offsets of a group that no broker lists. `broker` names its coordinator.
+///
+/// # Errors
+/// The group has no coordinator now, or the source denies Describe on it (30).
+pub async fn unlisted_group(client: &Client, broker: NodeId, id: &str, is_share: bool) -> Result<GroupListing> {
+    let request = FindCoordinatorRequest { key: id.to_owned(), ..Default::default() };
+    let connection = client.connection(broker, Lane::Control).await?;
+    let response = connection.call_at_most(&request, VERSION_WITH_ONE_KEY, Duration::ZERO).await?;
+    ClientError::check(response.error_code, || "FindCoordinator".to_owned(), None)?;
+    Ok(GroupListing {
+        group_id: id.to_owned(),
+        protocol_type: String::new(),
+        state: String::new(),
+        kind: if is_share { "share" } else { "" }.to_owned(),
+        coordinator: NodeId(response.node_id),
+    })
 }
 
 pub fn is_share_group(group: &GroupListing) -> bool {
@@ -148,4 +168,5 @@ fn offset(topic: &str, partition: i32, error_code: i16, offset: i64, metadata: O
 
 /// Later versions of OffsetFetch name topics by id.
 const VERSION_WITH_NAMES: i16 = 9;
+const VERSION_WITH_ONE_KEY: i16 = 3;
 const GROUPS_PER_REQUEST: usize = 100;

@@ -75,6 +75,9 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
             thalweg_proto::LEVEL_OF_FAILBACK
         }
         Kind::ChangeLink(change) if reports_expiry(change) => thalweg_proto::LEVEL_OF_EXPIRED_COUNTS,
+        Kind::ChangeLink(change) if super::links::needs_complete_links(change) => {
+            thalweg_proto::LEVEL_OF_COMPLETE_LINKS
+        }
         Kind::ChangeLink(_) => thalweg_proto::LEVEL_OF_LINKS,
         Kind::ChangeSchemas(_) => thalweg_proto::LEVEL_OF_SCHEMAS,
         Kind::ExpireShareGroups(_) | Kind::ReportDrained(_) => thalweg_proto::LEVEL_OF_SHARE_EXPIRY,

@@ -225,7 +225,7 @@ fn staged_removals<'a>(state: &State, group_id: &str, named: impl Iterator<Item 
     distinct.into_iter().flat_map(|(topic, partition)| staged.removals(group_id, topic, partition, u64::MAX)).collect()
 }
 
-fn removal(group_id: &str, topic: &str, partition: i32) -> Record {
+pub(super) fn removal(group_id: &str, topic: &str, partition: i32) -> Record {
     let removed = OffsetRemoved { group_id: group_id.to_owned(), topic: topic.to_owned(), partition };
     Record { kind: Some(Kind::OffsetRemoved(removed)) }
 }

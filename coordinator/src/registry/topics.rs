@@ -84,7 +84,9 @@ pub(crate) fn delete_topics(state: &State, topics: &[TopicRef]) -> (Vec<DeletedT
     let mut results = Vec::with_capacity(topics.len());
     let mut records = Vec::new();
     for topic in topics {
-        match find(state, topic) {
+        match find(state, topic)
+            .and_then(|(name, id)| super::links::check_deletion(state, name, id).map(|()| (name, id)))
+        {
             Ok((name, id)) if !named_both_ways.contains(&id) && gone.insert(id) => {
                 results.push(DeletedTopic { name: name.to_owned(), topic_id: id_bytes(id), error: Some(ok()) });
                 records.extend(removal(state, name, id));

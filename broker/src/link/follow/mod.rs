@@ -4,6 +4,7 @@
 
 mod leaders;
 mod plan;
+mod schedule;
 mod source;
 mod supervisor;
 

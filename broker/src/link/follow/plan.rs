@@ -1,6 +1,6 @@
 //! The dry run: one poll of the source through the supervisor's machines, which changes nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use thalweg_client::Client;
@@ -10,7 +10,8 @@ use thalweg_wire::link::{LinkPlan, PlannedTopic};
 
 use super::source::{Denials, Source};
 use crate::link::Links;
-use crate::machine::link::follow::items::Items;
+use crate::machine::link::follow::group_settings::{GroupSettings, Here};
+use crate::machine::link::follow::items::{Items, Reach};
 use crate::machine::link::follow::offsets::{Offsets, Scope};
 use crate::machine::link::follow::topics::Topics;
 use crate::machine::link::follow::{Local, Selection, summarize, warning};
@@ -28,9 +29,9 @@ pub(crate) async fn plan(links: &Links, client: &Client, link: &v1::LinkRecord) 
 
     let mut topics = Topics::default();
     let names = topics.configs_to_read(&local, &selection, &source.catalog, true);
-    let mut warnings = source.configs(cluster, &names, &mut topics, &mut denials).await?;
+    let mut findings = source.configs(cluster, &names, &mut topics, &mut denials).await?;
     topics.changes(now, &local, &selection, &source.catalog);
-    warnings.extend(topics.warnings());
+    findings.add(topics.findings());
 
     let starts = source.log_offsets(&names, LogBound::Start).await;
     let ends = source.log_offsets(&names, LogBound::HighWatermark).await;
@@ -44,12 +45,15 @@ pub(crate) async fn plan(links: &Links, client: &Client, link: &v1::LinkRecord) 
     });
     let planned = planned.collect();
     for name in source.unreadable(&names).await {
-        warnings.push(warning("topic", &name, "its records cannot be copied; allow Read on the topic at the source"));
+        findings.miss(
+            &name,
+            warning("topic", &name, "its records cannot be copied; allow Read on the topic at the source"),
+        );
     }
 
     let mut offsets = Offsets::default();
     if !link.groups.is_empty() {
-        let (groups, listing) = source.groups(&selection, &mut denials).await;
+        let (groups, listing) = source.groups(&selection, BTreeMap::new(), &mut denials).await;
         let copied: BTreeSet<&str> = names.iter().copied().collect();
         offsets.observe(
             now,
@@ -57,20 +61,32 @@ pub(crate) async fn plan(links: &Links, client: &Client, link: &v1::LinkRecord) 
             listing,
             |name| if copied.contains(name) { Scope::Copied } else { Scope::Outside },
         );
-        warnings.extend(offsets.warnings());
+        findings.add(offsets.findings(&local));
     }
 
+    let reach = Reach { local: &local, selection: &selection, catalog: &source.catalog, offsets: &offsets };
+    let mut settings = GroupSettings::default();
+    settings.source = source.group_settings(&reach, &mut denials).await?;
+    let here =
+        Here { local: &local, offsets: &offsets, properties: &cluster.config.properties, node: cluster.node_id() };
+    let (settings, uncopied) = settings.compare(&here);
+    findings.add(uncopied);
+    let line = |one: v1::ConfigRecord| format!("{}: {}={}", one.name, one.key, one.value.unwrap_or_default());
+
     let mut items = Items::default();
-    let wanted = source.items(cluster, &local, &selection, &mut denials).await;
+    let wanted = source.items(cluster, &reach, &mut denials).await;
     let changes = items.changes(now, &local, wanted).unwrap_or_default();
-    warnings.extend(items.warnings());
+    findings.warnings.extend(items.warnings());
     Ok(LinkPlan {
         schemas: String::new(),
         topics: planned,
         groups: offsets.group_ids().map(str::to_owned).collect(),
+        group_settings: settings.into_iter().map(line).collect(),
+        acls: changes.acls.iter().filter_map(|acl| Some(acl.to_acl()?.to_string())).collect(),
+        missing: findings.missing.into_iter().take(WARNINGS_PER_KIND_MAX).collect(),
         acl_count: changes.acls.len() as u64,
         quota_count: changes.quotas.len() as u64,
-        warnings: summarize(warnings, WARNINGS_PER_KIND_MAX),
+        warnings: summarize(findings.warnings, WARNINGS_PER_KIND_MAX),
     })
 }
 

@@ -1,27 +1,32 @@
 //! Reads the source's metadata in the form that the supervisor's machines take.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use thalweg_client::link::catalog::{self, LogBound};
 use thalweg_client::link::groups;
 use thalweg_client::{Client, ClientError, Metadata, TopicInfo};
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::v1;
-use thalweg_wire::link::LinkWarning;
+use thalweg_wire::messages::describe_configs::DescribeConfigsResourceResult;
 
 use crate::cluster::context::ClusterContext;
 use crate::config::authorizer;
 use crate::link::source::check_cluster_id;
-use crate::machine::link::follow::items::Wanted;
+use crate::machine::link::follow::findings::Findings;
+use crate::machine::link::follow::group_settings::{self, SourceSettings};
+use crate::machine::link::follow::items::{Reach, Wanted};
 use crate::machine::link::follow::offsets::{SourceGroup, SourceOffset, Unread};
 use crate::machine::link::follow::topics::Topics;
-use crate::machine::link::follow::{Catalog, Ends, Local, Selection, SourceTopic, SourceValue, warning};
+use crate::machine::link::follow::{Catalog, Ends, Selection, SourceTopic, SourceValue, warning};
 
 /// The source as of one Metadata response.
 pub(super) struct Source<'a> {
     client: &'a Client,
     metadata: Metadata,
     pub catalog: Catalog,
+    /// An estimate of the traffic since [`Source::take_bytes`].
+    bytes: AtomicUsize,
 }
 
 /// What the source has refused. It logs each refusal, so the supervisor asks again only after a pause.
@@ -29,6 +34,7 @@ pub(super) struct Source<'a> {
 pub(super) struct Denials {
     pub has_any: bool,
     groups: BTreeMap<String, String>,
+    hides_configured_groups: bool,
 }
 
 impl<'a> Source<'a> {
@@ -43,10 +49,19 @@ impl<'a> Source<'a> {
             partition_count: topic.error.is_none().then(|| topic.partition_count()),
         };
         let catalog = metadata.topics.iter().map(|(name, info)| (name.clone(), topic(info))).collect();
-        Ok(Source { client, metadata, catalog })
+        let bytes = metadata.topics.iter().map(|(name, topic)| name.len() + ENTRY_BYTES * (1 + topic.partitions.len()));
+        Ok(Source { bytes: AtomicUsize::new(bytes.sum()), client, metadata, catalog })
     }
 
-    /// Passes the configurations of these topics to `topics`. Returns a warning for each that failed for another cause than a denial.
+    pub fn take_bytes(&self) -> usize {
+        self.bytes.swap(0, Ordering::Relaxed)
+    }
+
+    fn count(&self, entry_count: usize) {
+        self.bytes.fetch_add(entry_count * ENTRY_BYTES, Ordering::Relaxed);
+    }
+
+    /// Passes the configurations of these topics to `topics`. Returns those that failed for another cause than a denial.
     ///
     /// # Errors
     /// No broker responds.
@@ -56,8 +71,8 @@ impl<'a> Source<'a> {
         names: &[&str],
         topics: &mut Topics,
         denials: &mut Denials,
-    ) -> Result<Vec<LinkWarning>, String> {
-        let mut failures = Vec::new();
+    ) -> Result<Findings, String> {
+        let mut failures = Findings::default();
         if names.is_empty() {
             return Ok(failures);
         }
@@ -69,45 +84,139 @@ impl<'a> Source<'a> {
             let Some(source) = self.catalog.get(&name) else { continue };
             match entries.map_err(|error| denials.classify(&error)) {
                 Ok(entries) => {
-                    let values = entries.into_iter().filter_map(|entry| {
-                        let is_set_on_topic = entry.config_source == SET_ON_TOPIC;
-                        Some(SourceValue { key: entry.name, value: entry.value?, is_set_on_topic })
-                    });
+                    self.count(entries.len());
+                    let values = entries.into_iter().filter_map(source_value);
                     topics.config_read(name, source, Ok(values.collect()), &defaults);
                 }
                 Err(Unread::Denied(cause)) => topics.config_read(name, source, Err(cause), &defaults),
                 Err(Unread::Failed(cause)) => {
-                    failures.push(warning("config", &name, format!("the configuration could not be read: {cause}")));
+                    let failure = warning("config", &name, format!("the configuration could not be read: {cause}"));
+                    failures.warnings.push(failure.clone());
+                    failures.doubt(&name, failure);
                 }
             }
         }
         Ok(failures)
     }
 
-    /// The selected groups, and why the list may be incomplete.
-    pub async fn groups(&self, selection: &Selection, denials: &mut Denials) -> (Vec<SourceGroup>, Option<Unread>) {
+    /// The topic, key and value of each setting that decides which records are deleted.
+    ///
+    /// # Errors
+    /// No broker responds.
+    pub async fn retention(&self, names: &[&str]) -> Result<BTreeSet<[String; 3]>, String> {
+        let mut values = BTreeSet::new();
+        for (name, entries) in catalog::retention_configs(self.client, names).await.map_err(unreachable)? {
+            values.extend(
+                entries.into_iter().flatten().filter_map(source_value).map(|one| [name.clone(), one.key, one.value]),
+            );
+        }
+        self.count(names.len() + values.len());
+        Ok(values)
+    }
+
+    /// The settings of the link's groups, and of selected groups that have no offsets yet.
+    ///
+    /// # Errors
+    /// No broker responds.
+    pub async fn group_settings(&self, reach: &Reach<'_>, denials: &mut Denials) -> Result<SourceSettings, String> {
+        let mut others: Vec<String> = group_settings::owned(reach.local).into_keys().collect();
+        if !reach.local.link.groups.is_empty() && !denials.hides_configured_groups {
+            for broker in self.metadata.brokers.keys() {
+                match catalog::configured_groups(self.client, *broker).await {
+                    Ok(ids) => others.extend(ids),
+                    Err(ClientError::UnsupportedApi { .. }) => {}
+                    Err(error) if matches!(denials.classify(&error), Unread::Denied(_)) => {
+                        denials.hides_configured_groups = true
+                    }
+                    Err(_) => continue,
+                }
+                break;
+            }
+        }
+        self.count(others.len());
+        let unused =
+            others.iter().map(String::as_str).filter(|id| reach.selection.has_group(id) && reach.offsets.is_unused(id));
+        let ids = Vec::from_iter(unused.chain(reach.offsets.group_ids()).collect::<BTreeSet<_>>());
+        if ids.is_empty() {
+            return Ok(SourceSettings::new());
+        }
+        let mut found = catalog::group_configs(self.client, &ids).await.map_err(unreachable)?;
+        let settings = ids.into_iter().map(|id| {
+            let values = match found.remove(id) {
+                Some(Ok(entries)) => {
+                    self.count(entries.len());
+                    Ok(entries
+                        .into_iter()
+                        .filter(|entry| entry.config_source != BUILT_IN)
+                        .filter_map(source_value)
+                        .collect())
+                }
+                Some(Err(error)) => Err(denials.classify(&error)),
+                None => Err(Unread::Failed("the response leaves the group out".to_owned())),
+            };
+            (id.to_owned(), values)
+        });
+        Ok(settings.collect())
+    }
+
+    /// The selected groups, and why the list may be incomplete. It asks for those in `held` even if they are not listed.
+    pub async fn groups(
+        &self,
+        selection: &Selection,
+        mut held: BTreeMap<String, bool>,
+        denials: &mut Denials,
+    ) -> (Vec<SourceGroup>, Option<Unread>) {
         let brokers: Vec<NodeId> = self.metadata.brokers.keys().copied().collect();
         let (mut listed, failure) = groups::list_groups(self.client, &brokers).await;
+        self.count(listed.len());
         listed.retain(|group| selection.has_group(&group.group_id));
+        for group in &listed {
+            held.remove(&group.group_id);
+        }
+        let mut all = Vec::new();
+        let unlisted = held.into_iter().filter(|(id, _)| failure.is_none() && selection.has_group(id));
+        for ((id, is_share), broker) in unlisted.take(UNLISTED_MAX).zip(brokers.iter().cycle()) {
+            let found = match denials.groups.get(&id).cloned() {
+                Some(cause) => Err(Unread::Denied(cause)),
+                None => groups::unlisted_group(self.client, *broker, &id, is_share)
+                    .await
+                    .map_err(|error| denials.of_group(&id, &error)),
+            };
+            match found {
+                Ok(group) => listed.push(group),
+                Err(cause) => {
+                    let has_failed = matches!(cause, Unread::Failed(_));
+                    all.push(SourceGroup {
+                        id,
+                        is_share,
+                        group_type: String::new(),
+                        has_members: true,
+                        offsets: Err(cause),
+                    });
+                    // Each further attempt could take a whole timeout.
+                    if has_failed {
+                        break;
+                    }
+                }
+            }
+        }
         let asked: Vec<_> =
             listed.iter().filter(|group| !denials.groups.contains_key(&group.group_id)).cloned().collect();
         let mut found = groups::group_offsets(self.client, &asked).await;
-        let mut all = Vec::new();
+        self.count(found.values().flatten().map(|offsets| 1 + offsets.len()).sum());
         for group in listed {
             let offsets = match (found.remove(&group.group_id), denials.groups.get(&group.group_id).cloned()) {
                 (Some(Ok(offsets)), _) => Ok(offsets.into_iter().map(source_offset).collect()),
                 (Some(Err(error)), _) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(Vec::new()),
-                (Some(Err(error)), _) => Err(denials.classify(&error)),
+                (Some(Err(error)), _) => Err(denials.of_group(&group.group_id, &error)),
                 (None, Some(cause)) => Err(Unread::Denied(cause)),
                 // Two brokers list a group while its coordinator changes.
                 (None, None) => continue,
             };
-            if let Err(Unread::Denied(cause)) = &offsets {
-                denials.groups.insert(group.group_id.clone(), cause.clone());
-            }
             let has_members = !["Empty", "Dead"].iter().any(|state| state.eq_ignore_ascii_case(&group.state));
             all.push(SourceGroup {
                 is_share: groups::is_share_group(&group),
+                group_type: group.kind.to_ascii_lowercase(),
                 id: group.group_id,
                 has_members,
                 offsets,
@@ -117,19 +226,14 @@ impl<'a> Source<'a> {
     }
 
     /// The ACLs and quotas that belong here, with a warning for each one and each user that does not carry over.
-    pub async fn items(
-        &self,
-        cluster: &ClusterContext,
-        local: &Local,
-        selection: &Selection,
-        denials: &mut Denials,
-    ) -> Wanted {
-        let mut wanted = Wanted::default();
+    pub async fn items(&self, cluster: &ClusterContext, reach: &Reach<'_>, denials: &mut Denials) -> Wanted {
+        let (local, mut wanted) = (reach.local, Wanted::default());
         let has_authorizer = authorizer::is_enabled(&cluster.config.properties);
         if local.link.copies_acls {
             let problem = match catalog::acls(self.client).await {
                 Ok(resources) => {
-                    wanted.take_acls(local, selection, resources);
+                    self.count(resources.iter().map(|resource| 1 + resource.acls.len()).sum());
+                    wanted.take_acls(reach, resources);
                     let is_useless = !has_authorizer && wanted.acls.as_ref().is_some_and(|acls| !acls.is_empty());
                     is_useless.then(|| "the copied ACLs have no effect without authorizer.enable=true".to_owned())
                 }
@@ -153,6 +257,7 @@ impl<'a> Source<'a> {
             denials.has_any |= error.code() == Some(ErrorCode::ClusterAuthorizationFailed);
         });
         let users: Vec<String> = users.into_iter().flatten().map(|user| user.name).collect();
+        self.count(users.len() + wanted.quotas.as_ref().map_or(0, BTreeMap::len));
         wanted.check_users(local, &users);
         wanted
     }
@@ -164,11 +269,20 @@ impl<'a> Source<'a> {
 
     pub async fn log_offsets(&self, names: &[&str], bound: LogBound) -> Ends {
         let topics: Vec<&TopicInfo> = names.iter().filter_map(|name| self.metadata.topic(name)).collect();
+        self.count(topics.iter().map(|topic| 1 + topic.partitions.len()).sum());
         catalog::log_offsets(self.client, &topics, bound).await
     }
 }
 
 impl Denials {
+    fn of_group(&mut self, id: &str, error: &ClientError) -> Unread {
+        let unread = self.classify(error);
+        if let Unread::Denied(cause) = &unread {
+            self.groups.insert(id.to_owned(), cause.clone());
+        }
+        unread
+    }
+
     fn classify(&mut self, error: &ClientError) -> Unread {
         use ErrorCode::{
             ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed, UnsupportedVersion,
@@ -198,6 +312,11 @@ impl Denials {
     }
 }
 
+fn source_value(entry: DescribeConfigsResourceResult) -> Option<SourceValue> {
+    let is_own = [SET_ON_TOPIC, SET_ON_GROUP].contains(&entry.config_source);
+    Some(SourceValue { key: entry.name, value: entry.value?, is_own })
+}
+
 fn source_offset(offset: groups::GroupOffset) -> SourceOffset {
     SourceOffset { topic: offset.topic, partition: offset.partition, offset: offset.offset, metadata: offset.metadata }
 }
@@ -208,3 +327,9 @@ fn unreachable(error: ClientError) -> String {
 
 /// DescribeConfigs' number for the source of a value.
 const SET_ON_TOPIC: i8 = 1;
+const BUILT_IN: i8 = 5;
+const SET_ON_GROUP: i8 = 8;
+/// About what a partition, an offset, a setting or an ACL takes in a response.
+const ENTRY_BYTES: usize = 45;
+/// In one round.
+const UNLISTED_MAX: usize = 100;

@@ -8,23 +8,29 @@ use prost::Message;
 use thalweg_client::Client;
 use thalweg_client::link::catalog::LogBound;
 use thalweg_model::ErrorCode;
+use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
 use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::{self, LinkedTopicState};
-use thalweg_wire::link::{LateWrite, LinkWarning, SupervisorStatus};
+use thalweg_wire::link::{LateWrite, SupervisorStatus};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
+use super::schedule::Schedule;
 use super::source::{Denials, Source};
 use super::{Report, leaders, lock};
 use crate::cluster::link_client;
 use crate::cluster::peers::PeerPool;
 use crate::cluster::rpc::kafka_code;
 use crate::link::Links;
-use crate::machine::link::follow::items::Items;
-use crate::machine::link::follow::offsets::{Offsets, Outcome, Scope, Unread};
+use crate::link::schemas::Schemas;
+use crate::machine::link::follow::deletions::Deletions;
+use crate::machine::link::follow::findings::{self, Findings};
+use crate::machine::link::follow::group_settings::{GroupSettings, Here};
+use crate::machine::link::follow::items::{Items, Reach};
+use crate::machine::link::follow::offsets::{Offsets, Outcome, Scope, SourceGroup, Unread};
 use crate::machine::link::follow::promotion::{self, Promotion, Round, Step};
 use crate::machine::link::follow::topics::Topics;
-use crate::machine::link::follow::{Ends, Local, Pace, RETRY_PAUSE, Selection, batches, summarize};
+use crate::machine::link::follow::{Ends, Local, Pace, Read, Selection, batches, idle_pause, summarize, warning};
 
 /// Never returns, and may be dropped wherever it waits.
 pub(super) async fn run(links: Arc<Links>, link: Arc<v1::LinkRecord>, report: Arc<Mutex<Report>>) {
@@ -37,11 +43,15 @@ pub(super) async fn run(links: Arc<Links>, link: Arc<v1::LinkRecord>, report: Ar
         let (ended, spent) = (Instant::now(), began.elapsed());
         let pause = pace.pause_after(spent);
         match outcome {
-            Ok(Step::Confirm | Step::StopCopying(_)) => {}
+            Ok(Step::Confirm | Step::StopCopying(_) | Step::Cancel(_)) => {}
             Ok(Step::Wait) => {
                 sleep(TICK.max(spent).min(pause)).await;
-                while ended.elapsed() < pause && !supervisor.is_promoting() {
+                while ended.elapsed() < pause.max(supervisor.idle_pause) && !supervisor.is_promoting() {
                     sleep(TICK).await;
+                    // Records keep arriving, and need their schemas.
+                    if let Some(Connection { client, .. }) = connection.as_ref().filter(|_| !supervisor.is_finished) {
+                        supervisor.schemas.follow(&supervisor.links, &supervisor.link, client, false).await;
+                    }
                 }
             }
             Err(_) => sleep(pause.min(ERROR_PAUSE_MAX)).await,
@@ -64,11 +74,25 @@ struct Supervisor {
     offsets: Offsets,
     promotion: Promotion,
     denials: Denials,
-    config_failures: Vec<LinkWarning>,
+    deletions: Deletions,
+    /// Whether `deletions` has what earlier supervisors wrote.
+    knows_held_offsets: bool,
+    group_settings: GroupSettings,
+    schemas: Schemas,
+    config_failures: Findings,
+    /// Of the last whole round.
+    findings: Findings,
     late_writes: Vec<LateWrite>,
-    /// When to read all configurations, ACLs and quotas again.
-    settings_due_at: Instant,
-    settings_pace: Pace,
+    configs_schedule: Schedule,
+    retention: BTreeSet<[String; 3]>,
+    retention_schedule: Schedule,
+    items_schedule: Schedule,
+    /// This round decides a promotion, so it relies on no earlier read.
+    is_confirming: bool,
+    is_finished: bool,
+    /// When a topic or an offset last changed.
+    changed_at: Instant,
+    idle_pause: Duration,
     /// When to write all offsets again.
     offsets_due_at: Instant,
     /// Whether a broker that the source's metadata names failed in this round.
@@ -86,10 +110,21 @@ impl Supervisor {
             offsets: Offsets::default(),
             promotion: Promotion::default(),
             denials: Denials::default(),
-            config_failures: Vec::new(),
+            deletions: Deletions::default(),
+            knows_held_offsets: false,
+            group_settings: GroupSettings::default(),
+            schemas: Schemas::default(),
+            config_failures: Findings::default(),
+            findings: Findings::default(),
             late_writes: Vec::new(),
-            settings_due_at: Instant::now(),
-            settings_pace: Pace::default(),
+            configs_schedule: Schedule::default(),
+            retention: BTreeSet::new(),
+            retention_schedule: Schedule::default(),
+            items_schedule: Schedule::default(),
+            is_confirming: false,
+            is_finished: false,
+            changed_at: Instant::now(),
+            idle_pause: Duration::ZERO,
             offsets_due_at: Instant::now(),
             doubts_metadata: false,
         }
@@ -117,9 +152,30 @@ impl Supervisor {
     async fn round(&mut self, client: &Client, selection: &Selection) -> Result<Step, String> {
         let began_at = self.links.manager.clock.mono();
         let source = Source::read(client, &self.link).await?;
-        self.follow_settings(&source, selection).await?;
+        let mut bytes = source.take_bytes();
+        let are_items_due = self.is_confirming || self.items_schedule.is_due();
+        if are_items_due {
+            self.denials = Denials::default();
+        }
+        self.follow_topics(&source, selection).await?;
         let local = self.local();
+        self.is_finished = local.is_finished();
         let high_watermarks = self.follow_offsets(&source, selection, &local).await?;
+        bytes += source.take_bytes();
+        if self.is_finished {
+            (self.items, self.group_settings) = Default::default();
+        } else {
+            if are_items_due || self.offsets.group_ids().any(|id| !self.group_settings.source.contains_key(id)) {
+                let began = Instant::now();
+                self.follow_items(&source, selection, &local).await;
+                let reach = Reach { local: &local, selection, catalog: &source.catalog, offsets: &self.offsets };
+                self.group_settings.source = source.group_settings(&reach, &mut self.denials).await?;
+                self.items_schedule.done(began, idle_pause(source.take_bytes(), Read::Items), &self.denials);
+            }
+            self.change_group_settings(&local).await?;
+            self.schemas.follow(&self.links, &self.link, client, self.is_confirming).await;
+        }
+        self.store_findings().await?;
 
         // The ends are read last: a record that arrives between this and the promotion is a late write.
         let mut names: Vec<&str> = local.names_in(LinkedTopicState::Promoting).collect();
@@ -131,7 +187,10 @@ impl Supervisor {
             source_ends.get(*name).map_or(0, |ends| ends.len()) < count.unsigned_abs() as usize
         });
         self.late_writes = promotion::late_writes(&local, &source.catalog, &source_ends);
+        let is_idle = self.changed_at.elapsed() >= IDLE_AFTER;
+        self.idle_pause = if is_idle { idle_pause(bytes + source.take_bytes(), Read::Round) } else { Duration::ZERO };
         let round = Round {
+            findings: &self.findings,
             began_at,
             catalog: &source.catalog,
             high_watermarks: &high_watermarks,
@@ -140,9 +199,16 @@ impl Supervisor {
             ended_at: self.links.manager.clock.mono(),
         };
         let step = self.promotion.decide(&local, &self.offsets, &round);
+        self.is_confirming = step == Step::Confirm;
         match &step {
-            Step::Wait => {}
-            Step::Confirm => (self.settings_due_at, self.offsets_due_at) = (Instant::now(), Instant::now()),
+            Step::Wait | Step::Confirm => {}
+            Step::Cancel(names) => {
+                self.change(Kind::CancelPromotion(v1::LinkedTopicNames { names: names.clone() })).await?;
+                warn!(
+                    link = self.link.name,
+                    "something is missing, so the promotion is cancelled; see `thalweg link status`"
+                );
+            }
             Step::StopCopying(names) => {
                 let results = self.change(Kind::StopCopying(v1::LinkedTopicNames { names: names.clone() })).await?;
                 if let Some(refusal) = results.iter().find_map(refusal) {
@@ -154,33 +220,65 @@ impl Supervisor {
         Ok(step)
     }
 
-    /// Follows ACLs, quotas, topics and configurations. ACLs come first, so that a new topic is never without its own.
-    async fn follow_settings(&mut self, source: &Source<'_>, selection: &Selection) -> Result<(), String> {
-        let (manager, began, local) = (Arc::clone(&self.links.manager), Instant::now(), self.local());
-        let is_due = began >= self.settings_due_at;
-        if is_due {
-            self.denials = Denials::default();
+    async fn store_findings(&mut self) -> Result<(), String> {
+        let local = self.local();
+        let mut found = self.topics.findings();
+        found.add(self.config_failures.clone());
+        found.add(self.offsets.findings(&local));
+        found.add(self.deletions.findings.clone());
+        found.add(self.group_settings.findings(&here(&self.links, &local, &self.offsets)));
+        found.warnings.extend(self.items.warnings());
+        if let Some(schemas) = &self.schemas.findings {
+            found.warnings.extend(schemas.warnings.iter().cloned());
+            for missing in &schemas.missing {
+                let topic = ["-key", "-value"].iter().find_map(|suffix| missing.subject.strip_suffix(suffix));
+                found.miss(topic.filter(|name| local.topics.contains_key(*name)).unwrap_or_default(), missing.clone());
+            }
+        } else {
+            found.doubt("", warning("schema", "", "the registries are being compared"));
         }
-        let names = self.topics.configs_to_read(&local, selection, &source.catalog, is_due);
-        if local.is_finished() && names.is_empty() {
-            self.items = Items::default();
-        } else if is_due || !names.is_empty() {
-            let wanted = source.items(&manager, &local, selection, &mut self.denials).await;
-            if let Some(changes) = self.items.changes(manager.clock.mono(), &local, wanted) {
-                self.change_items(changes).await;
+        let changes = found.settle(&local, &findings::stored(&local.image, &self.link.link_id));
+        self.findings = found;
+        if local.image.level() >= LEVEL_OF_COMPLETE_LINKS {
+            for added in batches(changes.added, Message::encoded_len) {
+                self.change(Kind::NoteMissing(v1::MissingChanges { added, removed: Vec::new() })).await?;
+            }
+            for removed in batches(changes.removed, Message::encoded_len) {
+                self.change(Kind::NoteMissing(v1::MissingChanges { added: Vec::new(), removed })).await?;
             }
         }
+        Ok(())
+    }
+
+    async fn follow_topics(&mut self, source: &Source<'_>, selection: &Selection) -> Result<(), String> {
+        let (manager, local) = (Arc::clone(&self.links.manager), self.local());
+        if self.retention_schedule.is_due() {
+            let (began, names) =
+                (Instant::now(), self.topics.configs_to_read(&local, selection, &source.catalog, true));
+            let retention = source.retention(&names).await?;
+            if retention != self.retention {
+                (self.retention, self.configs_schedule) = (retention, Schedule::default());
+            }
+            self.retention_schedule.done(began, idle_pause(source.take_bytes(), Read::Retention), &self.denials);
+        }
+        let is_due = self.is_confirming || self.configs_schedule.is_due();
+        let names = self.topics.configs_to_read(&local, selection, &source.catalog, is_due);
+        // ACLs come first, so that a new topic is never without its own.
+        if names.iter().any(|name| !local.topics.contains_key(*name)) {
+            self.follow_items(source, selection, &local).await;
+        }
+        let began = Instant::now();
         self.config_failures = source.configs(&manager, &names, &mut self.topics, &mut self.denials).await?;
+        let bytes = source.take_bytes();
         if is_due {
-            let pause =
-                if self.denials.has_any { RETRY_PAUSE } else { self.settings_pace.pause_after(began.elapsed()) };
-            self.settings_due_at = began + pause;
+            self.configs_schedule.done(began, idle_pause(bytes, Read::TopicSettings), &self.denials);
         }
         let changes = self.topics.changes(manager.clock.mono(), &local, selection, &source.catalog);
         let weight = |topic: &v1::SourceTopic| {
             topic.encoded_len() + PARTITION_BYTES * topic.partition_count.unsigned_abs() as usize
         };
         for topics in batches(changes, weight) {
+            self.changed_at = Instant::now();
             let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
             let results = self.change(Kind::FollowTopics(v1::SourceTopics { topics })).await?;
             names.iter().zip(&results).for_each(|(name, result)| self.topics.answered(name, refusal(result)));
@@ -188,7 +286,20 @@ impl Supervisor {
         Ok(())
     }
 
-    async fn change_items(&mut self, changes: v1::SourceItems) {
+    async fn change_group_settings(&mut self, local: &Local) -> Result<(), String> {
+        let changes =
+            self.group_settings.changes(self.links.manager.clock.mono(), &here(&self.links, local, &self.offsets));
+        for settings in batches(changes, Message::encoded_len) {
+            self.change(Kind::FollowGroupSettings(v1::SourceGroupSettings { settings })).await?;
+        }
+        Ok(())
+    }
+
+    /// Follows ACLs and quotas.
+    async fn follow_items(&mut self, source: &Source<'_>, selection: &Selection, local: &Local) {
+        let reach = Reach { local, selection, catalog: &source.catalog, offsets: &self.offsets };
+        let wanted = source.items(&self.links.manager, &reach, &mut self.denials).await;
+        let Some(changes) = self.items.changes(self.links.manager.clock.mono(), local, wanted) else { return };
         let mut commands = Vec::new();
         for acls in batches(changes.acls, Message::encoded_len) {
             commands.push(v1::SourceItems { acls, quotas: Vec::new() });
@@ -215,12 +326,12 @@ impl Supervisor {
         local: &Local,
     ) -> Result<Ends, String> {
         let manager = Arc::clone(&self.links.manager);
-        if self.link.groups.is_empty() {
-            self.offsets = Offsets::default();
-        } else if !local.topics.values().any(|topic| topic.is_copied()) {
-            self.offsets.finish();
+        if self.link.groups.is_empty() || !local.topics.values().any(|topic| topic.is_copied()) {
+            (self.offsets, self.deletions, self.knows_held_offsets) = Default::default();
         } else {
-            let (groups, listing) = source.groups(selection, &mut self.denials).await;
+            let held = self.deletions.held_groups(local, &source.catalog);
+            let (groups, listing) = source.groups(selection, held, &mut self.denials).await;
+            self.follow_deletions(source, local, &groups).await?;
             self.doubts_metadata |= matches!(listing, Some(Unread::Failed(_)));
             let scope_of = |name: &str| match local.topics.get(name) {
                 Some(topic) if topic.is_copied() => Scope::Copied,
@@ -229,7 +340,7 @@ impl Supervisor {
             };
             self.offsets.observe(manager.clock.mono(), groups, listing, scope_of);
         }
-        if Instant::now() >= self.offsets_due_at {
+        if self.is_confirming || Instant::now() >= self.offsets_due_at {
             self.offsets.forget_written();
             self.offsets_due_at = Instant::now() + OFFSETS_REFRESH;
         }
@@ -238,6 +349,7 @@ impl Supervisor {
         let high_watermarks = leaders::high_watermarks(&manager, &self.peers, &local.image, &names).await;
         let changes = self.offsets.changes(manager.clock.mono(), local, &high_watermarks);
         for groups in batches(changes, Message::encoded_len) {
+            self.changed_at = Instant::now();
             let results = self.change(Kind::FollowOffsets(v1::SourceOffsets { groups: groups.clone() })).await?;
             for (group, result) in groups.into_iter().zip(&results) {
                 let outcome = match refusal(result) {
@@ -248,17 +360,41 @@ impl Supervisor {
                     }
                     Some(refusal) => Outcome::Refused(refusal),
                 };
+                if self.knows_held_offsets && matches!(outcome, Outcome::Written) {
+                    self.deletions.written(&group);
+                }
                 self.offsets.answered(manager.clock.mono(), local, group, outcome);
             }
         }
         Ok(high_watermarks)
     }
 
+    async fn follow_deletions(
+        &mut self,
+        source: &Source<'_>,
+        local: &Local,
+        groups: &[SourceGroup],
+    ) -> Result<(), String> {
+        if !self.knows_held_offsets && local.image.level() >= LEVEL_OF_COMPLETE_LINKS {
+            let held = self.call(Kind::ListHeld(v1::HeldOffsetsQuery {})).await?.held;
+            held.iter().for_each(|group| self.deletions.written(group));
+            self.knows_held_offsets = true;
+        }
+        let deleted = self.deletions.observe(self.links.manager.clock.mono(), local, &source.catalog, groups);
+        for groups in batches(deleted, Message::encoded_len) {
+            self.change(Kind::DeleteOffsets(v1::SourceOffsets { groups: groups.clone() })).await?;
+            groups.iter().for_each(|group| self.deletions.deleted(group));
+        }
+        Ok(())
+    }
+
     async fn change(&self, kind: Kind) -> Result<Vec<v1::KafkaError>, String> {
+        Ok(self.call(kind).await?.results)
+    }
+
+    async fn call(&self, kind: Kind) -> Result<v1::LinkResults, String> {
         let results = link_client::change(&self.links.manager, &self.link.link_id, kind).await;
-        results
-            .map(|results| results.results)
-            .map_err(|error| format!("the coordinators did not take a change: {}", error.message))
+        results.map_err(|error| format!("the coordinators did not take a change: {}", error.message))
     }
 
     fn publish(&mut self, report: &Mutex<Report>, began: Instant, error: Option<&String>) {
@@ -268,14 +404,12 @@ impl Supervisor {
         } else if self.link.is_paused {
             self.promotion.interrupt(&local, &format!("the link is paused; run: thalweg link resume {name}"));
         }
-        let mut warnings = self.offsets.warnings();
-        warnings
-            .extend(self.topics.warnings().chain(self.items.warnings()).chain(self.config_failures.iter().cloned()));
         let status = SupervisorStatus {
-            schemas: String::new(),
+            schemas: self.schemas.findings.as_ref().map(|found| found.summary.clone()).unwrap_or_default(),
             source_error: error.cloned(),
             poll_age_ms: None,
-            warnings: summarize(warnings, WARNINGS_PER_KIND_MAX),
+            warnings: summarize(self.findings.warnings.clone(), WARNINGS_PER_KIND_MAX),
+            missing: self.findings.missing.iter().cloned().collect(),
             group_count: self.offsets.group_ids().count() as u64,
             groups: self.offsets.statuses(&local).collect(),
             waits: self.promotion.waits().to_vec(),
@@ -312,11 +446,17 @@ impl Supervisor {
     }
 }
 
+fn here<'a>(links: &'a Links, local: &'a Local, offsets: &'a Offsets) -> Here<'a> {
+    Here { local, offsets, properties: &links.manager.config.properties, node: links.manager.node_id() }
+}
+
 fn refusal(result: &v1::KafkaError) -> Option<String> {
     (result.code != 0).then(|| result.message.clone())
 }
 
 const TICK: Duration = Duration::from_millis(250);
+/// Twice the clients' default of `auto.commit.interval.ms`.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
 const ERROR_PAUSE_MAX: Duration = Duration::from_secs(5);
 const RECONNECT_AFTER: Duration = Duration::from_secs(10);
 const OFFSETS_REFRESH: Duration = Duration::from_secs(3600);

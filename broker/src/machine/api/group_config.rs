@@ -39,7 +39,7 @@ impl<'a> GroupConfig<'a> {
         T::parse(self.text_of_broker(key.property)).unwrap_or_default()
     }
 
-    fn text_of_broker(&self, property: &Property) -> &'a str {
+    pub fn text_of_broker(&self, property: &Property) -> &'a str {
         let scopes = [ConfigScope::Broker(self.node), ConfigScope::BrokerDefault];
         let dynamic = scopes.iter().find_map(|scope| self.image.overrides(scope).get(property.name));
         dynamic.map_or_else(|| self.properties.text_of(property), String::as_str)

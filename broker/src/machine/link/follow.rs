@@ -3,7 +3,11 @@
 //! The shell polls the source in rounds and passes each response here. Only differences become commands, so a source that does
 //! not change costs no Raft entry. A successor needs none of this state.
 
+mod acls;
 pub(crate) mod configs;
+pub(crate) mod deletions;
+pub(crate) mod findings;
+pub(crate) mod group_settings;
 pub(crate) mod items;
 pub(crate) mod offsets;
 pub(crate) mod promotion;
@@ -173,6 +177,27 @@ impl Pace {
         self.last_spent = spent;
         usual.saturating_mul(10).clamp(PAUSE_MIN, PAUSE_MAX)
     }
+}
+
+/// The pause after a read of about `bytes` that found no change. It keeps an idle link's traffic from growing with the source.
+pub(crate) fn idle_pause(bytes: usize, read: Read) -> Duration {
+    let (bytes_per_ms, seconds_max) = match read {
+        Read::Round => (20, 10),
+        Read::TopicSettings => (4, 600),
+        Read::Retention | Read::Items => (8, 60),
+    };
+    Duration::from_millis((bytes / bytes_per_ms) as u64).min(Duration::from_secs(seconds_max))
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Read {
+    /// Topics, groups and offsets.
+    Round,
+    TopicSettings,
+    /// The few topic settings whose late arrival could cost records.
+    Retention,
+    /// ACLs, quotas, users and group settings.
+    Items,
 }
 
 /// Holds back a change that the coordinators refuse or ignore, so that it does not cost a Raft entry in every round.

@@ -19,7 +19,7 @@ pub(super) fn check(change: &LinkChange) -> Checked {
             let settings = source.topics.iter().flat_map(|topic| &topic.configs).flat_map(|(key, value)| [key, value]);
             return check_strings(source.topics.iter().flat_map(|topic| [&topic.name, &topic.failure]).chain(settings));
         }
-        Some(Kind::FollowOffsets(source)) => {
+        Some(Kind::FollowOffsets(source) | Kind::DeleteOffsets(source)) => {
             let offsets = || source.groups.iter().flat_map(|group| &group.offsets);
             check_count(offsets().count().max(source.groups.len()), PARTITIONS_MAX, "offsets")?;
             check_ids(offsets().map(|offset| offset.topic_id.len()))?;
@@ -34,6 +34,15 @@ pub(super) fn check(change: &LinkChange) -> Checked {
             return check_strings(
                 quotas.flat_map(|quota| quota.user.iter().chain(&quota.client_id).chain([&quota.key])),
             );
+        }
+        Some(Kind::FollowGroupSettings(source)) => {
+            check_count(source.settings.len(), CHANGES_MAX, "changes")?;
+            return check_strings(source.settings.iter().flat_map(|one| one.value.iter().chain([&one.name, &one.key])));
+        }
+        Some(Kind::NoteMissing(changes)) => {
+            check_count(changes.added.len().max(changes.removed.len()), CHANGES_MAX, "changes")?;
+            let items = changes.added.iter().chain(&changes.removed);
+            return check_strings(items.flat_map(|one| [&one.topic, &one.kind, &one.subject, &one.text]));
         }
         Some(Kind::Report(reports)) => {
             check_count(reports.reports.len(), PARTITIONS_MAX, "partitions")?;
@@ -61,7 +70,7 @@ pub(super) fn check(change: &LinkChange) -> Checked {
         }
         Some(Kind::Promote(promotion)) => &promotion.names,
         Some(Kind::Retry(topics) | Kind::StopCopying(topics) | Kind::CancelPromotion(topics)) => &topics.names,
-        Some(Kind::Remove(_)) | None => return Ok(()),
+        Some(Kind::Remove(_) | Kind::ListHeld(_)) | None => return Ok(()),
     };
     check_count(names.len(), PARTITIONS_MAX, "topics")?;
     check_strings(names)
@@ -110,6 +119,10 @@ pub(crate) fn check_room(state: &State, change: &LinkChange) -> Checked {
                     GroupCommit { group_id: group.group_id.clone(), offsets: offsets.collect(), ..Default::default() };
                 state.usage().check_metadata(state, &commit)?;
             }
+        }
+        Some(Kind::FollowGroupSettings(source)) => {
+            let added = source.settings.iter().filter_map(|one| Some((one, one.value.as_ref()?)));
+            after = added.fold(after, |sum, (one, value)| sum.with_setting(&one.name, &one.key, value));
         }
         _ => {}
     }

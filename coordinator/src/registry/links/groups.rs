@@ -8,7 +8,7 @@ use thalweg_proto::metadata::{Record, command};
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::{
     CommitOffset, GroupCommit, KafkaError, LinkRecord, LinkedGroupRecord, OffsetRecord, ShareCommand, ShareGroupRecord,
-    ShareKey, ShareOffset, ShareReset, SourceGroup, SourceOffset,
+    ShareKey, ShareOffset, SharePartitionRecord, ShareReset, SourceGroup, SourceOffset,
 };
 
 use super::table::LinkId;
@@ -42,9 +42,7 @@ impl<'a> Change<'a> {
     fn follow_group(&mut self, group: &SourceGroup) -> Checked {
         let (state, id) = (self.state, &group.group_id);
         let is_marked = state.links.links_of_group(id).any(|link| link == self.id);
-        let is_known =
-            state.group(id).is_some() || state.has_share_group(id) || state.links.links_of_group(id).next().is_some();
-        if is_known && !state.links.holds_group(id) {
+        if is_in_use(state, id) {
             // The mark outlasts the group's expiry.
             self.records.extend((!is_marked).then(|| group_record(self.id, id, Mark::Local)));
             return Err(match self.first_lower_offset(group) {
@@ -64,18 +62,28 @@ impl<'a> Change<'a> {
 
     /// Describes a partition in which the group has got further at the source than here.
     fn first_lower_offset(&self, group: &SourceGroup) -> Option<String> {
-        group.offsets.iter().filter(|_| !group.is_share_group).find_map(|source| {
+        group.offsets.iter().find_map(|source| {
             let (topic, SourceOffset { partition, offset, .. }) = (self.copied_topic_of(source)?, source);
-            let here = match self.state.offset(&group.group_id, topic, *partition) {
-                Some(stored) if stored.offset >= *offset => return None,
-                Some(stored) => stored.offset.to_string(),
+            let stored = if group.is_share_group {
+                let key = ShareKey {
+                    group_id: group.group_id.clone(),
+                    topic_id: source.topic_id.clone(),
+                    partition: *partition,
+                };
+                self.state.shares.partition(&key).and_then(start_offset)
+            } else {
+                self.state.offset(&group.group_id, topic, *partition).map(|stored| stored.offset)
+            };
+            let here = match stored {
+                Some(stored) if stored >= *offset => return None,
+                Some(stored) => stored.to_string(),
                 None => "none".to_owned(),
             };
             Some(format!("in {topic}-{partition} it has offset {offset} at the source, and {here} here"))
         })
     }
 
-    fn copied_topic_of(&self, offset: &SourceOffset) -> Option<&'a str> {
+    pub(super) fn copied_topic_of(&self, offset: &SourceOffset) -> Option<&'a str> {
         let topic = self.topic_by_id(topic_id(&offset.topic_id).ok()?)?;
         (topic.follows_source() && !topic.needs_rewind && offset.offset >= 0).then_some(&topic.name)
     }
@@ -126,6 +134,28 @@ impl<'a> Change<'a> {
             (_, records) => Ok(records),
         }
     }
+}
+
+/// Whether the group has joined, committed or been reset here.
+pub(super) fn is_in_use(state: &State, id: &str) -> bool {
+    let is_known =
+        state.group(id).is_some() || state.has_share_group(id) || state.links.links_of_group(id).next().is_some();
+    is_known && !state.links.holds_group(id)
+}
+
+/// The topics and partitions in which a group of any type has an offset.
+pub(super) fn partitions_of<'a>(state: &'a State, id: &str) -> Vec<(&'a str, i32)> {
+    let committed = state.offsets_of(id).into_iter().flatten();
+    let committed = committed.flat_map(|(topic, offsets)| offsets.keys().map(move |index| (topic.as_str(), *index)));
+    let shared = state.shares.group(id).into_iter().flat_map(|group| group.partitions.iter());
+    let started = shared.filter(|(_, stored)| stored.state.is_some());
+    committed.chain(started.filter_map(|((topic, index), _)| Some((state.topic_name(*topic)?, *index)))).collect()
+}
+
+/// The first offset that a share group has not finished.
+pub(super) fn start_offset(stored: &SharePartitionRecord) -> Option<i64> {
+    let progress = stored.state.as_ref()?;
+    Some(progress.ranges.first().map_or(progress.end_offset, |range| range.first_offset))
 }
 
 /// A join, a commit or a reset makes a group local. Deleting a group lets the links write it again.

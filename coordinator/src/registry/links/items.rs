@@ -3,9 +3,13 @@
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::alter_security_request::Change as SecurityChange;
+use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::linked_item_record::Item;
-use thalweg_proto::v1::{AlterSecurityRequest, CreateAcls, KafkaError, LinkedItemRecord, QuotaRecord, SourceItems};
+use thalweg_proto::v1::{
+    AclRecord, AlterSecurityRequest, ConfigRecord, CreateAcls, KafkaError, LinkedItemRecord, QuotaRecord, SourceItems,
+};
 
+use super::groups::is_in_use;
 use super::{Change, Checked, Decided, checked, record};
 use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
@@ -13,7 +17,10 @@ use crate::registry::state::State;
 impl Change<'_> {
     /// A limit refuses the whole change, so that no Allow is stored without the Deny that came with it.
     pub(super) fn follow_items(&mut self, source: &SourceItems) -> Decided {
-        let (mut results, mut changes) = self.acl_changes(source)?;
+        let mut results = self.check_acls(&source.acls);
+        let passed = source.acls.iter().zip(&results).filter(|(_, result)| result.is_ok()).map(|(acl, _)| acl.clone());
+        let (decided, mut changes) = self.acl_changes(&Vec::from_iter(passed))?;
+        results.iter_mut().filter(|result| result.is_ok()).zip(decided).for_each(|(result, decided)| *result = decided);
         let quotas = &self.state.security.quotas;
         let mut wanted = Vec::new();
         for quota in &source.quotas {
@@ -33,8 +40,34 @@ impl Change<'_> {
         Ok(results)
     }
 
-    fn acl_changes(&self, source: &SourceItems) -> Result<(Vec<Checked>, Vec<Kind>), KafkaError> {
-        let acls = source.acls.iter().filter(|acl| !acl.removed).cloned().collect();
+    /// The broker has checked the values.
+    pub(super) fn follow_group_settings(&mut self, settings: &[ConfigRecord]) -> Vec<Checked> {
+        for setting in settings {
+            let setting = ConfigRecord { resource: Resource::Group.into(), ..setting.clone() };
+            let (item, removed) = (Item::GroupSetting(setting.clone()), setting.value.is_none());
+            let is_set =
+                self.state.config(Resource::Group, &setting.name).is_some_and(|set| set.contains_key(&setting.key));
+            let follows = !is_in_use(self.state, &setting.name);
+            if is_set && !self.owns(item.clone()) {
+                continue;
+            }
+            // A group that has moved keeps the value as its own.
+            if follows || removed {
+                self.push_item(item, removed);
+            }
+            if follows {
+                self.push(Kind::Config(setting));
+            }
+        }
+        Vec::new()
+    }
+
+    pub(super) fn push_item(&mut self, item: Item, removed: bool) {
+        self.push(Kind::LinkedItem(LinkedItemRecord { link_id: self.link.link_id.clone(), item: Some(item), removed }));
+    }
+
+    fn acl_changes(&self, changes: &[AclRecord]) -> Result<(Vec<Checked>, Vec<Kind>), KafkaError> {
+        let acls = changes.iter().filter(|acl| !acl.removed).cloned().collect();
         let request = AlterSecurityRequest { change: Some(SecurityChange::CreateAcls(CreateAcls { acls })) };
         let (mut created, records) = match self.state.security.decide(&request) {
             (Outcome::Refused(refused), _) => return Err(refused),
@@ -43,8 +76,8 @@ impl Change<'_> {
         };
         let mut result =
             |is_removal| if is_removal { Ok(()) } else { checked(created.next().and_then(|one| one.error)) };
-        let results = source.acls.iter().map(|acl| result(acl.removed)).collect();
-        let removals = source.acls.iter().filter(|acl| acl.removed && self.owns(Item::Acl((*acl).clone())));
+        let results = changes.iter().map(|acl| result(acl.removed)).collect();
+        let removals = changes.iter().filter(|acl| acl.removed && self.owns(Item::Acl((*acl).clone())));
         Ok((
             results,
             removals.cloned().map(Kind::Acl).chain(records.into_iter().filter_map(|record| record.kind)).collect(),
@@ -56,7 +89,7 @@ impl Change<'_> {
     }
 }
 
-/// An ACL or quota that is changed or deleted here is no longer the link's.
+/// An ACL, quota or group setting that is changed or deleted here is no longer the link's.
 pub(super) fn consequences(state: &State, records: &[Record]) -> Vec<Record> {
     let changed: Vec<_> = records.iter().filter_map(|record| item_of(record.kind.as_ref()?)).collect();
     let owned =
@@ -69,6 +102,9 @@ fn item_of(kind: &Kind) -> Option<LinkedItemRecord> {
     let (item, removed) = match kind {
         Kind::Acl(acl) => (Item::Acl(acl.clone()), acl.removed),
         Kind::Quota(quota) => (Item::Quota(quota.clone()), quota.value.is_none()),
+        Kind::Config(setting) if setting.resource() == Resource::Group => {
+            (Item::GroupSetting(setting.clone()), setting.value.is_none())
+        }
         _ => return None,
     };
     Some(LinkedItemRecord { item: Some(item), removed, ..Default::default() })

@@ -1,8 +1,11 @@
 //! Cluster links: their settings, and the topics, offsets, ACLs and quotas that they copy. See docs/MIGRATING.md.
 
+mod deletions;
 mod failback;
 mod groups;
 mod items;
+mod missing;
+mod moved;
 mod promotion;
 pub(super) mod table;
 mod topics;
@@ -13,6 +16,8 @@ use thalweg_proto::metadata::{Record, command};
 use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::{KafkaError, LinkChange, LinkRecord, LinkUpdate, LinkedItemRecord};
 
+pub(crate) use self::deletions::held_offsets;
+pub(super) use self::moved::check_deletion;
 use self::table::LinkId;
 use super::context::Context;
 use super::outcome::Outcome;
@@ -70,6 +75,21 @@ pub(super) fn check_growth(state: &State, name: &str) -> Checked {
     Err(error(ErrorCode::PolicyViolation, message))
 }
 
+pub(super) fn needs_complete_links(change: &LinkChange) -> bool {
+    match &change.kind {
+        Some(Kind::Create(link)) => link.copies_wide_acls,
+        Some(Kind::Update(update)) => update.after.as_ref().is_some_and(|link| link.copies_wide_acls),
+        kind => matches!(
+            kind,
+            Some(Kind::NoteMissing(_) | Kind::FollowGroupSettings(_) | Kind::DeleteOffsets(_) | Kind::ListHeld(_))
+        ),
+    }
+}
+
+fn has_complete_links(state: &State) -> bool {
+    state.feature_level(super::features::VERSION) >= thalweg_proto::LEVEL_OF_COMPLETE_LINKS
+}
+
 fn try_decide(
     state: &State,
     context: &Context,
@@ -91,7 +111,10 @@ fn try_decide(
     // What was read before a pause must not arrive after it.
     let supervisor = || sender().and_then(|_| check_running(link));
     let results = match kind {
-        Kind::Create(_) => Ok(Vec::new()),
+        Kind::Create(_) | Kind::ListHeld(_) => Ok(Vec::new()),
+        Kind::FollowItems(_) | Kind::FollowGroupSettings(_) | Kind::NoteMissing(_) if change.is_finished() => {
+            Ok(Vec::new())
+        }
         Kind::Update(update) => change.update(update),
         Kind::Remove(_) => change.remove(),
         Kind::Promote(promotion) => change.promote(promotion),
@@ -102,6 +125,9 @@ fn try_decide(
         Kind::FollowTopics(source) => supervisor().map(|()| change.follow_topics(request, &source.topics)),
         Kind::FollowOffsets(source) => supervisor().map(|()| change.follow_offsets(&source.groups)),
         Kind::FollowItems(source) => supervisor().and_then(|()| change.follow_items(source)),
+        Kind::FollowGroupSettings(source) => supervisor().map(|()| change.follow_group_settings(&source.settings)),
+        Kind::DeleteOffsets(source) => supervisor().map(|()| change.delete_offsets(&source.groups)),
+        Kind::NoteMissing(changes) => supervisor().map(|()| change.note_missing(changes)),
         Kind::StopCopying(topics) => supervisor().and_then(|()| change.stop_copying(&topics.names)),
         Kind::Report(reports) => sender().map(|sender| change.report(sender, &reports.reports)),
     };
@@ -126,6 +152,14 @@ fn create(state: &State, context: &Context, id: LinkId, link: &LinkRecord) -> Re
 impl Change<'_> {
     fn push(&mut self, kind: RecordKind) {
         self.records.push(record(kind));
+    }
+
+    /// Whether the link has had topics, and copies none any more. A poll that began earlier must then change nothing.
+    fn is_finished(&self) -> bool {
+        let (state, all) = (self.state, || self.state.links.topics_of(self.id));
+        has_complete_links(state)
+            && !all().any(|topic| topic.follows_source() && topics::unpromoted_id(state, topic).is_some())
+            && all().any(|topic| !topic.follows_source())
     }
 
     fn update(&mut self, update: &LinkUpdate) -> Decided {

@@ -43,6 +43,7 @@ impl<'a> Change<'a> {
     }
 
     pub(super) fn stop_copying(&mut self, names: &[String]) -> Decided {
+        self.check_nothing_missing(names)?;
         for (id, topic) in self.copied(names)? {
             if topic.state() != LinkedTopicState::Promoting {
                 return Err(invalid(format!("the promotion of '{}' was cancelled", topic.name)));

@@ -20,7 +20,7 @@ type Known<'a> = (usize, &'a SourceTopic, &'a LinkedTopicRecord);
 
 impl Change<'_> {
     pub(super) fn follow_topics(&mut self, request: &LinkChange, sources: &[SourceTopic]) -> Vec<Checked> {
-        let state = self.state;
+        let (state, is_finished) = (self.state, self.is_finished());
         let mut results = vec![Ok(()); sources.len()];
         let (mut new, mut known, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
         for (position, source) in sources.iter().enumerate() {
@@ -39,6 +39,7 @@ impl Change<'_> {
                     results[position] =
                         Err(error(ErrorCode::UnknownTopicOrPartition, "the link does not copy this topic"));
                 }
+                None if is_finished => results[position] = Err(invalid("all topics of the link are promoted")),
                 // The topic of a record may have been deleted, or dropped by a restore.
                 stale => {
                     self.records.extend(stale.into_iter().flat_map(|stale| removals(state, stale)));

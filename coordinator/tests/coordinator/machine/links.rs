@@ -299,7 +299,7 @@ fn a_share_group_is_copied_until_a_member_joins() {
     let member = Some(ShareMemberRecord { member_id: "m".into(), ..Default::default() });
     let update = ShareGroupUpdate { group_id: "queue".into(), member, member_count_max: 1, ..Default::default() };
     cluster.apply(Kind::Share(ShareCommand { action: Some(share_command::Action::Update(update)) }));
-    assert_eq!(cluster.copy_offset("queue", true, 5), IN_USE);
+    assert_eq!([4, 5].map(|offset| cluster.copy_offset("queue", true, offset)), [IN_USE, BEHIND]);
     let starts = cluster.state().all_records().filter_map(|record| match record.kind? {
         Record::SharePartition(partition) => Some(partition.state?.end_offset),
         _ => None,

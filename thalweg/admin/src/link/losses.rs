@@ -12,6 +12,8 @@ pub struct Losses {
     pub groups: Vec<BehindGroup>,
     /// Why the list of groups may be incomplete.
     pub groups_doubt: Option<String>,
+    /// What the link could not copy.
+    pub missing: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -68,6 +70,8 @@ impl Losses {
         {
             losses.groups.push(BehindGroup { group: group.group.clone(), behind_count: group.behind_count });
         }
+        let missing = status.missing(&|name| topics.iter().any(|topic| topic.stored.name == name));
+        losses.missing = missing.into_iter().map(super::warning_line).collect();
         losses.groups_doubt = match status.supervisor.poll_age_ms {
             None => Some("groups may have committed later offsets at the source, which has not answered".to_owned()),
             Some(ms) if ms > CURRENT_MS => Some(format!("offsets that groups committed in the last {}", span(ms))),
@@ -98,6 +102,7 @@ impl Losses {
             .map(LostRecords::line)
             .chain(transactions)
             .chain(groups)
+            .chain(self.missing.iter().cloned())
             .chain(self.groups_doubt.clone())
             .collect()
     }

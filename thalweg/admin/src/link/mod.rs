@@ -12,7 +12,7 @@ use thalweg_client::cause::Refusal;
 use thalweg_client::{Client, ClientError};
 use thalweg_common::text::printable;
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_wire::link::{LinkLogin, LinkOrder, LinkSummary};
+use thalweg_wire::link::{LinkLogin, LinkOrder, LinkSummary, LinkWarning};
 
 use crate::failure::{Failure, is_denial};
 
@@ -38,6 +38,10 @@ pub async fn distribute_login(client: &Client, link: &LinkSummary, login: Option
         link.name,
         errors.join("; ")
     )))
+}
+
+pub fn warning_line(warning: &LinkWarning) -> String {
+    printable(&format!("{}: {}", format!("{} {}", warning.kind, warning.subject).trim_end(), warning.text))
 }
 
 /// The standard texts of the error codes would hide the broker's reason.

@@ -2,13 +2,14 @@
 
 use thalweg_common::time::span;
 
-use super::status::LinkStatus;
+use super::status::{LinkStatus, TopicStatus};
+use super::warning_line;
 use crate::commands::Commands;
 use crate::health::Fault;
 
 pub struct Problem {
     pub fault: Fault,
-    /// Records are not copied, or were left behind. The cluster is not healthy then.
+    /// Something is not copied, or records were left behind. The cluster is not healthy then.
     pub is_serious: bool,
 }
 
@@ -52,14 +53,13 @@ pub fn problems(status: &LinkStatus, commands: &Commands) -> Vec<Problem> {
             add(false, format!("has been behind its source for {}", span(ms)), remedy);
         }
     }
-    // `_schemas` is also named if the patterns leave it out on purpose.
-    let is_copied = |name: &String| status.topics.binary_search_by(|topic| topic.stored.name.cmp(name)).is_ok();
-    let mut left_out = status.supervisor.warnings.iter().filter(|warning| {
-        warning.kind == "topic" && !["", "_schemas"].contains(&warning.subject.as_str()) && !is_copied(&warning.subject)
-    });
-    if let Some(first) = left_out.next().filter(|_| is_running) {
-        let problem = format!("does not copy {} matching topic(s), such as {}", left_out.count() + 1, first.subject);
-        add(false, problem, format!("{} gives the causes", line("status", "")));
+    let open = status.missing(&|name| status.topic(name).is_none_or(TopicStatus::is_copied));
+    if let Some(first) = open.first().filter(|_| !status.is_finished()) {
+        let remedy = format!("{} lists them; remove the causes, or a promotion needs --force", line("status", ""));
+        add(true, format!("lacks {} item(s), such as {}", open.len(), warning_line(first)), remedy);
+    } else if let all @ [first, ..] = &status.missing(&|_| true)[..] {
+        let problem = format!("was promoted without {} item(s), such as {}", all.len(), warning_line(first));
+        add(false, problem, format!("{} ends this report", line("delete", "")));
     }
     let mut failed = status.topics.iter().filter_map(|topic| Some((&topic.stored.name, topic.failure()?)));
     if let Some((topic, failure)) = failed.next() {

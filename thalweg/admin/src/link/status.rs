@@ -9,8 +9,8 @@ use thalweg_client::admin::Admin;
 use thalweg_client::{Client, Metadata};
 use thalweg_model::NodeId;
 use thalweg_wire::link::{
-    FailedPartition, LinkReport, LinkSettings, LinkSummary, LinkedPartitionStatus, LinkedState, LinkedTopic,
-    SupervisorStatus,
+    FailedPartition, LinkReport, LinkSettings, LinkSummary, LinkWarning, LinkedPartitionStatus, LinkedState,
+    LinkedTopic, SupervisorStatus,
 };
 use tokio::time::timeout;
 
@@ -23,7 +23,7 @@ use crate::failure::Failure;
 pub struct LinkStatus {
     pub link: LinkSummary,
     pub topics: Vec<TopicStatus>,
-    /// Empty until a supervisor has polled the source.
+    /// Empty until a supervisor has polled the source, except for the stored items in `missing`.
     pub supervisor: SupervisorStatus,
     pub login_errors: Vec<String>,
 }
@@ -92,16 +92,32 @@ impl LinkStatus {
                 topic.partitions.entry(partition.partition).or_insert_with(|| partition.clone());
             }
         }
+        let mut supervisor = reports().find_map(|report| report.supervisor.clone()).unwrap_or_default();
+        supervisor.missing.extend(newest.missing.iter().cloned());
+        supervisor.missing.sort();
+        supervisor.missing.dedup();
         LinkStatus {
             link: newest.link.clone(),
             topics: topics.into_values().collect(),
-            supervisor: reports().find_map(|report| report.supervisor.clone()).unwrap_or_default(),
+            supervisor,
             login_errors: reports().filter_map(|report| report.login_error.clone()).collect(),
         }
     }
 
     pub fn copied(&self) -> impl Iterator<Item = &TopicStatus> {
         self.topics.iter().filter(|topic| topic.is_copied())
+    }
+
+    /// What is missing for all topics or for a chosen one, each once.
+    pub fn missing(&self, is_chosen: &dyn Fn(&str) -> bool) -> Vec<&LinkWarning> {
+        let chosen = self.supervisor.missing.iter().filter(|one| one.topic.is_empty() || is_chosen(&one.topic));
+        let mut missing: Vec<_> = chosen.map(|one| &one.warning).collect();
+        missing.dedup();
+        missing
+    }
+
+    pub fn topic(&self, name: &str) -> Option<&TopicStatus> {
+        self.topics.get(self.topics.binary_search_by(|topic| topic.stored.name.as_str().cmp(name)).ok()?)
     }
 
     pub fn is_finished(&self) -> bool {

@@ -34,7 +34,9 @@ fn a_problem_is_serious_if_records_are_not_copied_or_were_left_behind_unasked() 
     for (topic, supervisor, lag_ms, expected) in [
         (&copying, &json!({}), 0, None),
         (&copying, &json!({}), 60_000, Some(false)),
-        (&copying, &json!({"warnings": [{"kind": "topic", "subject": "taken"}]}), 0, Some(false)),
+        (&copying, &json!({"missing": [{"kind": "topic", "topic": "taken"}]}), 0, Some(true)),
+        (&copying, &json!({"missing": [{"kind": "schema"}]}), 0, Some(true)),
+        (&promoted, &json!({"missing": [{"kind": "offsets", "topic": "t"}]}), 0, Some(false)),
         (&copying, &json!({"warnings": [{"kind": "topic", "subject": "t"}]}), 0, None),
         (&copying, &silent, 0, Some(true)),
         (&promoted, &silent, 0, Some(false)),

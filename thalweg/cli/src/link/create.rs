@@ -13,7 +13,7 @@ use thalweg_client::Client;
 use thalweg_wire::link::{CreatedLink, LinkOrder, LinkPlan, LinkSettings, LinkWarning};
 
 use super::settings::{Settings, local_config};
-use super::status::print_warnings;
+use super::status::{print_findings, print_section};
 use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_line, print_report};
 
@@ -46,7 +46,7 @@ impl Create {
         plan.warnings.extend(taken.map(|group| LinkWarning {
             kind: "offsets".to_owned(),
             subject: group.group_id,
-            text: "they are not copied if the group of this name here has been used; delete it to copy them".to_owned(),
+            text: "they are not copied if the group of this name here has been used; neither are its settings and ACLs".to_owned(),
         }));
         if !self.dry_run {
             distribute_login(&client, &link, login).await?;
@@ -119,7 +119,9 @@ fn print_plan(plan: &LinkPlan) -> Result<(), Failure> {
     if !plan.schemas.is_empty() {
         print_line(&format!("Schemas: {}.", plan.schemas))?;
     }
-    print_warnings(&plan.warnings)
+    print_section("Group settings", &plan.group_settings)?;
+    print_section("ACLs", &plan.acls)?;
+    print_findings(&plan.missing, &plan.warnings)
 }
 
 const TOPICS_WAIT: Duration = Duration::from_secs(15);

@@ -9,14 +9,13 @@ use serde_json::json;
 use thalweg_admin::Notes;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::link::losses::Losses;
-use thalweg_admin::link::order;
 use thalweg_admin::link::status::{LinkStatus, TopicStatus};
+use thalweg_admin::link::{order, warning_line};
 use thalweg_client::Client;
 use thalweg_common::text::printable;
-use thalweg_wire::link::{LinkOrder, LinkWarning, LinkedState};
+use thalweg_wire::link::{LinkOrder, LinkedState};
 
 use super::patterns::TopicChoice;
-use super::status::warning_line;
 use crate::shared::confirm::Confirm;
 use crate::shared::connection::Connection;
 use crate::shared::output::{Output, note, print_line, print_value, with_notes};
@@ -68,8 +67,6 @@ impl Promote {
                 .map(|IgnoredAny| ());
         }
         let copied: Vec<&TopicStatus> = chosen.into_iter().filter(|topic| topic.is_copied()).collect();
-        let mut missing_offsets = missing_offsets(&status);
-        missing_offsets.iter().for_each(|warning| note(&warning_line(warning)));
         let mut losses = (self.force && !copied.is_empty()).then(|| Losses::of(&status, &copied));
         if let Some(losses) = &losses {
             note(&describe(losses, &format!("Promoting {} topic(s) now loses", copied.len())));
@@ -80,6 +77,9 @@ impl Promote {
             self.confirm.ask()?;
         } else if let Some(failed) = copied.iter().find(|topic| topic.has_failed()) {
             return Err(promotion.failure_of(failed));
+        } else if !copied.is_empty() {
+            promotion.check_all_linked(&status)?;
+            promotion.missing(&status).iter().take(SHOWN_MAX).for_each(|line| note(&format!("missing so far: {line}")));
         }
         let mut stop = Stop::listen()?;
         let ordered = names(copied);
@@ -89,13 +89,13 @@ impl Promote {
             return Ok(());
         }
         status = tokio::select! {
-            status = promotion.watch(&ordered, self.force, &mut missing_offsets) => status?,
+            status = promotion.watch(&ordered, self.force) => status?,
             () = stop.asked() => return Err(Failure::interrupted(format!(
                 "the promotion goes on in the cluster; to end it, run `thalweg link promote {name} --cancel`"
             ))),
         };
         losses.iter_mut().for_each(|losses| losses.settle(&status));
-        promotion.report(&status, losses.as_ref(), &missing_offsets, self.output)
+        promotion.report(&status, losses.as_ref(), self.output)
     }
 }
 
@@ -111,12 +111,7 @@ impl Promotion<'_> {
     }
 
     /// Without `force`, also promotes chosen topics that the link finds meanwhile. `ordered` is sorted.
-    async fn watch(
-        &self,
-        ordered: &[String],
-        force: bool,
-        offsets: &mut Vec<LinkWarning>,
-    ) -> Result<LinkStatus, Failure> {
+    async fn watch(&self, ordered: &[String], force: bool) -> Result<LinkStatus, Failure> {
         let (mut begun, mut told, mut heard_at) = (BTreeSet::new(), None::<(Instant, Vec<String>)>, Instant::now());
         loop {
             let asked_at = Instant::now();
@@ -133,12 +128,6 @@ impl Promotion<'_> {
             };
             heard_at = Instant::now();
             let mut waiting = self.chosen(&status);
-            // A new supervisor knows nothing of the offsets of topics that are no longer copied.
-            let is_current = status.supervisor.poll_age_ms.is_some() && waiting.iter().any(|topic| topic.is_copied());
-            let missing = missing_offsets(&status);
-            if is_current || !missing.is_empty() {
-                *offsets = missing;
-            }
             let is_unconfirmed =
                 |topic: &TopicStatus| force && topic.is_copied() && ordered.binary_search(&topic.stored.name).is_err();
             waiting.retain(|topic| !topic.is_promoted() && !is_unconfirmed(topic));
@@ -153,7 +142,7 @@ impl Promotion<'_> {
             }
             let new = names(waiting.iter().copied().filter(|topic| topic.stored.state == LinkedState::Copying));
             if let Some(cancelled) = new.iter().find(|name| begun.contains(*name)) {
-                return Err(Failure::failed(format!("the promotion of {cancelled} was cancelled")));
+                return Err(self.cancellation(&status, cancelled));
             }
             begun.extend(names(
                 self.chosen(&status).into_iter().filter(|topic| topic.stored.state != LinkedState::Copying),
@@ -170,6 +159,34 @@ impl Promotion<'_> {
         }
     }
 
+    fn missing(&self, status: &LinkStatus) -> Vec<String> {
+        status.missing(self.is_chosen).into_iter().map(warning_line).collect()
+    }
+
+    /// The cluster does not know which of the topics that it could not create are chosen.
+    fn check_all_linked(&self, status: &LinkStatus) -> Result<(), Failure> {
+        let is_left_out = |name: &str| !name.is_empty() && (self.is_chosen)(name) && status.topic(name).is_none();
+        let Some(first) = status.supervisor.missing.iter().find(|one| is_left_out(&one.topic)) else { return Ok(()) };
+        Err(Failure::failed(format!(
+            "{}. To promote without it, choose the others with --topics",
+            warning_line(&first.warning)
+        )))
+    }
+
+    fn cancellation(&self, status: &LinkStatus, topic: &str) -> Failure {
+        let (link, missing) = (self.name, self.missing(status));
+        if missing.is_empty() {
+            return Failure::failed(format!(
+                "the promotion of {topic} was cancelled; see `thalweg link status {link}`"
+            ));
+        }
+        Failure::failed(format!(
+            "the promotion was cancelled, and the link goes on copying. These are missing:\n  {}\nRemove the causes and promote \
+             again, or accept them with --force",
+            missing.join("\n  ")
+        ))
+    }
+
     fn failure_of(&self, topic: &TopicStatus) -> Failure {
         let (link, name, cause) = (self.name, &topic.stored.name, printable(&topic.failure().unwrap_or_default()));
         let others = match topic.is_promoting() {
@@ -183,15 +200,8 @@ impl Promotion<'_> {
         ))
     }
 
-    /// Says that nothing is missing only if no chosen topic was forced, was left out, or has later records at the source, and no
-    /// group lacks its `offsets`.
-    fn report(
-        &self,
-        status: &LinkStatus,
-        losses: Option<&Losses>,
-        offsets: &[LinkWarning],
-        output: Output,
-    ) -> Result<(), Failure> {
+    /// Says that nothing is missing only if no chosen topic was forced, was left out, or has later records at the source.
+    fn report(&self, status: &LinkStatus, losses: Option<&Losses>, output: Output) -> Result<(), Failure> {
         let mut promoted = self.chosen(status);
         promoted.retain(|topic| topic.is_promoted());
         let supervisor = &status.supervisor;
@@ -205,10 +215,18 @@ impl Promotion<'_> {
         });
         let forced = promoted.iter().filter(|topic| topic.stored.is_forced && losses.is_none());
         let forced = forced.map(|topic| format!("{} was promoted by force", topic.stored.name));
-        let mut remarks: Vec<String> =
-            of_promoted.into_iter().chain(offsets).map(warning_line).chain(late).chain(forced).collect();
+        let mut remarks: Vec<String> = of_promoted.into_iter().map(warning_line).chain(late).chain(forced).collect();
+        let missing = status.missing(&|name| promoted.iter().any(|topic| topic.stored.name == name));
+        remarks.extend(
+            missing.into_iter().map(warning_line).filter(|line| losses.is_none_or(|lost| !lost.missing.contains(line))),
+        );
         let are_whole = remarks.is_empty();
         remarks.extend(left_out.into_iter().map(warning_line));
+        let unlinked =
+            status.supervisor.missing.iter().filter(|one| !one.topic.is_empty() && status.topic(&one.topic).is_none());
+        remarks.extend(unlinked.filter(|one| (self.is_chosen)(&one.topic)).map(|one| warning_line(&one.warning)));
+        remarks.sort();
+        remarks.dedup();
         let is_complete = losses.is_none() && remarks.is_empty();
         if output.format.is_data() {
             let topics = promoted
@@ -230,10 +248,6 @@ impl Promotion<'_> {
         }
         Ok(())
     }
-}
-
-fn missing_offsets(status: &LinkStatus) -> Vec<LinkWarning> {
-    status.supervisor.warnings.iter().filter(|warning| warning.kind == "offsets").cloned().collect()
 }
 
 fn waits(status: &LinkStatus, waiting: &[&TopicStatus]) -> Vec<String> {

@@ -25,9 +25,12 @@ pub struct Settings {
     /// Copy the offsets of these groups; '' for none [a new link: all]
     #[arg(long, value_name = "PATTERNS", num_args = 1..)]
     groups: Option<Vec<String>>,
-    /// Copy ACLs [a new link: true]
+    /// Copy the ACLs on what the link copies [a new link: true]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     acls: Option<bool>,
+    /// Also copy prefixed, wildcard and cluster ACLs as they are, so that they apply to all local names [a new link: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    wide_acls: Option<bool>,
     /// Copy quotas [a new link: true]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     quotas: Option<bool>,
@@ -59,6 +62,7 @@ impl Settings {
             excluded_topics: self.exclude_topics.as_deref().map(split),
             groups: self.groups.as_deref().map(split),
             copies_acls: self.acls,
+            copies_wide_acls: self.wide_acls,
             copies_quotas: self.quotas,
             follows_trims: self.follow_trims,
             is_paused: None,
@@ -84,6 +88,7 @@ impl Settings {
             excluded_topics: changes.excluded_topics.unwrap_or_default(),
             groups: changes.groups.unwrap_or_else(|| vec![".*".to_owned()]),
             copies_acls: changes.copies_acls.unwrap_or(true),
+            copies_wide_acls: changes.copies_wide_acls.unwrap_or(false),
             skips_schemas: changes.skips_schemas.unwrap_or(false),
             schema_registry_url: changes.schema_registry_url.unwrap_or_default(),
             copies_quotas: changes.copies_quotas.unwrap_or(true),

@@ -1,13 +1,16 @@
 //! `thalweg link status`.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::link::problems::problems;
 use thalweg_admin::link::status::{Lag, LinkStatus};
+use thalweg_admin::link::warning_line;
 use thalweg_common::format::list;
 use thalweg_common::text::printable;
 use thalweg_common::time::span;
-use thalweg_wire::link::{LinkWarning, SupervisorStatus};
+use thalweg_wire::link::{LinkWarning, Missing, SupervisorStatus};
 
 use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, print_line, print_report, with_notes};
@@ -34,7 +37,7 @@ impl Status {
             print_partitions(&status)?;
         }
         print_groups(&status.supervisor)?;
-        print_warnings(&status.supervisor.warnings)?;
+        print_findings(&status.supervisor.missing, &status.supervisor.warnings)?;
         for problem in problems(&status, &commands) {
             let label = if problem.is_serious { "Problem" } else { "Warning" };
             print_line(&format!("\n{label}: {}\n  {}", printable(&problem.fault.problem), problem.fault.remedy))?;
@@ -43,16 +46,22 @@ impl Status {
     }
 }
 
-pub fn print_warnings(warnings: &[LinkWarning]) -> Result<(), Failure> {
-    if warnings.is_empty() {
-        return Ok(());
-    }
-    print_line("\nDoes not carry over:")?;
-    warnings.iter().try_for_each(|warning| print_line(&format!("  {}", warning_line(warning))))
+pub fn print_findings(missing: &[Missing], warnings: &[LinkWarning]) -> Result<(), Failure> {
+    let missing: BTreeSet<&LinkWarning> = missing.iter().map(|one| &one.warning).collect();
+    print_warnings(&Vec::from_iter(warnings.iter().filter(|one| !missing.contains(one)).cloned()))?;
+    print_section("Missing, so a promotion needs --force", &Vec::from_iter(missing.into_iter().map(warning_line)))
 }
 
-pub fn warning_line(warning: &LinkWarning) -> String {
-    printable(&format!("{}: {}", format!("{} {}", warning.kind, warning.subject).trim_end(), warning.text))
+pub fn print_warnings(warnings: &[LinkWarning]) -> Result<(), Failure> {
+    print_section("Does not carry over", &Vec::from_iter(warnings.iter().map(warning_line)))
+}
+
+pub fn print_section(heading: &str, lines: &[String]) -> Result<(), Failure> {
+    if lines.is_empty() {
+        return Ok(());
+    }
+    print_line(&format!("\n{heading}:"))?;
+    lines.iter().try_for_each(|line| print_line(&format!("  {}", printable(line))))
 }
 
 /// In records and in time.
@@ -72,9 +81,12 @@ fn print_summary(status: &LinkStatus) -> Result<(), Failure> {
         row("except", list(&settings.excluded_topics));
     }
     row("groups", format!("{} ({} at the source)", list(&settings.groups), status.supervisor.group_count));
-    let others =
-        [(settings.copies_acls, "ACLs"), (settings.copies_quotas, "quotas"), (settings.follows_trims, "trims")];
+    let acls = if settings.copies_wide_acls { "wide ACLs" } else { "ACLs" };
+    let others = [(settings.copies_acls, acls), (settings.copies_quotas, "quotas"), (settings.follows_trims, "trims")];
     row("also follows", list(others.into_iter().filter(|(is_on, _)| *is_on).map(|(_, name)| name)));
+    if !status.supervisor.schemas.is_empty() {
+        row("schemas", status.supervisor.schemas.clone());
+    }
     row("lag", status.lag().map_or("unknown".to_owned(), |lag| format!("{} record(s), {}", lag.count, span(lag.ms))));
     for (name, count, meaning) in deleted_counts(status).into_iter().filter(|(_, count, _)| *count > 0) {
         row(name, format!("{count} offset(s) {meaning}"));

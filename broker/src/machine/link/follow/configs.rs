@@ -9,14 +9,17 @@ use thalweg_model::{TopicConfig, topic_config};
 pub(crate) struct SourceValue {
     pub key: String,
     pub value: String,
-    pub is_set_on_topic: bool,
+    /// It is set on the topic or group, and is no default.
+    pub is_own: bool,
 }
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Translation {
     pub overrides: BTreeMap<String, String>,
-    /// One sentence for each value that does not carry over.
+    /// One sentence for each value that should follow and cannot.
     pub losses: Vec<String>,
+    /// Likewise for those that belong to each cluster, or that have no effect here.
+    pub notes: Vec<String>,
 }
 
 /// `defaults` are the topic defaults that this cluster sets. A default of the source becomes an override only if it differs here.
@@ -25,43 +28,49 @@ pub(super) fn translate(values: &[SourceValue], defaults: &BTreeMap<String, Stri
         |key: &str| defaults.get(key).map(String::as_str).or(topic_config::key(key).map(|key| key.default));
     let has_new_timestamp_keys = values.iter().any(|value| value.key == TIMESTAMP_LIMITS[0]);
     let mut translation = Translation::default();
-    for SourceValue { key, value, is_set_on_topic } in values {
-        let mut lose = |reason: &str| translation.losses.push(format!("{key:.200}={value:.200} {reason}"));
+    for SourceValue { key, value, is_own } in values {
+        let mut note = |reason: &str| translation.notes.push(format!("{key:.200}={value:.200} {reason}"));
         let keys: &[&str] = match key.as_str() {
             "min.insync.replicas" => {
                 let here = default_of(key).unwrap_or_default();
                 if value.parse::<i32>().ok() > here.parse().ok() {
-                    lose(&format!("is not copied, and this cluster has {here}; set it here if you need it"));
+                    note(&format!("is not copied, and this cluster has {here}; set it here if you need it"));
                 }
                 &[]
             }
             "remote.storage.enable" if value == "true" && default_of(key) != Some("true") => {
-                lose("is not copied: all records go to local disks unless you enable tiering here");
+                note("is not copied: all records go to local disks unless you enable tiering here");
                 &[]
             }
             "message.format.version" if ["0.8", "0.9", "0.10"].iter().any(|old| value.starts_with(old)) => {
-                lose("stores records in a format from before Kafka 0.11, which a link does not copy");
+                note("stores records in a format from before Kafka 0.11, which a link does not copy");
                 &[]
             }
             // Kafka 3.6 split this key in two.
             "message.timestamp.difference.max.ms" if !has_new_timestamp_keys => &TIMESTAMP_LIMITS,
             "message.format.version" | "message.timestamp.difference.max.ms" | "message.downconversion.enable" => &[],
             // Kafka's default is never to flush.
-            "flush.ms" | "flush.messages" if !is_set_on_topic => &[],
+            "flush.ms" | "flush.messages" if !is_own => &[],
             name if stays_local(name) || topic_config::key(name).is_none() => {
-                if *is_set_on_topic && default_of(name) != Some(value) {
-                    lose(if stays_local(name) { "is not copied: each cluster has its own" } else { "is unknown here" });
+                if *is_own && default_of(name) != Some(value) {
+                    if stays_local(name) {
+                        note("is not copied: each cluster has its own");
+                    } else {
+                        translation
+                            .losses
+                            .push(format!("{key:.200}={value:.200} is unknown here; unset it at the source"));
+                    }
                 }
                 &[]
             }
             name => &[name],
         };
-        for key in keys.iter().filter(|key| *is_set_on_topic || default_of(key) != Some(value)) {
+        for key in keys.iter().filter(|key| *is_own || default_of(key) != Some(value)) {
             let alone = BTreeMap::from([((*key).to_owned(), value.clone())]);
             match TopicConfig::from_overrides(&alone) {
                 Ok(_) => {
                     let reason = topic_config::why_ignored(key, value);
-                    translation.losses.extend(reason.map(|reason| format!("{key}={value} has no effect: {reason}")));
+                    translation.notes.extend(reason.map(|reason| format!("{key}={value} has no effect: {reason}")));
                     translation.overrides.extend(alone);
                 }
                 Err(error) if RETENTION_KEYS.contains(key) => {

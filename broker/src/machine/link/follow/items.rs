@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::MonoTime;
-use thalweg_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use thalweg_model::acl::{Acl, Permission, ResourceType, WILDCARD};
 use thalweg_model::quota::{EntityName, QuotaEntity, QuotaKey};
 use thalweg_proto::v1;
 use thalweg_proto::v1::linked_item_record::Item;
@@ -12,7 +12,8 @@ use thalweg_wire::messages::alter_client_quotas::EntityData;
 use thalweg_wire::messages::describe_acls::DescribeAclsResource;
 use thalweg_wire::messages::describe_client_quotas::EntryData;
 
-use super::{Attempt, Local, Selection, warning};
+pub(crate) use super::acls::Reach;
+use super::{Attempt, Local, warning};
 
 type Quotas = BTreeMap<(QuotaEntity, QuotaKey), f64>;
 
@@ -25,8 +26,8 @@ pub(crate) struct Wanted {
 }
 
 impl Wanted {
-    pub fn take_acls(&mut self, local: &Local, selection: &Selection, resources: Vec<DescribeAclsResource>) {
-        let mut acls = BTreeSet::new();
+    pub fn take_acls(&mut self, reach: &Reach<'_>, resources: Vec<DescribeAclsResource>) {
+        let mut acls = Vec::new();
         for resource in &resources {
             for entry in &resource.acls {
                 let record = v1::AclRecord {
@@ -42,17 +43,11 @@ impl Wanted {
                 let mut warn = |text: String| self.warnings.push(warning("acl", &entry.principal, text));
                 match record.to_acl() {
                     None => warn(format!("an ACL on {:.200} is of a kind that Thalweg does not have", record.name)),
-                    Some(acl) if !concerns_link(local, selection, &acl) => {}
-                    Some(acl) => match why_not_copied(&acl) {
-                        Some(reason) => warn(format!("'{acl}' is not copied: {reason}")),
-                        None => {
-                            acls.insert(acl);
-                        }
-                    },
+                    Some(acl) => acls.push(acl),
                 }
             }
         }
-        self.acls = Some(acls);
+        self.acls = Some(reach.select(acls, &mut self.warnings));
     }
 
     pub fn take_quotas(&mut self, entries: &[EntryData]) {
@@ -98,29 +93,6 @@ impl Wanted {
     }
 }
 
-/// An ACL for one topic or group is left out unless the link copies that. It would apply to an unrelated local one.
-fn concerns_link(local: &Local, selection: &Selection, acl: &Acl) -> bool {
-    let name = acl.name.as_str();
-    if acl.pattern != PatternType::Literal || name == WILDCARD {
-        true
-    } else if acl.resource_type == ResourceType::Topic {
-        local.topics.contains_key(name) || (selection.has_topic(name) && local.image.topic(name).is_none())
-    } else {
-        acl.resource_type != ResourceType::Group || selection.has_group(name)
-    }
-}
-
-fn why_not_copied(acl: &Acl) -> Option<String> {
-    let is_for_everyone = acl.principal == "User:*" && acl.host == WILDCARD;
-    match (acl.permission, acl.operation, acl.resource_type) {
-        (Permission::Deny, Operation::Write, ResourceType::Topic) if is_for_everyone => {
-            Some("it closes the source for the cut-over, and would stop the producers here too".to_owned())
-        }
-        (Permission::Allow, Operation::ClusterAction, _) => Some("it is meant for the source's brokers".to_owned()),
-        _ => acl.check().err(),
-    }
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct Items {
     attempt: Option<Attempt<v1::SourceItems>>,
@@ -147,6 +119,7 @@ impl Items {
                 Item::Acl(record) => owned_acls.extend(record.to_acl()),
                 Item::Quota(record) => owned_quotas
                     .extend(QuotaKey::from_name(&record.key).map(|key| (record.entity(), key)).zip(record.value)),
+                Item::GroupSetting(_) | Item::Missing(_) => {}
             }
         }
         self.warnings = wanted.warnings;

@@ -7,8 +7,9 @@ use std::time::Duration;
 use prost::Message;
 use thalweg_model::MonoTime;
 use thalweg_proto::v1;
-use thalweg_wire::link::{LinkWarning, LinkedGroupStatus};
+use thalweg_wire::link::LinkedGroupStatus;
 
+use super::findings::Findings;
 use super::{Ends, Local, RETRY_PAUSE, batches, warning};
 
 /// A group as one poll saw it.
@@ -16,6 +17,8 @@ use super::{Ends, Local, RETRY_PAUSE, batches, warning};
 pub(crate) struct SourceGroup {
     pub id: String,
     pub is_share: bool,
+    /// In lower case; empty if the source does not tell.
+    pub group_type: String,
     /// Also if the source does not tell.
     pub has_members: bool,
     pub offsets: Result<Vec<SourceOffset>, Unread>,
@@ -35,7 +38,7 @@ pub(crate) struct SourceOffset {
 pub(crate) enum Unread {
     /// A later poll may get it, so a promotion waits.
     Failed(String),
-    /// The source refuses it. That is a warning, and the rest goes on.
+    /// The source refuses it. It is missing then, and the rest goes on.
     Denied(String),
 }
 
@@ -63,13 +66,13 @@ pub(crate) struct Offsets {
     groups: BTreeMap<String, Group>,
     /// Why the last list of groups may be incomplete.
     listing: Option<Unread>,
-    /// The offsets that were missing when the last topic stopped copying.
-    left_behind: Vec<LinkWarning>,
+    has_polled: bool,
 }
 
 #[derive(Debug, Default)]
 struct Group {
     is_share: bool,
+    group_type: String,
     has_members: bool,
     is_local: bool,
     listed_at: Option<MonoTime>,
@@ -80,6 +83,7 @@ struct Group {
     /// Only the topics that the link copies.
     topics: BTreeMap<String, BTreeMap<i32, Entry>>,
     outside_topics: BTreeSet<String>,
+    has_promoted_topics: bool,
 }
 
 #[derive(Debug)]
@@ -121,11 +125,12 @@ impl Offsets {
         listing: Option<Unread>,
         scope_of: impl Fn(&str) -> Scope,
     ) {
-        self.left_behind.clear();
+        self.has_polled = true;
         self.groups.values_mut().for_each(|group| group.is_listed = false);
         for source in groups {
             let group = self.groups.entry(source.id).or_default();
             (group.is_share, group.has_members) = (source.is_share, source.has_members);
+            group.group_type = source.group_type;
             (group.is_listed, group.listed_at) = (true, Some(now));
             group.unread = source.offsets.map(|offsets| group.take_offsets(now, offsets, &scope_of)).err();
         }
@@ -133,12 +138,6 @@ impl Offsets {
         let is_recent = |group: &Group| group.listed_at.is_some_and(|listed_at| now.since(listed_at) < SETTLING);
         self.groups.retain(|_, group| matches!(listing, Some(Unread::Failed(_))) || is_recent(group));
         self.listing = listing;
-    }
-
-    /// For a link that copies no topic. The warnings of missing offsets stay, because a promotion reports them afterwards.
-    pub fn finish(&mut self) {
-        let left_behind = self.warnings().into_iter().filter(|warning| warning.kind == "offsets").collect();
-        *self = Offsets { left_behind, ..Offsets::default() };
     }
 
     /// Makes the next [`Offsets::changes`] include every offset. An earlier supervisor may have written late.
@@ -183,7 +182,9 @@ impl Offsets {
 
     pub fn answered(&mut self, now: MonoTime, local: &Local, change: v1::SourceGroup, outcome: Outcome) {
         let Some(group) = self.groups.get_mut(&change.group_id) else { return };
-        (group.refusal, group.is_local) = (None, matches!(outcome, Outcome::Local | Outcome::LocalAndBehind(_)));
+        group.is_local = matches!(outcome, Outcome::Local | Outcome::LocalAndBehind(_));
+        // A recent refusal is that of another part of the group.
+        group.refusal.take_if(|(_, at)| now.since(*at) >= RETRY_PAUSE);
         match outcome {
             Outcome::Refused(refusal) | Outcome::LocalAndBehind(refusal) => group.refusal = Some((refusal, now)),
             Outcome::Written | Outcome::Local => {
@@ -231,6 +232,32 @@ impl Offsets {
         self.linked_groups().map(|(id, _)| id.as_str())
     }
 
+    /// False only if the source has shown that the group has no offsets in the link's topics, also in promoted ones.
+    pub fn may_be_linked(&self, id: &str) -> bool {
+        match self.groups.get(id) {
+            Some(group) => group.unread.is_some() || group.has_promoted_topics || !group.topics.is_empty(),
+            None => !self.has_polled || self.listing.is_some(),
+        }
+    }
+
+    /// Whether the source has shown that the group has no offsets at all.
+    pub fn is_unused(&self, id: &str) -> bool {
+        !self.may_be_linked(id) && self.groups.get(id).is_none_or(|group| group.outside_topics.is_empty())
+    }
+
+    pub fn is_local(&self, id: &str) -> bool {
+        self.groups.get(id).is_some_and(|group| group.is_local)
+    }
+
+    pub fn type_of(&self, id: &str) -> &str {
+        self.groups.get(id).map_or("", |group| &group.group_type)
+    }
+
+    /// The copied topics in which the group has offsets.
+    pub fn topics_of(&self, id: &str) -> impl Iterator<Item = &str> {
+        self.groups.get(id).into_iter().flat_map(|group| group.topics.keys().map(String::as_str))
+    }
+
     fn linked_groups(&self) -> impl Iterator<Item = (&String, &Group)> {
         self.groups.iter().filter(|(_, group)| !group.topics.is_empty())
     }
@@ -253,28 +280,16 @@ impl Offsets {
         })
     }
 
-    pub fn warnings(&self) -> Vec<LinkWarning> {
-        let mut warnings = self.left_behind.clone();
-        if let Some(Unread::Denied(cause) | Unread::Failed(cause)) = &self.listing {
-            warnings.push(warning("offsets", "", format!("the source does not list all groups: {cause}")));
-        }
+    pub fn findings(&self, local: &Local) -> Findings {
+        let mut findings = Findings::default();
+        report_unread(&mut findings, "", self.listing.as_ref());
         for (id, group) in &self.groups {
-            let loss = match (&group.unread, &group.refusal) {
-                (_, Some((difference, _))) if group.is_local => Some(format!(
-                    "the group is in use here, so they are not copied, but {difference}. To take the source's offsets, stop \
-                     the group here and run `thalweg group delete`, but only before the promotion"
-                )),
-                (_, Some((refusal, _))) => Some(format!("this cluster refuses them: {refusal}")),
-                (Some(Unread::Denied(cause)), None) if !group.is_local => {
-                    Some(format!("they are not copied; allow Describe on the group at the source ({cause})"))
-                }
-                (_, None) => None,
-            };
-            warnings.extend(loss.map(|text| warning("offsets", id, text)));
+            report_unread(&mut findings, id, group.unread.as_ref().filter(|_| group.is_listed));
+            group.report_differences(id, local, &mut findings);
             if group.is_local || group.topics.is_empty() {
                 continue;
             }
-            let mut warn = |text: String| warnings.push(warning("group", id, text));
+            let mut warn = |text: String| findings.warnings.push(warning("group", id, text));
             if let Some(first) = group.outside_topics.first() {
                 let more = group.outside_topics.len() - 1;
                 let more = if more == 0 { String::new() } else { format!(" and {more} more topics") };
@@ -284,14 +299,57 @@ impl Offsets {
                 warn("only its start offsets are copied, so it gets later acknowledged records again".to_owned());
             }
         }
-        warnings
+        findings
+    }
+}
+
+/// An empty `id` stands for the list of groups. The topics of an unread group are unknown, so it concerns all.
+fn report_unread(findings: &mut Findings, id: &str, unread: Option<&Unread>) {
+    match unread {
+        Some(Unread::Denied(cause)) => {
+            let text = format!(
+                "they are not copied; allow Describe on the group at the source, or leave it out of --groups ({cause})"
+            );
+            findings.miss("", warning("offsets", id, text));
+        }
+        Some(Unread::Failed(cause)) => {
+            let text = format!("they could not be read: {cause}");
+            findings.warnings.push(warning("offsets", id, &text));
+            for kind in ["offsets", super::group_settings::KIND] {
+                findings.doubt("", warning(kind, id, &text));
+            }
+        }
+        None => {}
     }
 }
 
 impl Group {
+    fn report_differences(&self, id: &str, local: &Local, findings: &mut Findings) {
+        for (name, entries) in &self.topics {
+            let Some(topic) = local.topics.get(name) else { continue };
+            let mut entries = entries.range(0..topic.partition_count).map(|(_, entry)| entry);
+            let differs = entries.clone().any(|entry| !entry.is_equal(&topic.record.topic_id));
+            if let Some((cause, _)) = self.refusal.as_ref().filter(|_| differs) {
+                let text = if self.is_local {
+                    format!(
+                        "the group is in use here, so they are not copied, but {cause}. Stop the group at the source, and let \
+                         it catch up here or move it with `thalweg group seek`"
+                    )
+                } else {
+                    format!("this cluster refuses them: {cause}")
+                };
+                findings.miss(name, warning("offsets", id, text));
+            } else if entries.any(|entry| entry.written.is_none() || !entry.is_stable) {
+                findings
+                    .doubt(name, warning("offsets", id, "they are in a transaction, or have not been compared yet"));
+            }
+        }
+    }
+
     fn take_offsets(&mut self, now: MonoTime, offsets: Vec<SourceOffset>, scope_of: &impl Fn(&str) -> Scope) {
         let mut last = take(&mut self.topics);
         self.outside_topics.clear();
+        self.has_promoted_topics = false;
         for SourceOffset { topic, partition, offset, metadata } in offsets {
             match scope_of(&topic) {
                 Scope::Copied => {
@@ -310,7 +368,7 @@ impl Group {
                 Scope::Outside => {
                     self.outside_topics.insert(topic);
                 }
-                Scope::Promoted => {}
+                Scope::Promoted => self.has_promoted_topics = true,
             }
         }
     }
@@ -331,11 +389,8 @@ impl Group {
             let has_more = entry.source.as_ref().is_some_and(|(offset, _)| *offset < end);
             if !entry.is_stable {
                 Some("has offsets in a transaction that is open at the source".to_owned())
-            } else if entry.wanted(topic_id, *partition, end) != entry.written {
-                Some(match &self.refusal {
-                    Some((refusal, _)) => format!("cannot get its offsets here: {refusal}"),
-                    None => "does not have its last offsets here yet".to_owned(),
-                })
+            } else if entry.wanted(topic_id, *partition, end) != entry.written && self.refusal.is_none() {
+                Some("does not have its last offsets here yet".to_owned())
             } else if self.has_members && has_more && now.since(entry.changed_at) < SETTLING {
                 Some("is still consuming at the source; stop it there".to_owned())
             } else {

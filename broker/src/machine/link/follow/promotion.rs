@@ -10,6 +10,7 @@ use thalweg_model::MonoTime;
 use thalweg_proto::v1::LinkedTopicState::{Promoted, Promoting};
 use thalweg_wire::link::{LateWrite, PromotionWait};
 
+use super::findings::{Findings, concerns};
 use super::offsets::Offsets;
 use super::{Catalog, Ends, Local, LocalTopic};
 
@@ -26,6 +27,7 @@ pub(crate) struct Promotion {
 pub(crate) struct Round<'a> {
     pub began_at: MonoTime,
     pub catalog: &'a Catalog,
+    pub findings: &'a Findings,
     pub high_watermarks: &'a Ends,
     pub source_stable: &'a Ends,
     pub source_ends: &'a Ends,
@@ -35,9 +37,11 @@ pub(crate) struct Round<'a> {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Wait,
-    /// Nothing is missing. The next round reads all configurations and writes all offsets once more.
+    /// All records are here. The next round reads all configurations and writes all offsets once more.
     Confirm,
     StopCopying(Vec<String>),
+    /// That round has found something missing, which no waiting cures. The topics go on copying.
+    Cancel(Vec<String>),
 }
 
 impl Promotion {
@@ -51,10 +55,16 @@ impl Promotion {
             let seen_at = last.remove(name).filter(|(known, _)| *known == ends).map_or(round.ended_at, |(_, at)| at);
             self.ends.insert(name.clone(), (ends, seen_at));
             let is_quiet = round.began_at.since(seen_at) >= QUIET;
-            let reason = missing(name, topic, round).or_else(|| group_waits.remove(name)).or_else(|| {
-                (!is_quiet)
-                    .then(|| format!("the source must get no records for {} s; stop its producers", QUIET.as_secs()))
-            });
+            let doubt = || {
+                let doubt = &round.findings.doubts.iter().find(|doubt| concerns(doubt, name))?.warning;
+                Some(format!("{}: {}", format!("{} {}", doubt.kind, doubt.subject).trim_end(), doubt.text))
+            };
+            let reason =
+                missing(name, topic, round).or_else(|| group_waits.remove(name)).or_else(doubt).or_else(|| {
+                    (!is_quiet).then(|| {
+                        format!("the source must get no records for {} s; stop its producers", QUIET.as_secs())
+                    })
+                });
             reasons.extend(reason.map(|reason| (name, reason)));
         }
         let others = match reasons.keys().next() {
@@ -67,10 +77,13 @@ impl Promotion {
         if names.is_empty() || !reasons.is_empty() {
             self.complete.clear();
             Step::Wait
-        } else if replace(&mut self.complete, names.clone()) == names {
-            Step::StopCopying(names)
-        } else {
+        } else if replace(&mut self.complete, names.clone()) != names {
             Step::Confirm
+        } else if round.findings.missing.iter().any(|one| names.iter().any(|name| concerns(one, name))) {
+            *self = Promotion::default();
+            Step::Cancel(names)
+        } else {
+            Step::StopCopying(names)
         }
     }
 

@@ -4,7 +4,8 @@ use thalweg_proto::v1::LinkedTopicState::{Copying, Promoted, Promoting};
 use thalweg_proto::v1::linked_item_record::Item;
 use thalweg_wire::messages::describe_acls::{AclDescription, DescribeAclsResource};
 
-use super::items::{Items, Wanted};
+use super::findings::Findings;
+use super::items::{Items, Reach, Wanted};
 use super::offsets::{Offsets, Outcome, Scope, SourceGroup, SourceOffset, Unread};
 use super::promotion::{Promotion, Round, Step, late_writes};
 use super::topics::Topics;
@@ -48,7 +49,7 @@ fn ends(ends: &[(&str, i64)]) -> Ends {
 fn values(lines: &[&str]) -> Vec<SourceValue> {
     let value = |line: &&str| {
         let (key, value) = line.trim_start_matches('!').split_once('=').unwrap();
-        SourceValue { key: key.into(), value: value.into(), is_set_on_topic: line.starts_with('!') }
+        SourceValue { key: key.into(), value: value.into(), is_own: line.starts_with('!') }
     };
     lines.iter().map(value).collect()
 }
@@ -56,7 +57,7 @@ fn values(lines: &[&str]) -> Vec<SourceValue> {
 fn translated(lines: &[&str]) -> (String, String) {
     let translation = configs::translate(&values(lines), &BTreeMap::from([("retention.bytes".into(), "9".into())]));
     let overrides: Vec<_> = translation.overrides.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    (overrides.join(" "), translation.losses.join("\n"))
+    (overrides.join(" "), [translation.losses, translation.notes].concat().join("\n"))
 }
 
 #[test]
@@ -117,7 +118,10 @@ fn only_new_and_changed_topics_become_commands() {
         .collect();
     assert_eq!(seen, [("again", 0, 0, false), ("grown", 2, 0, true), ("hidden", 1, 2, true), ("new", 1, 0, true)]);
     assert_eq!(changes[2].configs["retention.ms"], "-1");
-    assert_eq!(topics.warnings().map(|warning| warning.subject).collect::<Vec<_>>(), ["gone", "hidden"]);
+    assert_eq!(
+        topics.findings().warnings.into_iter().map(|warning| warning.subject).collect::<Vec<_>>(),
+        ["gone", "hidden"]
+    );
 }
 
 #[test]
@@ -127,12 +131,12 @@ fn a_refused_topic_is_not_proposed_in_every_round() {
         (0..40).filter(|now| !topic_changes(&mut topics, *now, &local, &catalog).is_empty()).collect();
     assert_eq!(sent_at, [0, 1, 2, 32]);
     topics.answered("new", Some("too many partitions".into()));
-    assert!(topics.warnings().any(|warning| warning.text.contains("too many partitions")));
+    assert!(topics.findings().missing.iter().any(|one| one.warning.text.contains("too many partitions")));
 }
 
 fn group(offset: Option<i64>, has_members: bool) -> SourceGroup {
     let offset = SourceOffset { topic: "a".into(), partition: 0, offset, metadata: "m".into() };
-    SourceGroup { id: "g".into(), is_share: false, has_members, offsets: Ok(vec![offset]) }
+    SourceGroup { id: "g".into(), is_share: false, group_type: String::new(), has_members, offsets: Ok(vec![offset]) }
 }
 
 /// One round with the local high watermark `end` in topic `a`. Returns the offsets and metadata written.
@@ -201,7 +205,9 @@ fn a_local_group_is_compared_once_and_delays_no_promotion() {
 fn decide(promotion: &mut Promotion, now: u64, [copied, stable, end]: [i64; 3]) -> Step {
     let [high_watermarks, source_stable, source_ends] = &[copied, stable, end].map(|a| ends(&[("a", a), ("b", 1)]));
     let catalog = &catalog(&["a", "b", "c"]);
-    let round = Round { began_at: at(now), catalog, high_watermarks, source_stable, source_ends, ended_at: at(now) };
+    let findings = &Findings::default();
+    let round =
+        Round { began_at: at(now), findings, catalog, high_watermarks, source_stable, source_ends, ended_at: at(now) };
     promotion.decide(&local(&[("a", Promoting), ("b", Promoting), ("c", Copying)]), &Offsets::default(), &round)
 }
 
@@ -264,7 +270,11 @@ fn acls_follow_except_for_promoted_topics_and_the_denial_that_closes_the_source(
         Arc::make_mut(&mut Arc::make_mut(&mut local.image).acls).set(acl.clone(), true);
     }
     let mut wanted = Wanted::default();
-    wanted.take_acls(&local, &Selection::of(&local.link).unwrap(), [&added, &denied, &fence].map(described).into());
+    let (selection, offsets) = (&Selection::of(&local.link).unwrap(), &Offsets::default());
+    wanted.take_acls(
+        &Reach { local: &local, selection, catalog: &catalog(&[]), offsets },
+        [&added, &denied, &fence].map(described).into(),
+    );
     let (mut items, owned) = (Items::default(), [&revoked, &frozen].map(|acl| Item::Acl(acl.into())));
     let changes = items.changes_from(at(0), &local, owned.iter(), wanted).unwrap();
     let changes: Vec<_> = changes.acls.iter().map(|record| (record.to_acl().unwrap(), record.removed)).collect();

@@ -5,9 +5,9 @@ use std::mem::take;
 
 use thalweg_model::{MonoTime, TopicId};
 use thalweg_proto::v1;
-use thalweg_wire::link::LinkWarning;
 
 use super::configs::{self, SourceValue, Translation};
+use super::findings::Findings;
 use super::{Attempt, Catalog, Local, LocalTopic, Selection, SourceTopic, warning};
 
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ pub(crate) struct Topics {
     configs: BTreeMap<String, (TopicId, Result<Translation, String>)>,
     /// The topics that still differ from the source.
     attempts: BTreeMap<String, Attempt<v1::SourceTopic>>,
-    warnings: Vec<LinkWarning>,
+    findings: Findings,
 }
 
 impl Topics {
@@ -59,19 +59,19 @@ impl Topics {
         catalog: &Catalog,
     ) -> Vec<v1::SourceTopic> {
         self.configs.retain(|name, _| catalog.contains_key(name));
-        let mut warnings = omissions(local, selection, catalog);
+        let mut findings = omissions(local, selection, catalog);
         let (mut last, mut changes) = (take(&mut self.attempts), Vec::new());
         for (name, source) in catalog {
             let known = local.topics.get(name);
             if !known.map_or_else(|| is_new(local, selection, name, source), LocalTopic::is_copied) {
                 continue;
             }
-            let Some(change) = self.change(name, source, known, &mut warnings) else { continue };
+            let Some(change) = self.change(name, source, known, &mut findings) else { continue };
             let (attempt, is_due) = Attempt::next(last.remove(name), change, now);
             changes.extend(is_due.then(|| attempt.change.clone()));
             self.attempts.insert(name.clone(), attempt);
         }
-        self.warnings = warnings;
+        self.findings = findings;
         changes
     }
 
@@ -80,7 +80,7 @@ impl Topics {
         name: &str,
         source: &SourceTopic,
         known: Option<&LocalTopic>,
-        warnings: &mut Vec<LinkWarning>,
+        findings: &mut Findings,
     ) -> Option<v1::SourceTopic> {
         let mut change = v1::SourceTopic { name: name.to_owned(), ..Default::default() };
         if known.is_some_and(|known| !known.record.failure.is_empty()) {
@@ -92,11 +92,17 @@ impl Topics {
                 .to_owned();
             return Some(change);
         }
-        let count = source.partition_count?;
+        let (Some(count), Some(config)) = (source.partition_count, self.config(name, source)) else {
+            for kind in ["topic", "config"] {
+                findings.doubt(name, warning(kind, name, "the source has not described it yet"));
+            }
+            return None;
+        };
         let taken = known.map(|known| &known.record.configs);
-        let overrides = match self.config(name, source)? {
+        let overrides = match config {
             Ok(translation) => {
-                warnings.extend(translation.losses.iter().map(|loss| warning("config", name, loss)));
+                findings.warnings.extend(translation.notes.iter().map(|note| warning("config", name, note)));
+                translation.losses.iter().for_each(|loss| findings.miss(name, warning("config", name, loss)));
                 translation.overrides.clone()
             }
             Err(refusal) => {
@@ -104,14 +110,14 @@ impl Topics {
                     "the configuration is not followed, and a new copy keeps all records; allow DescribeConfigs on the topic \
                      at the source ({refusal})"
                 );
-                warnings.push(warning("config", name, text));
+                findings.miss(name, warning("config", name, text));
                 taken.cloned().unwrap_or_else(configs::keep_everything)
             }
         };
         let local_count = known.map_or(0, |known| known.partition_count);
         if count < local_count {
             let text = format!("the source has {count} partitions and the copy {local_count}; was it created again?");
-            warnings.push(warning("topic", name, text));
+            findings.warnings.push(warning("topic", name, text));
             return None;
         }
         if count == local_count && taken == Some(&overrides) {
@@ -129,11 +135,14 @@ impl Topics {
         }
     }
 
-    pub fn warnings(&self) -> impl Iterator<Item = LinkWarning> {
-        let refusals = self.attempts.iter().filter_map(|(name, attempt)| {
-            Some(warning("topic", name, format!("this cluster refuses to follow it: {}", attempt.refusal.as_ref()?)))
-        });
-        self.warnings.iter().cloned().chain(refusals)
+    pub fn findings(&self) -> Findings {
+        let mut findings = self.findings.clone();
+        for (name, attempt) in &self.attempts {
+            if let Some(refusal) = &attempt.refusal {
+                findings.miss(name, warning("topic", name, format!("this cluster refuses to follow it: {refusal}")));
+            }
+        }
+        findings
     }
 }
 
@@ -144,37 +153,46 @@ pub(crate) fn is_new(local: &Local, selection: &Selection, name: &str, source: &
         && selection.has_topic(name)
         && local.image.topic(name).is_none()
         && local.colliding_topic(name).is_none()
+// A finished link only replaces a copy that was deleted before its promotion.
+&& (local.image.is_linked_name(name) || !local.is_finished())
 }
 
 /// The topics that a user may expect here, and that the link does not copy.
-fn omissions(local: &Local, selection: &Selection, catalog: &Catalog) -> Vec<LinkWarning> {
-    let mut warnings = Vec::new();
+fn omissions(local: &Local, selection: &Selection, catalog: &Catalog) -> Findings {
+    let mut findings = Findings::default();
     let selected = catalog.iter().filter(|(name, source)| !source.is_internal && selection.has_topic(name));
     let mut selected = selected.map(|(name, _)| name).peekable();
     if selected.peek().is_none() && local.topics.is_empty() {
         let text =
             "no topic of the source matches; check the patterns, and that the source allows Describe on the topics";
-        warnings.push(warning("topic", "", text));
+        findings.warnings.push(warning("topic", "", text));
     }
     for name in selected.filter(|name| !local.topics.contains_key(*name)) {
         if local.image.topic(name).is_some() {
-            let text =
-                "it is not copied, because a topic of this name exists here; delete that topic or exclude this one";
-            warnings.push(warning("topic", name, text));
+            let text = "it is not copied, because a topic of this name exists here; delete that topic, exclude this one, or \
+                        fail back with `thalweg link reverse`";
+            findings.miss(name, warning("topic", name, text));
         } else if let Some(other) = local.colliding_topic(name) {
             let text = format!("it is not copied, because the local topic {other} differs from it only in '.' and '_'");
-            warnings.push(warning("topic", name, text));
+            findings.miss(name, warning("topic", name, text));
+        } else if !local.image.is_linked_name(name) && local.is_finished() {
+            let text = "it is not copied, because all topics of the link are promoted; create another link for it";
+            findings.warnings.push(warning("topic", name, text));
         }
     }
     for name in local.topics.keys().filter(|name| local.copies(name) && !catalog.contains_key(*name)) {
         let text = "the source does not list it: it was deleted there, or Describe is denied. The copy stays";
-        warnings.push(warning("topic", name, text));
+        findings.warnings.push(warning("topic", name, text));
     }
-    if catalog.contains_key(SCHEMAS) && !selection.has_topic(SCHEMAS) && local.image.topic(SCHEMAS).is_none() {
+    if local.link.schema_registry_url.is_empty()
+        && catalog.contains_key(SCHEMAS)
+        && !selection.has_topic(SCHEMAS)
+        && local.image.topic(SCHEMAS).is_none()
+    {
         let text = "the link's patterns leave it out, but records may contain the ids of its schemas";
-        warnings.push(warning("topic", SCHEMAS, text));
+        findings.warnings.push(warning("topic", SCHEMAS, text));
     }
-    warnings
+    findings
 }
 
 /// Where schema registries keep their data.

@@ -2,18 +2,23 @@
 
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::links_server::Links;
-use thalweg_proto::v1::{LinkChange, LinkResults, NewTopic};
+use thalweg_proto::v1::{LinkChange, LinkResults, NewTopic, link_change};
 use tonic::{Request, Response, Status};
 
 use super::{Services, refusal};
 use crate::registry::outcome::Outcome;
-use crate::registry::{limits, ok};
+use crate::registry::{limits, links, ok};
 use crate::shell::grpc::access::require_broker;
 
 #[tonic::async_trait]
 impl Links for Services {
     async fn change_link(&self, request: Request<LinkChange>) -> Result<Response<LinkResults>, Status> {
         require_broker(&request, request.get_ref().broker_id)?;
+        if let Some(link_change::Kind::ListHeld(_)) = request.get_ref().kind {
+            // An outdated list only delays a deletion.
+            let held = links::held_offsets(self.shared.machine().state(), &request.get_ref().link_id);
+            return Ok(Response::new(LinkResults { held, ..Default::default() }));
+        }
         let change = LinkChange {
             replication_factor: self
                 .resolved(NewTopic { replication_factor: -1, ..Default::default() })
@@ -30,6 +35,6 @@ impl Links for Services {
             Outcome::ChangedLink(results) => (ok(), results),
             other => (refusal(other), Vec::new()),
         };
-        Ok(Response::new(LinkResults { error: Some(error), index: settled.feed_index, results }))
+        Ok(Response::new(LinkResults { error: Some(error), index: settled.feed_index, results, held: Vec::new() }))
     }
 }

@@ -1,0 +1,91 @@
+//! What does not follow. Each part of the supervisor reports here, and the missing items are stored with the link.
+
+use std::collections::BTreeSet;
+
+use thalweg_model::limits::prefix;
+use thalweg_proto::v1;
+use thalweg_proto::v1::linked_item_record::Item;
+use thalweg_wire::link::{LinkWarning, Missing};
+
+use super::{Local, warning};
+use crate::machine::image::Image;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Findings {
+    /// Also those of `missing`.
+    pub warnings: Vec<LinkWarning>,
+    pub missing: BTreeSet<Missing>,
+    /// What could not be compared. Stored items of that kind and subject stay, and a promotion waits. An empty subject means all.
+    pub doubts: Vec<Missing>,
+}
+
+impl Findings {
+    /// An empty `topic` means all.
+    pub fn miss(&mut self, topic: &str, found: LinkWarning) {
+        let short = |text: &str| prefix(text, TEXT_BYTES_MAX).to_owned();
+        let found = warning(&found.kind, &short(&found.subject), short(&found.text));
+        self.warnings.push(found.clone());
+        self.missing.insert(Missing { topic: short(topic), warning: found });
+    }
+
+    pub fn doubt(&mut self, topic: &str, warning: LinkWarning) {
+        self.doubts.push(Missing { topic: topic.to_owned(), warning });
+    }
+
+    pub fn add(&mut self, other: Findings) {
+        self.warnings.extend(other.warnings);
+        self.missing.extend(other.missing);
+        self.doubts.extend(other.doubts);
+    }
+
+    /// Adds the stored items that this round cannot disprove, and returns what is to be stored.
+    pub fn settle(&mut self, local: &Local, stored: &BTreeSet<Missing>) -> v1::MissingChanges {
+        let is_finished = local.is_finished();
+        let is_final =
+            |one: &Missing| is_finished || local.topics.get(&one.topic).is_some_and(|topic| !topic.is_copied());
+        let doubted: BTreeSet<(&str, &str)> =
+            self.doubts.iter().map(|one| (&*one.warning.kind, &*one.warning.subject)).collect();
+        let renewed: BTreeSet<_> = self.missing.iter().map(|one| (&one.warning.kind, &one.warning.subject)).collect();
+        let is_open = |one: &&Missing| {
+            let LinkWarning { kind, subject, .. } = &one.warning;
+            !renewed.contains(&(kind, subject))
+                && [subject.as_str(), ""].iter().any(|subject| doubted.contains(&(kind.as_str(), *subject)))
+        };
+        let mut open = self.missing.iter().chain(stored.iter().filter(is_open)).filter(|one| !is_final(one));
+        let mut all: BTreeSet<Missing> = open.by_ref().take(MISSING_MAX).cloned().collect();
+        if open.next().is_some() {
+            all.insert(Missing {
+                topic: String::new(),
+                warning: warning("link", "", "more is missing than this list holds"),
+            });
+        }
+        all.extend(stored.iter().filter(|one| is_final(one)).cloned());
+        let changes = v1::MissingChanges {
+            added: all.difference(stored).map(record).collect(),
+            removed: stored.difference(&all).take(MISSING_MAX).map(record).collect(),
+        };
+        self.warnings.extend(all.iter().map(|one| one.warning.clone()));
+        self.missing = all;
+        changes
+    }
+}
+
+pub(crate) fn concerns(item: &Missing, topic: &str) -> bool {
+    item.topic.is_empty() || item.topic == topic
+}
+
+pub(crate) fn stored(image: &Image, link_id: &[u8]) -> BTreeSet<Missing> {
+    let items = image.linked_items(link_id).filter_map(|record| {
+        let Some(Item::Missing(item)) = &record.item else { return None };
+        Some(Missing { topic: item.topic.clone(), warning: warning(&item.kind, &item.subject, &item.text) })
+    });
+    items.collect()
+}
+
+fn record(missing: &Missing) -> v1::MissingItem {
+    let Missing { topic, warning: LinkWarning { kind, subject, text } } = missing.clone();
+    v1::MissingItem { topic, kind, subject, text }
+}
+
+const MISSING_MAX: usize = 500;
+const TEXT_BYTES_MAX: usize = 1_000;

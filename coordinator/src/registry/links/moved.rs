@@ -1,0 +1,131 @@
+//! Protects the progress and the rights of applications that run here while a link still copies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use thalweg_model::{ErrorCode, TopicId};
+use thalweg_proto::v1::AclRecord;
+use thalweg_proto::v1::linked_item_record::Item;
+
+use super::groups::{is_in_use, partitions_of, start_offset};
+use super::{Change, Checked, has_complete_links};
+use crate::registry::error;
+use crate::registry::state::State;
+
+/// A fresh copy gets only the source's offsets, so deleting a copy would discard what groups have read here.
+pub(crate) fn check_deletion(state: &State, name: &str, id: TopicId) -> Checked {
+    if !has_complete_links(state) || state.links.unpromoted(name, id).is_none_or(|(_, topic)| topic.needs_rewind) {
+        return Ok(());
+    }
+    let committed = state.offsets_in(name).map(|(group, _)| group);
+    let started = state.shares.partitions_in(id).filter(|one| start_offset(one).is_some());
+    let shared = started.filter_map(|one| Some(one.key.as_ref()?.group_id.as_str()));
+    let moved: BTreeSet<&str> = committed.chain(shared).filter(|group| is_in_use(state, group)).collect();
+    if moved.is_empty() {
+        return Ok(());
+    }
+    let shown: Vec<String> = moved.iter().take(SHOWN_MAX).map(|group| format!("'{group:.200}'")).collect();
+    let message = format!(
+        "{} group(s) would lose their progress in the linked topic '{name}': {}. Stop each, note its offsets with \
+         `thalweg group describe GROUP`, and run `thalweg group offset-delete GROUP -t {name}`. When a fresh copy has \
+         caught up, `thalweg group seek` sets them again",
+        moved.len(),
+        shown.join(", ")
+    );
+    Err(error(ErrorCode::PolicyViolation, message))
+}
+
+impl Change<'_> {
+    /// Refuses each change that would take a right from what has moved, or reach a local group or transactional id.
+    pub(super) fn check_acls(&self, changes: &[AclRecord]) -> Vec<Checked> {
+        let state = self.state;
+        if !has_complete_links(state) {
+            return vec![Ok(()); changes.len()];
+        }
+        let moved = Moved::of(self);
+        let local_ids: BTreeSet<&str> = state.transactions().all().map(|one| one.transactional_id.as_str()).collect();
+        let is_local = |acl: &Acl| {
+            (acl.resource_type == ResourceType::Group && is_in_use(state, &acl.name))
+                || (acl.resource_type == ResourceType::TransactionalId && local_ids.contains(acl.name.as_str()))
+        };
+        let check = |record: &AclRecord| {
+            let Some(acl) = record.to_acl() else { return Ok(()) };
+            let takes_right = (acl.permission == Permission::Allow) == record.removed;
+            let reason = if takes_right && moved.needs(&acl) {
+                "an application that has moved depends on it"
+            } else if !self.link.copies_wide_acls && is_local(&acl) {
+                "that name is in use here"
+            } else {
+                return Ok(());
+            };
+            Err(error(ErrorCode::PolicyViolation, format!("'{acl}' differs at the source, but {reason}")))
+        };
+        let mut results: Vec<Checked> = changes.iter().map(check).collect();
+        // Without a refused Deny, a new Allow beside it would give a right that the source does not give.
+        let is_new = |record: &AclRecord, permission: Permission| {
+            !record.removed && record.permission == i32::from(permission.code())
+        };
+        let refused =
+            changes.iter().zip(&results).filter(|(one, result)| result.is_err() && is_new(one, Permission::Deny));
+        let closed: BTreeMap<_, _> =
+            refused.map(|(one, result)| ((one.resource_type, &one.name), result.clone())).collect();
+        for (one, result) in changes.iter().zip(&mut results).filter(|(one, _)| is_new(one, Permission::Allow)) {
+            if let Some(refusal) = closed.get(&(one.resource_type, &one.name)) {
+                result.clone_from(refusal);
+            }
+        }
+        results
+    }
+}
+
+/// The principals that the link has given a right on a promoted topic, or on a group that is now in use here.
+struct Moved<'a> {
+    /// With the topics that such groups read.
+    principals: BTreeMap<String, BTreeSet<&'a str>>,
+}
+
+impl<'a> Moved<'a> {
+    fn of(change: &Change<'a>) -> Moved<'a> {
+        let (state, link) = (change.state, change.id);
+        let groups = state.links.groups_of(link).filter(|id| is_in_use(state, id)).collect();
+        let promoted = state
+            .links
+            .topics_of(link)
+            .filter(|topic| !topic.follows_source())
+            .map(|topic| topic.name.as_str())
+            .collect();
+        let mut principals = BTreeMap::<String, BTreeSet<&str>>::new();
+        for record in state.links.items_of(link) {
+            let Some(Item::Acl(acl)) = &record.item else { continue };
+            let Some(acl) = acl.to_acl().filter(|acl| acl.permission == Permission::Allow) else { continue };
+            if acl.resource_type == ResourceType::Group {
+                for id in covered(&acl, &groups) {
+                    let topics = partitions_of(state, id).into_iter().map(|(topic, _)| topic);
+                    principals.entry(acl.principal.clone()).or_default().extend(topics);
+                }
+            } else if acl.resource_type == ResourceType::Topic && covered(&acl, &promoted).next().is_some() {
+                principals.entry(acl.principal).or_default();
+            }
+        }
+        Moved { principals }
+    }
+
+    /// The supervisor itself leaves the ACLs of promoted topics alone.
+    fn needs(&self, acl: &Acl) -> bool {
+        let is_for_reading = [Operation::Read, Operation::Describe, Operation::All].contains(&acl.operation);
+        let is_needed = |topics: &BTreeSet<&str>| {
+            acl.resource_type != ResourceType::Topic || (is_for_reading && covered(acl, topics).next().is_some())
+        };
+        if acl.principal == "User:*" {
+            return self.principals.values().any(is_needed);
+        }
+        self.principals.get(&acl.principal).is_some_and(is_needed)
+    }
+}
+
+fn covered<'a>(acl: &'a Acl, names: &'a BTreeSet<&'a str>) -> impl Iterator<Item = &'a str> {
+    let first = if acl.pattern == PatternType::Literal && acl.name == WILDCARD { "" } else { acl.name.as_str() };
+    names.range(first..).copied().take_while(|name| acl.covers(name))
+}
+
+const SHOWN_MAX: usize = 10;
