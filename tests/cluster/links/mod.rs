@@ -4,5 +4,7 @@ mod commands;
 mod copying;
 mod failback;
 mod following;
+mod groups;
 mod promotion;
+mod rights;
 mod schemas;

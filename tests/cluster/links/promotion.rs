@@ -70,8 +70,8 @@ fn without_its_source_a_promotion_needs_force_and_keeps_offsets_within_the_copy(
 }
 
 #[test]
-fn a_group_that_is_used_here_and_further_at_the_source_is_reported_as_missing() {
-    let pair = Pair::start();
+fn a_group_that_is_used_here_and_further_at_the_source_needs_force_and_stays_on_record() {
+    let mut pair = Pair::start();
     pair.old.ok("topic create orders");
     pair.new.ok("topic create other");
     pair.write("orders", &["a", "b", "c"]);
@@ -87,15 +87,23 @@ fn a_group_that_is_used_here_and_further_at_the_source_is_reported_as_missing() 
         commit(&mut target, group, "orders", 2, -1, "");
     }
     commit(&mut source, "both", "orders", 3, -1, "");
-    let promote = || {
-        let report = pair.new.json("link promote old");
-        let remarks = report["remarks"].to_string();
-        assert!(report["complete"] == false && !remarks.contains("offsets moved:"), "{report}");
-        assert!(remarks.contains("3 at the source, and 2 here") && remarks.contains("and none here"), "{report}");
+    let assert_named = |said: String| {
+        assert!(said.contains("3 at the source, and 2 here") && said.contains("and none here"), "{said}");
+        assert!(!said.contains("offsets moved:"), "{said}");
     };
-    promote();
-    pair.until_status("\"group_count\":0");
-    promote();
+    let refused = pair.new.run("link promote old");
+    assert_eq!((refused.code, pair.status()["state"].as_str()), (1, Some("copying")), "{refused:?}");
+    assert_named(refused.err);
+    let health = pair.new.run("cluster health");
+    assert!(health.code == 1 && health.out.contains("lacks 2 item(s)"), "{health:?}");
+
+    pair.source.kill();
+    pair.target.kill();
+    pair.target.restart();
+    assert_named(pair.new.json("link promote old --force --yes")["lost"].to_string());
+    let report = pair.new.json("link promote old");
+    assert_eq!(report["complete"], false);
+    assert_named(report["remarks"].to_string());
 }
 
 #[test]

@@ -387,3 +387,35 @@ fn a_rewind_needs_stopped_groups_and_ends_that_were_read_after_the_hold_and_happ
     assert_eq!(Vec::from_iter(starts), [3, 8]);
     assert_eq!((cluster.copy_offset("app", false, 5), cluster.offsets("app")), (0, [Some(5); 2]));
 }
+
+#[test]
+fn a_missing_item_yields_only_to_force_and_a_finished_link_takes_no_late_change() {
+    let mut cluster = Cluster::linked();
+    let items = vec![MissingItem { kind: "schema".into(), ..Default::default() }];
+    cluster.link(Change::NoteMissing(MissingChanges { added: items.clone(), removed: Vec::new() })).unwrap();
+    cluster.link(promotion(&["t"], false)).unwrap();
+    assert!(cluster.link(Change::StopCopying(names(&["t"]))).unwrap_err().contains("something is missing"));
+    cluster.force_promotion();
+    let finished = cluster.link_records();
+    cluster.link(Change::NoteMissing(MissingChanges { added: Vec::new(), removed: items })).unwrap();
+    assert_eq!(cluster.follow(vec![source("late", 1, &[])]), [INVALID]);
+    assert_eq!(cluster.link_records(), finished);
+}
+
+#[test]
+fn a_group_setting_follows_until_the_group_is_used_here() {
+    let set = |cluster: &mut Cluster, value: Option<&str>| {
+        let setting =
+            ConfigRecord { name: "g".into(), key: "k".into(), value: value.map(Into::into), ..Default::default() };
+        cluster.link(Change::FollowGroupSettings(SourceGroupSettings { settings: vec![setting] })).unwrap();
+        cluster.state().config(config_record::Resource::Group, "g").and_then(|all| all.get("k").cloned())
+    };
+    let mut cluster = Cluster::linked();
+    for value in [Some("1"), None, Some("2"), Some("3")] {
+        assert_eq!(set(&mut cluster, value).as_deref(), value);
+    }
+    cluster.commit("g", 1);
+    for value in [Some("4"), None] {
+        assert_eq!(set(&mut cluster, value).as_deref(), Some("3"));
+    }
+}

@@ -4,6 +4,7 @@ use thalweg_proto::v1::LinkedTopicState::{Copying, Promoted, Promoting};
 use thalweg_proto::v1::linked_item_record::Item;
 use thalweg_wire::messages::describe_acls::{AclDescription, DescribeAclsResource};
 
+use super::deletions::Deletions;
 use super::findings::Findings;
 use super::items::{Items, Reach, Wanted};
 use super::offsets::{Offsets, Outcome, Scope, SourceGroup, SourceOffset, Unread};
@@ -321,4 +322,45 @@ fn only_repeated_slow_polls_lengthen_the_pause() {
     let pauses =
         [5_000, 10, 400, 500, 9_000, 9_000, 10].map(|ms| pace.pause_after(Duration::from_millis(ms)).as_secs());
     assert_eq!(pauses, [1, 1, 1, 4, 5, 30, 1]);
+}
+
+#[test]
+fn a_stored_item_goes_only_when_it_is_disproved_before_its_topic_is_promoted() {
+    let (mut stored, mut found) = (Findings::default(), Findings::default());
+    for (topic, group) in [("a", "cured"), ("a", "unread"), ("moved", "forced")] {
+        stored.miss(topic, warning("offsets", group, ""));
+    }
+    found.doubt("", warning("offsets", "unread", ""));
+    found.miss("a", warning("config", "new", ""));
+    let changes = found.settle(&local(&[("a", Copying), ("moved", Promoted)]), &stored.missing);
+    let subjects = [changes.added, changes.removed].map(|all| Vec::from_iter(all.into_iter().map(|one| one.subject)));
+    assert_eq!(subjects, [["new"], ["cured"]]);
+}
+
+#[test]
+fn a_setting_that_should_follow_and_cannot_is_missing() {
+    for (line, count) in [("!vendor.key=1", 1), ("!segment.bytes=x", 1), ("!min.insync.replicas=2", 0)] {
+        let (local, catalog, mut topics) = (local(&[("a", Copying)]), catalog(&["a"]), Topics::default());
+        topics.config_read("a".into(), &catalog["a"], Ok(values(&[line])), &BTreeMap::new());
+        topic_changes(&mut topics, 0, &local, &catalog);
+        assert_eq!(topics.findings().missing.len(), count, "{line}");
+    }
+}
+
+#[test]
+fn an_offset_is_deleted_only_if_the_source_twice_has_the_topic_and_not_the_offset() {
+    let answer = |offsets| vec![SourceGroup { offsets, ..group(None, false) }];
+    for (later_topic, groups, count) in [
+        ("a", answer(Ok(Vec::new())), 1),
+        ("other", answer(Ok(Vec::new())), 0),
+        ("a", answer(Err(Unread::Denied(String::new()))), 0),
+        ("a", vec![group(None, false)], 0),
+        ("a", Vec::new(), 0),
+    ] {
+        let (local, mut deletions) = (local(&[("a", Copying)]), Deletions::default());
+        let offsets = vec![v1::SourceOffset { topic_id: "a".into(), ..Default::default() }];
+        deletions.written(&v1::SourceGroup { group_id: "g".into(), is_share_group: false, offsets });
+        assert!(deletions.observe(at(0), &local, &catalog(&["a"]), &groups).is_empty());
+        assert_eq!(deletions.observe(at(60), &local, &catalog(&[later_topic]), &groups).len(), count, "{groups:?}");
+    }
 }

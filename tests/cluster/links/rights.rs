@@ -1,0 +1,69 @@
+//! A link gives rights only on what it copies, and takes none from what has moved.
+
+use thalweg_tests::link::{Pair, commit, committed_offset};
+use thalweg_tests::until_value;
+
+use super::following::until_shown;
+
+const AUTHORIZER: [&str; 2] = ["authorizer.enable=true", "super.users=User:ANONYMOUS"];
+
+#[test]
+fn acls_are_narrowed_to_the_copied_names_unless_wide_ones_are_asked_for() {
+    let pair = Pair::start_with(&AUTHORIZER, &AUTHORIZER);
+    pair.old.ok("topic create orders");
+    commit(&mut pair.source.conn(), "billing", "orders", 0, -1, "");
+    for rule in [
+        "shop --operation read --topic * --group *",
+        "shop --operation write --transactional-id shop-1",
+        "shop --deny --operation describe --transactional-id shop --prefixed",
+        "tester --operation read --topic payroll --prefixed",
+        "tester --operation read --group audit",
+        "admin --operation alter --cluster",
+    ] {
+        pair.old.ok(&format!("acl add --principal {rule}"));
+    }
+    let plan = pair.new.json(&pair.create_line("--topics orders"));
+    let acls = plan["acls"].as_array().unwrap().iter();
+    let mut names: Vec<_> = acls.filter_map(|acl| acl.as_str()?.rsplit(':').next()).collect();
+    names.sort_unstable();
+    assert_eq!(names, ["billing", "orders", "shop-1", "shop-1"]);
+    let wide = ["payroll", "audit", "admin"];
+    until_shown(&pair.new, "acl list", &names, &wide);
+    pair.new.ok("link update old --wide-acls");
+    until_shown(&pair.new, "acl list", &wide, &[]);
+    pair.new.ok("link update old --wide-acls false");
+    until_shown(&pair.new, "acl list", &names, &wide);
+}
+
+#[test]
+fn what_has_moved_keeps_its_rights_and_a_finished_link_does_nothing() {
+    let pair = Pair::start_with(&AUTHORIZER, &AUTHORIZER);
+    pair.old.ok("topic create orders returns");
+    pair.new.ok("topic create payroll");
+    commit(&mut pair.source.conn(), "billing", "returns", 0, -1, "");
+    commit(&mut pair.target.conn(), "unrelated", "payroll", 0, -1, "");
+    for rule in [
+        "shop --operation write --topic orders --transactional-id shop-1",
+        "reader --operation read --topic returns --group billing",
+        "reader --operation read --group unrelated",
+        "revoked --operation read --topic returns",
+    ] {
+        pair.old.ok(&format!("acl add --principal {rule}"));
+    }
+    pair.link("--topics .*");
+    until_shown(&pair.new, "acl list", &["revoked"], &["unrelated"]);
+    let mut target = pair.target.conn();
+    until_value("the offset", || committed_offset(&mut target, "billing", "returns").0, |offset| *offset == 0);
+    commit(&mut target, "billing", "returns", 0, -1, "");
+    pair.new.ok("link promote old --topics orders");
+    for user in ["shop", "reader", "revoked"] {
+        pair.old.ok(&format!("acl delete --principal {user} --yes"));
+    }
+    until_shown(&pair.new, "acl list", &["orders", "shop-1", "returns", "billing"], &["revoked"]);
+
+    pair.new.ok("link promote old");
+    pair.old.ok("topic create late");
+    pair.until_status("all topics of the link are promoted");
+    assert!(!pair.new.ok("topic list").out.contains("late"));
+    assert!(pair.new.run("link update old --topics late").err.contains("create another link"));
+}
