@@ -17,6 +17,9 @@ pub enum LinkOrder {
         settings: LinkSettings,
         login: Option<LinkLogin>,
         is_dry_run: bool,
+        /// A `Hold` follows, so the plan includes the topics that exist here.
+        #[serde(default)]
+        is_reversed: bool,
     },
     /// Returns the [`LinkSummary`]. The broker tries a new address or login first.
     Update {

@@ -34,8 +34,8 @@ pub(crate) async fn carry_out(links: &Arc<Links>, subject: &str) -> Result<Value
         return Err((ErrorCode::UnsupportedVersion, message));
     }
     let (name, kind) = match order {
-        LinkOrder::Create { name, settings, login, is_dry_run } => {
-            return Ok(json!(create(links, name, settings, login.filter(is_needed), is_dry_run).await?));
+        LinkOrder::Create { name, settings, login, is_dry_run, is_reversed } => {
+            return Ok(json!(create(links, name, settings, login.filter(is_needed), is_dry_run, is_reversed).await?));
         }
         LinkOrder::Update { name, changes, login } => {
             return Ok(json!(summary(&update(links, &name, changes, login).await?)));
@@ -66,7 +66,12 @@ async fn create(
     settings: LinkSettings,
     login: Option<LinkLogin>,
     is_dry_run: bool,
+    is_reversed: bool,
 ) -> Result<CreatedLink, Refused> {
+    if is_reversed && links.manager.image().level() < thalweg_proto::LEVEL_OF_FAILBACK {
+        let message = "to reverse a link, upgrade every node, then run `thalweg cluster upgrade finalize`";
+        return Err((ErrorCode::UnsupportedVersion, message.to_owned()));
+    }
     if find(links, &name).is_ok() {
         return Err((
             ErrorCode::DuplicateResource,
@@ -113,7 +118,7 @@ async fn create(
             "the source at {address} has this cluster's own id, {id}; a cluster cannot link to itself"
         )));
     }
-    let plan = timeout(PLAN_TIMEOUT, follow::plan(links, &source, &link)).await;
+    let plan = timeout(PLAN_TIMEOUT, follow::plan(links, &source, &link, is_reversed)).await;
     let mut plan = plan.map_err(|_| silent(&link, PLAN_TIMEOUT))?.map_err(invalid)?;
     plan.warnings.extend(old_formats::warnings(&source, &link.source_cluster_id, &plan.topics).await);
     let schemas = schemas::plan(links, &link, &source, login.as_ref()).await.map_err(invalid)?;

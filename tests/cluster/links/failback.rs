@@ -56,7 +56,8 @@ fn groups_and_queues_go_on_where_the_new_primary_left_them_in_both_directions() 
     let forth = reverse_line(new, "old", &pair.source);
     assert!(new.run(&forth).err.contains("may have the newer records"));
     let back = reverse_line(old, "back", &pair.target);
-    assert_eq!(old.json(&format!("{back} --dry-run"))["set_aside_count"], 5);
+    let plan = old.json(&format!("{back} --dry-run"));
+    assert_eq!((&plan["set_aside_count"], &plan["missing"]), (&json!(5), &json!([])));
     assert_eq!(old.json("link list"), json!([]));
     let report = old.json(&back);
     assert_eq!(outcome(&report, "t"), (2, "c d e f g".to_owned()));
@@ -104,6 +105,7 @@ fn a_torn_transaction_is_set_aside_whole_and_compacted_values_come_back() {
     assert_eq!(producer.end(&mut conn, 3, true), 0);
     let ran = reversal.end();
     assert_eq!(ran.code, 0, "{ran:?}");
+    assert!(!old.ok("link status back").out.contains("exists here"));
     let report = serde_json::from_str(&ran.out).unwrap();
     assert_eq!([outcome(&report, "t"), outcome(&report, "keyed")], [(1, "A B".to_owned()), (0, "lost".to_owned())]);
     old.ok("link promote back");

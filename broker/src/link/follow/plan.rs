@@ -20,11 +20,21 @@ use crate::machine::link::follow::{Local, Selection, summarize, warning};
 ///
 /// # Errors
 /// A pattern is invalid, or the source does not respond.
-pub(crate) async fn plan(links: &Links, client: &Client, link: &v1::LinkRecord) -> Result<LinkPlan, String> {
+pub(crate) async fn plan(
+    links: &Links,
+    client: &Client,
+    link: &v1::LinkRecord,
+    is_reversed: bool,
+) -> Result<LinkPlan, String> {
     let cluster = &*links.manager;
     let selection = Selection::of(link)?;
     let source = Source::read(client, link).await?;
-    let local = Local::of(Arc::clone(&cluster.next_image()), Arc::new(link.clone()));
+    let mut image = Arc::clone(&cluster.next_image());
+    // A reversed link takes the local topics over, so they are no conflicts.
+    for name in source.catalog.keys().filter(|name| is_reversed && selection.has_topic(name)) {
+        Arc::make_mut(&mut image).topics.remove_mut(name.as_str());
+    }
+    let local = Local::of(image, Arc::new(link.clone()));
     let (now, mut denials) = (cluster.clock.mono(), Denials::default());
 
     let mut topics = Topics::default();

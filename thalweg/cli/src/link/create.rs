@@ -37,8 +37,13 @@ impl Create {
         self.settings.default_to_file();
         let (settings, login) = (self.settings.for_new_link()?, self.settings.login()?);
         let (client, name) = (self.connection.open().await?, &self.name);
-        let creation =
-            LinkOrder::Create { name: name.clone(), settings, login: login.clone(), is_dry_run: self.dry_run };
+        let creation = LinkOrder::Create {
+            name: name.clone(),
+            settings,
+            login: login.clone(),
+            is_dry_run: self.dry_run,
+            is_reversed: false,
+        };
         // Before the link adds its own. The login may not be allowed to list them.
         let local_groups = client.admin().groups().await.unwrap_or_default();
         let CreatedLink { link, mut plan } = order(&client, &creation).await?;

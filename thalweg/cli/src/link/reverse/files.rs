@@ -35,6 +35,12 @@ impl Folder {
             file.write_all(&serde_json::to_vec_pretty(report)?)?;
             file.as_file().sync_all()?;
             file.persist(self.0.join(REPORT))?;
+            // A killed run leaves its unfinished files.
+            for entry in fs::read_dir(&self.0)?.flatten() {
+                if entry.file_name().to_string_lossy().starts_with(UNFINISHED) {
+                    fs::remove_file(entry.path())?;
+                }
+            }
             sync_dir(&self.0)
         };
         store().map_err(|error| self.failure(&error))
@@ -54,7 +60,7 @@ impl Folder {
         let new_count = self.0.ancestors().take_while(|dir| !dir.exists()).count();
         fs::create_dir_all(&self.0)?;
         self.0.ancestors().skip(1).take(new_count).try_for_each(sync_dir)?;
-        NamedTempFile::new_in(&self.0)
+        NamedTempFile::with_prefix_in(UNFINISHED, &self.0)
     }
 
     fn failure(&self, error: &io::Error) -> Failure {
@@ -110,4 +116,5 @@ fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
+const UNFINISHED: &str = ".unfinished-";
 const REPORT: &str = "report.json";

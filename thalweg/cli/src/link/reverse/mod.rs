@@ -55,11 +55,12 @@ impl Reverse {
             settings: settings.clone(),
             login: login.clone(),
             is_dry_run,
+            is_reversed: true,
         };
         let local = self.connection.open().await?;
         let links = survey::links(&local, &local.fetch_brokers().await?).await?;
         let existing = links.into_iter().map(|status| status.link).find(|link| link.name == *name);
-        let CreatedLink { link, mut plan } = match existing.clone() {
+        let CreatedLink { link, plan } = match existing.clone() {
             Some(link) => {
                 CreatedLink { link: LinkSummary { settings: settings.clone(), ..link }, ..CreatedLink::default() }
             }
@@ -74,15 +75,12 @@ impl Reverse {
                 "no topic that both clusters have matches --topics; see `thalweg link create`",
             ));
         }
-        // The plan takes these topics for conflicts.
-        plan.warnings.retain(|warning| {
-            warning.kind != "topic"
-                || survey.pending.binary_search_by(|one| one.local.name.cmp(&warning.subject)).is_err()
-        });
         let mut report = Report {
             link: name.clone(),
             source_cluster_id: link.source_cluster_id,
             local_only_topics: survey.local_only.clone(),
+            acls: plan.acls.clone(),
+            missing: plan.missing.clone(),
             warnings: plan.warnings.clone(),
             ..Report::default()
         };
@@ -116,6 +114,7 @@ impl Reverse {
         let dir = dir.join(format!("{name}-{}", link.id));
         let reversed = reverse(&mut failback, &survey, &dir, &mut report).await;
         reversed.map_err(|failure| failure.at("the failback is not finished, so run this command again"))?;
+        failback.wait_for_supervisor(&survey).await;
         wait_for_topics(&local, name, &plan).await;
         report.print(self.output.format)?;
         note(&format!("what was set aside is in {}", dir.display()));

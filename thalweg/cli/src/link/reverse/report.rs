@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use thalweg_admin::failure::Failure;
-use thalweg_wire::link::LinkWarning;
+use thalweg_wire::link::{LinkWarning, Missing};
 
-use crate::link::status::print_warnings;
+use crate::link::status::{print_findings, print_section};
 use crate::shared::output::{Format, Table, print_line, print_report};
 
 #[derive(Default, Serialize)]
@@ -19,6 +19,9 @@ pub struct Report {
     /// They match the patterns, and stay as they are.
     pub local_only_topics: Vec<String>,
     pub topics: Vec<TopicReport>,
+    /// This and the rest are those of `link create`, and empty if the link exists already.
+    pub acls: Vec<String>,
+    pub missing: Vec<Missing>,
     pub warnings: Vec<LinkWarning>,
 }
 
@@ -86,7 +89,8 @@ impl Report {
                 self.local_only_topics.join(", ")
             ))?;
         }
-        print_warnings(&self.warnings)
+        print_section("ACLs", &self.acls)?;
+        print_findings(&self.missing, &self.warnings)
     }
 
     pub fn check_refusals(&self) -> Result<(), Failure> {

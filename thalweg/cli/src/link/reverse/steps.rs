@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use serde::de::IgnoredAny;
+use thalweg_admin::Notes;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::link::order;
+use thalweg_admin::link::status::LinkStatus;
 use thalweg_model::{ErrorCode, Offset};
 use thalweg_wire::link::{HeldTopic, LinkOrder, PartitionRewind};
 
@@ -50,6 +52,18 @@ impl Failback {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
         Ok(())
+    }
+
+    /// Until the hold, the supervisor takes the topics for conflicts, and advises their deletion.
+    pub async fn wait_for_supervisor(&self, survey: &Survey) {
+        let held: BTreeSet<&str> = survey.pending.iter().map(|subject| subject.local.name.as_str()).collect();
+        let deadline = Instant::now() + SUPERVISOR_WAIT;
+        while Instant::now() < deadline
+            && let Ok(status) = LinkStatus::fetch(&self.local.client, &self.link, &mut Notes::new()).await
+            && status.missing(&|name| held.contains(name)).iter().any(|one| one.kind == "topic")
+        {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
     }
 
     /// Writes the records that the source lacks, if there is a `folder`. A failure becomes the topic's refusal.
@@ -137,4 +151,5 @@ const TIERED_REMEDY: &str = "a bucket cannot be truncated. The records after the
     older than the source's with `thalweg export`, and run `thalweg topic delete` here. The link then copies the topic afresh; \
     enable its tiering again";
 const PATIENCE: Duration = Duration::from_secs(90);
+const SUPERVISOR_WAIT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
