@@ -7,10 +7,10 @@ use thalweg_model::ErrorCode;
 use thalweg_proto::v1::streams_status::Code;
 use thalweg_proto::v1::{KafkaError, StreamsStatus, StreamsSubtopology, StreamsTopic, StreamsTopology};
 
-use crate::registry::error;
 use crate::registry::hash::StateHash;
 use crate::registry::state::State;
 use crate::registry::streams::inputs_of;
+use crate::registry::{error, features};
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Layout {
@@ -25,10 +25,15 @@ pub(super) struct Layout {
 }
 
 type Counts<'a> = BTreeMap<&'a str, i32>;
+/// Adds the counts of the other repartition topics to the fixed ones.
+type Sizing = for<'a> fn(&'a StreamsTopology, &Counts<'a>) -> Counts<'a>;
 
 impl Layout {
     pub fn of(state: &State, topology: &StreamsTopology) -> Layout {
-        Layout::derive(topology, |name| i32::try_from(state.partition_count_of(state.topic(name)?.id)).ok())
+        // Until then an earlier release may lead, which accepts only its own counts.
+        let is_final = state.feature_level(features::VERSION) >= LEVEL_OF_SIZING_IN_PASSES;
+        let sizings: [Sizing; 2] = if is_final { [in_passes, highest_first] } else { [highest_first, in_passes] };
+        Layout::derive(topology, sizings, |name| i32::try_from(state.partition_count_of(state.topic(name)?.id)).ok())
     }
 
     /// Changes whenever the tasks or their partitions do.
@@ -44,22 +49,39 @@ impl Layout {
         self.missing.iter().any(|topic| topic.name == name)
     }
 
-    fn derive(topology: &StreamsTopology, existing: impl Fn(&str) -> Option<i32>) -> Layout {
-        Layout::try_derive(topology, existing)
+    /// Uses the first of `sizings` that the existing topics fit.
+    fn derive(topology: &StreamsTopology, sizings: [Sizing; 2], existing: impl Fn(&str) -> Option<i32>) -> Layout {
+        Layout::try_derive(topology, sizings, &existing)
             .unwrap_or_else(|problem| Layout { problem: Some(problem), ..Layout::default() })
     }
 
-    fn try_derive(topology: &StreamsTopology, existing: impl Fn(&str) -> Option<i32>) -> Result<Layout, StreamsStatus> {
-        let subtopologies = &topology.subtopologies;
+    fn try_derive(
+        topology: &StreamsTopology,
+        [first, second]: [Sizing; 2],
+        existing: &dyn Fn(&str) -> Option<i32>,
+    ) -> Result<Layout, StreamsStatus> {
         let absent: Vec<&str> = sources(topology).filter(|name| existing(name).is_none()).collect();
         if !absent.is_empty() {
             return Err(status(Code::MissingSourceTopics, format!("source topics are missing: {}", listed(absent))));
         }
         let given = sources(topology).filter_map(|name| Some((name, existing(name)?)));
         let fixed: Counts<'_> = given.chain(fixed_repartitions(topology)).collect();
-        let mut counts = with_repartitions(topology, &fixed);
+        Layout::fit(topology, &fixed, first(topology, &fixed), existing).or_else(|problem| {
+            Layout::fit(topology, &fixed, second(topology, &fixed), existing)
+                .or_else(|_| Layout::fit(topology, &fixed, as_found(topology, &fixed, existing), existing))
+                .or(Err(problem))
+        })
+    }
+
+    fn fit<'a>(
+        topology: &'a StreamsTopology,
+        fixed: &Counts<'a>,
+        mut counts: Counts<'a>,
+        existing: &dyn Fn(&str) -> Option<i32>,
+    ) -> Result<Layout, StreamsStatus> {
+        let subtopologies = &topology.subtopologies;
         for group in subtopologies.iter().flat_map(|subtopology| &subtopology.copartition_groups) {
-            copartition(&group.topics, &fixed, &mut counts)?;
+            copartition(&group.topics, fixed, &mut counts)?;
         }
         let most = |subtopology| inputs_of(subtopology).filter_map(|name| counts.get(name).copied()).max();
         let task_counts: Vec<i32> = subtopologies.iter().map(|one| most(one).unwrap_or(0)).collect();
@@ -133,7 +155,7 @@ pub(super) fn check(topology: &StreamsTopology) -> Result<(), KafkaError> {
         return invalid(format!("two subtopologies have the id '{}'", repeated.id));
     }
     let fixed: Counts<'_> = sources(topology).map(|name| (name, 1)).chain(fixed_repartitions(topology)).collect();
-    let (counts, mut read) = (with_repartitions(topology, &fixed), BTreeSet::new());
+    let (counts, mut read) = (highest_first(topology, &fixed), BTreeSet::new());
     for subtopology in subtopologies {
         let id = &subtopology.id;
         if inputs_of(subtopology).next().is_none() {
@@ -162,10 +184,48 @@ fn fixed_repartitions(topology: &StreamsTopology) -> impl Iterator<Item = (&str,
     topics.filter(|topic| topic.partition_count > 0).map(|topic| (topic.name.as_str(), topic.partition_count))
 }
 
+/// Kafka's sizing, which passes over the subtopologies repeatedly. A repartition topic gets the highest count that is known
+/// among its writer's inputs when the first one is, and keeps it.
+///
+/// Source: `RepartitionTopics` of Kafka 4.4.
+fn in_passes<'a>(topology: &'a StreamsTopology, fixed: &Counts<'a>) -> Counts<'a> {
+    let mut ordered: Vec<&StreamsSubtopology> = topology.subtopologies.iter().collect();
+    // They are sorted as text, so this gives the order of their numbers.
+    ordered.sort_by_key(|one| one.id.len());
+    let inputs = |(at, one): (usize, &'a StreamsSubtopology)| inputs_of(one).map(move |name| (name, at));
+    let readers: BTreeMap<&str, usize> = ordered.iter().copied().enumerate().flat_map(inputs).collect();
+    let mut waiting: BTreeSet<(usize, usize)> = (0..ordered.len()).map(|at| (0, at)).collect();
+    let (mut counts, mut visited) = (fixed.clone(), BTreeSet::new());
+    while let Some((pass, at)) = waiting.pop_first() {
+        let known = inputs_of(ordered[at]).filter_map(|name| counts.get(name).copied());
+        let Some(count) = (if visited.contains(&at) { None } else { known.max() }) else { continue };
+        visited.insert(at);
+        for sink in &ordered[at].repartition_sinks {
+            counts.entry(sink).or_insert(count);
+            waiting.extend(readers.get(sink.as_str()).map(|next| (pass + usize::from(*next <= at), *next)));
+        }
+    }
+    counts
+}
+
+/// Keeps each existing count that a fixed topic has too: passes in another order may have given it.
+fn as_found<'a>(
+    topology: &'a StreamsTopology,
+    fixed: &Counts<'a>,
+    existing: &dyn Fn(&str) -> Option<i32>,
+) -> Counts<'a> {
+    let possible: BTreeSet<i32> = fixed.values().copied().collect();
+    let mut counts = in_passes(topology, fixed);
+    for (name, count) in counts.iter_mut().filter(|(name, _)| !fixed.contains_key(**name)) {
+        *count = existing(name).filter(|found| possible.contains(found)).unwrap_or(*count);
+    }
+    counts
+}
+
 /// Gives each other repartition topic the highest count among the inputs of the subtopologies that write to it.
 ///
 /// The highest counts spread first, so each subtopology is visited once.
-fn with_repartitions<'a>(topology: &'a StreamsTopology, fixed: &Counts<'a>) -> Counts<'a> {
+fn highest_first<'a>(topology: &'a StreamsTopology, fixed: &Counts<'a>) -> Counts<'a> {
     let inputs = |one: &'a StreamsSubtopology| inputs_of(one).map(move |name| (name, one));
     let readers: BTreeMap<&str, &StreamsSubtopology> = topology.subtopologies.iter().flat_map(inputs).collect();
     let mut waiting: BTreeSet<_> = fixed.iter().map(|(name, count)| (Reverse(*count), *name)).collect();
@@ -215,6 +275,7 @@ const ID_BYTES_MAX: usize = 40;
 const BATCH_TOPICS_MAX: usize = 500;
 const BATCH_PARTITIONS_MAX: i32 = 10_000;
 const NAMES_SHOWN: usize = 10;
+const LEVEL_OF_SIZING_IN_PASSES: u32 = 13;
 
 #[cfg(test)]
 mod tests {
@@ -251,7 +312,7 @@ mod tests {
             let listed = internal.iter().find(|(known, _)| *known == name).map(|(_, count)| *count);
             listed.or_else(|| name.strip_prefix('s')?.parse().ok())
         };
-        Layout::derive(&StreamsTopology { epoch: 0, subtopologies }, existing)
+        Layout::derive(&StreamsTopology { epoch: 0, subtopologies }, [in_passes, highest_first], existing)
     }
 
     #[test]
@@ -274,6 +335,26 @@ mod tests {
         let ready = derive(topology, &created);
         assert_ne!(ready.hash(), layout.hash());
         assert_eq!((ready.problem, ready.task_counts), (None, vec![5, 5, 7, 3, 5]));
+    }
+
+    /// Kafka 4.4 gives `r2` three partitions, and release 0.3.0 five.
+    #[test]
+    fn new_topics_get_the_counts_of_kafka_and_existing_ones_keep_those_of_any_sizing() {
+        let topology = vec![
+            subtopology("0", "s3 r1", "r2", "s3 r1"),
+            subtopology("1", "s5", "r1", ""),
+            subtopology("2", "r2", "", ""),
+            subtopology("3", "s4", "r2", ""),
+        ];
+        let count = |internal: &[(&str, i32)]| derive(topology.clone(), internal).partition_counts.get("r2").copied();
+        assert_eq!(count(&[]), Some(3));
+        assert_eq!(count(&[("log2", 5)]), Some(5));
+        for found in [3, 4, 5] {
+            assert_eq!(count(&[("r1", 3), ("r2", found), ("log2", found)]), Some(found));
+        }
+        for unfit in [&[("r2", 1)][..], &[("r1", 5)], &[("r2", 3), ("log2", 5)]] {
+            assert_eq!(count(unfit), None, "{unfit:?}");
+        }
     }
 
     #[test]
