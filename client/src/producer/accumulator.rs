@@ -321,6 +321,13 @@ impl Accumulator {
         self.freed_bytes += batch.finish(Fate::Failed(error));
     }
 
+    /// The last error and the age of the oldest batch that is being retried.
+    pub(crate) fn retry_cause(&self, now: MonoTime) -> Option<(ClientError, Duration)> {
+        let batches = self.partitions.values().flat_map(|queue| queue.in_flight.iter().chain(queue.waiting.front()));
+        let retried = batches.filter_map(|batch| Some((batch.last_error.as_ref()?, now.since(batch.created))));
+        retried.max_by_key(|(_, age)| *age).map(|(error, age)| (error.clone(), age))
+    }
+
     /// Fails everything that is not done: the producer ends.
     pub(crate) fn fail_all(&mut self, error: &ClientError) {
         self.fail_transaction(error);

@@ -205,6 +205,12 @@ impl Producer {
         }
     }
 
+    /// The last error and the age of the oldest batch that is being retried.
+    #[doc(hidden)]
+    pub fn retry_cause(&self) -> Option<(ClientError, Duration)> {
+        self.shared.state().accumulator.retry_cause(self.shared.client.clock().mono())
+    }
+
     /// Flushes and ends.
     pub async fn close(mut self) {
         self.flush().await;

@@ -1,16 +1,40 @@
 //! `thalweg link`: bad input, logins, and what the commands report.
 
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
 use serde_json::json;
 use thalweg_tests::link::Pair;
-use thalweg_tests::node::free_addr;
+use thalweg_tests::node::{binary, free_addr};
+use thalweg_tests::process::tethered;
 use thalweg_tests::{Cli, Node, until_value};
 
 fn login_files(dir: &Path) -> Vec<PathBuf> {
     let paths = std::fs::read_dir(dir.join("logs")).unwrap().map(|entry| entry.unwrap().path());
     paths.filter(|path| path.file_name().unwrap().to_string_lossy().starts_with("thalweg.link.")).collect()
+}
+
+#[test]
+fn a_producer_says_why_a_linked_topic_refuses_it_and_succeeds_after_the_promotion() {
+    let pair = Pair::start();
+    pair.old.ok("topic produce orders --value old");
+    pair.link("--topics orders");
+    pair.until_copied("orders");
+    let line = format!("topic produce orders --value new -b {}", pair.target.addr());
+    let mut producer = tethered(binary())
+        .env_clear()
+        .env("HOME", pair.new.home())
+        .args(line.split(' '))
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut said = BufReader::new(producer.stderr.take().unwrap()).lines();
+    assert!(said.any(|line| line.unwrap().contains("thalweg link promote")));
+    pair.new.ok("link promote old");
+    assert!(producer.wait().unwrap().success());
+    assert_eq!(pair.new.ok("topic consume orders -e").out, "old\nnew\n");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! `thalweg topic produce`: lines, or the records that `topic consume --json` and `export` wrote.
 
+use std::convert::Infallible;
 use std::io::{IsTerminal, Read};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -11,7 +12,7 @@ use thalweg_client::cause::Refusal;
 use thalweg_client::{Acks, Client, ClientError, Delivery, Header, Producer, ProducerConfig, ProducerRecord};
 use thalweg_common::file_argument;
 use thalweg_common::format::grouped;
-use thalweg_common::text::{last_argument, unescape};
+use thalweg_common::text::{last_argument, printable, unescape};
 use thalweg_model::ErrorCode;
 use tokio::sync::mpsc;
 
@@ -148,11 +149,13 @@ impl Produce {
         let tally = tokio::spawn(count(queue, is_shown.then_some(started)));
         let mut records = self.records(input, encoder, &client).await?;
         let mut stop = Stop::listen()?;
+        let mut told = Vec::new();
         // Biased, so that a key that was pressed ends it however fast lines come.
         let sent = tokio::select! {
             biased;
             () = stop.asked() => Err(End::Interrupted),
             sent = self.send_all(&producer, &mut records, &deliveries) => sent,
+            never = tell_retries(&producer, &mut told) => match never {},
         };
         if matches!(sent, Err(End::Interrupted)) {
             note("waiting for records in flight; press Ctrl-C again to exit immediately");
@@ -163,8 +166,10 @@ impl Produce {
             () = stop.asked() => {
                 return Err(Failure::interrupted("stopped at once; records without an acknowledgement may or may not be written"));
             }
-            () = producer.close() => {}
+            () = producer.flush() => {}
+            never = tell_retries(&producer, &mut told) => match never {},
         }
+        producer.close().await;
         drop(deliveries);
         let tally = tally.await.unwrap_or_default();
         self.report(tally, sent, started, is_shown)
@@ -357,6 +362,21 @@ impl Produce {
     }
 }
 
+/// Says why records are being retried, once for each error code that is not in `told`.
+async fn tell_retries(producer: &Producer, told: &mut Vec<Option<ErrorCode>>) -> Infallible {
+    loop {
+        tokio::time::sleep(SHOW_EVERY).await;
+        if let Some((error, age)) = producer.retry_cause()
+            && (error.code() == Some(ErrorCode::NotEnoughReplicas) || age >= QUIET_RETRIES)
+            && !told.contains(&error.code())
+        {
+            told.push(error.code());
+            let limit_s = ProducerConfig::default().delivery_timeout.as_secs();
+            note(&printable(&format!("retrying for up to {limit_s} s: {error}")));
+        }
+    }
+}
+
 /// Awaits deliveries in order and counts them, up to the first that fails; the rest is only counted.
 async fn count(mut queue: mpsc::Receiver<(Place, Delivery)>, shown_since: Option<Instant>) -> Tally {
     let mut tally = Tally::default();
@@ -423,6 +443,8 @@ fn split_key(line: Bytes, delimiter: Option<&[u8]>) -> (Option<Bytes>, Bytes) {
 const REQUEST_OVERHEAD_BYTES: usize = 1_024;
 /// Records whose acknowledgement nobody has looked at yet.
 const DELIVERIES_MAX: usize = 16_384;
+/// A change of leader is over sooner, and needs no remark.
+const QUIET_RETRIES: Duration = Duration::from_secs(5);
 const SHOW_EVERY: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
