@@ -106,6 +106,22 @@ fn a_copy_starts_where_its_source_does_and_fails_alone_when_it_is_overtaken() {
 }
 
 #[test]
+fn records_that_were_deleted_here_are_missing_once_the_source_keeps_them_for_ever() {
+    let pair = Pair::start();
+    pair.old.ok("topic create t");
+    pair.write("t", &["a", "b", "c"]);
+    pair.link("--topics t");
+    pair.until_copied("t");
+    pair.new.ok("topic trim t --to 2");
+    pair.old.ok("topic alter t --set retention.ms=-1");
+    assert_eq!(pair.new.run("link promote old").code, 1);
+    pair.until_status("offsets 0 to 1 of partition 0 were deleted here");
+    pair.old.ok("topic trim t --to 2");
+    until_value("nothing is missing", || pair.status(), |status| !status.to_string().contains("were deleted here"));
+    pair.new.ok("link promote old");
+}
+
+#[test]
 fn a_promotion_appends_nothing_to_a_log_without_transactions() {
     let mut pair = Pair::start();
     pair.old.ok("topic create t");

@@ -1,4 +1,4 @@
-//! Asks this cluster's leaders for their high watermarks.
+//! Asks this cluster's leaders for their log starts and high watermarks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,12 +12,13 @@ use crate::machine::image::{Image, TopicImage};
 use crate::machine::link::follow::Ends;
 use crate::partition::manager::ReplicaManager;
 
-/// Partitions whose leader does not respond are left out.
-pub(super) async fn high_watermarks(
+/// Partitions whose leader does not respond are left out. `timestamp` is [`EARLIEST`] or [`LATEST`].
+pub(super) async fn log_offsets(
     manager: &ReplicaManager,
     peers: &PeerPool,
     image: &Image,
     names: &BTreeSet<&str>,
+    timestamp: i64,
 ) -> Ends {
     let mut ends = Ends::new();
     let mut by_leader: BTreeMap<NodeId, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
@@ -27,14 +28,15 @@ pub(super) async fn high_watermarks(
             match partition.leader {
                 None => {}
                 Some(leader) if leader == manager.node_id() => {
-                    of_topic.extend(led_here(manager, topic, *index, partition.leader_epoch).map(|end| (index.0, end)));
+                    let offset = led_here(manager, topic, *index, partition.leader_epoch, timestamp);
+                    of_topic.extend(offset.map(|offset| (index.0, offset)));
                 }
                 Some(leader) => {
                     by_leader.entry(leader).or_default().entry(topic.name.as_str()).or_default().push(
                         ListOffsetsPartition {
                             partition_index: index.0,
                             current_leader_epoch: partition.leader_epoch.0,
-                            timestamp: LATEST,
+                            timestamp,
                         },
                     );
                 }
@@ -55,14 +57,23 @@ pub(super) async fn high_watermarks(
     ends
 }
 
-fn led_here(manager: &ReplicaManager, topic: &TopicImage, index: PartitionIndex, epoch: LeaderEpoch) -> Option<i64> {
+fn led_here(
+    manager: &ReplicaManager,
+    topic: &TopicImage,
+    index: PartitionIndex,
+    epoch: LeaderEpoch,
+    timestamp: i64,
+) -> Option<i64> {
     let local = manager.partitions.topic_by_id(topic.id).filter(|local| local.id == topic.id)?;
     let partition = local.partition(index)?;
     let is_known = manager.may_lead() && partition.check_leader(epoch).is_ok() && partition.knows_latest();
-    is_known.then(|| partition.visible().high_watermark.0)
+    is_known.then(|| {
+        if timestamp == EARLIEST { partition.log_start_offset().0 } else { partition.visible().high_watermark.0 }
+    })
 }
 
 /// With it, a broker needs a follower's permission for a linked topic's offsets, and no ACL.
 pub(crate) const CLIENT_ID: &str = "thalweg-link-supervisor";
 const VERSION: i16 = 6;
-const LATEST: i64 = -1;
+pub(super) const EARLIEST: i64 = -2;
+pub(super) const LATEST: i64 = -1;

@@ -30,7 +30,9 @@ use crate::machine::link::follow::items::{Items, Reach};
 use crate::machine::link::follow::offsets::{Offsets, Outcome, Scope, SourceGroup, Unread};
 use crate::machine::link::follow::promotion::{self, Promotion, Round, Step};
 use crate::machine::link::follow::topics::Topics;
-use crate::machine::link::follow::{Ends, Local, Pace, Read, Selection, batches, idle_pause, summarize, warning};
+use crate::machine::link::follow::{
+    Ends, Local, Pace, Read, Selection, batches, idle_pause, starts, summarize, warning,
+};
 
 /// Never returns, and may be dropped wherever it waits.
 pub(super) async fn run(links: Arc<Links>, link: Arc<v1::LinkRecord>, report: Arc<Mutex<Report>>) {
@@ -80,6 +82,8 @@ struct Supervisor {
     group_settings: GroupSettings,
     schemas: Schemas,
     config_failures: Findings,
+    deleted_records: Findings,
+    starts_schedule: Schedule,
     /// Of the last whole round.
     findings: Findings,
     late_writes: Vec<LateWrite>,
@@ -115,6 +119,8 @@ impl Supervisor {
             group_settings: GroupSettings::default(),
             schemas: Schemas::default(),
             config_failures: Findings::default(),
+            deleted_records: Findings::default(),
+            starts_schedule: Schedule::default(),
             findings: Findings::default(),
             late_writes: Vec::new(),
             configs_schedule: Schedule::default(),
@@ -175,6 +181,7 @@ impl Supervisor {
             self.change_group_settings(&local).await?;
             self.schemas.follow(&self.links, &self.link, client, self.is_confirming).await;
         }
+        self.compare_starts(&source, &local).await;
         self.store_findings().await?;
 
         // The ends are read last: a record that arrives between this and the promotion is a late write.
@@ -220,10 +227,30 @@ impl Supervisor {
         Ok(step)
     }
 
+    async fn compare_starts(&mut self, source: &Source<'_>, local: &Local) {
+        if !self.starts_schedule.is_due() && !self.is_promoting() {
+            return;
+        }
+        let (began, manager) = (Instant::now(), &self.links.manager);
+        let mut names = BTreeSet::new();
+        for (name, topic) in &local.topics {
+            if topic.is_copied() && starts::keeps_everything(&manager.topic_config(&local.image, name)) {
+                names.insert(name.as_str());
+            }
+        }
+        let here = leaders::log_offsets(manager, &self.peers, &local.image, &names, leaders::EARLIEST).await;
+        let trimmed: Vec<&str> =
+            here.iter().filter(|(_, of)| of.values().any(|start| *start > 0)).map(|(name, _)| name.as_str()).collect();
+        let there = source.log_offsets(&trimmed, LogBound::Start).await;
+        self.deleted_records = starts::compare(local, &names, &here, &there);
+        self.starts_schedule.done(began, idle_pause(source.take_bytes(), Read::Retention), &self.denials);
+    }
+
     async fn store_findings(&mut self) -> Result<(), String> {
         let local = self.local();
         let mut found = self.topics.findings();
         found.add(self.config_failures.clone());
+        found.add(self.deleted_records.clone());
         found.add(self.offsets.findings(&local));
         found.add(self.deletions.findings.clone());
         found.add(self.group_settings.findings(&here(&self.links, &local, &self.offsets)));
@@ -346,7 +373,7 @@ impl Supervisor {
         }
         let mut names: BTreeSet<&str> = self.offsets.differing_topics(local);
         names.extend(local.names_in(LinkedTopicState::Promoting));
-        let high_watermarks = leaders::high_watermarks(&manager, &self.peers, &local.image, &names).await;
+        let high_watermarks = leaders::log_offsets(&manager, &self.peers, &local.image, &names, leaders::LATEST).await;
         let changes = self.offsets.changes(manager.clock.mono(), local, &high_watermarks);
         for groups in batches(changes, Message::encoded_len) {
             self.changed_at = Instant::now();

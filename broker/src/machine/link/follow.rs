@@ -11,6 +11,7 @@ pub(crate) mod group_settings;
 pub(crate) mod items;
 pub(crate) mod offsets;
 pub(crate) mod promotion;
+pub(crate) mod starts;
 #[cfg(test)]
 mod tests;
 pub(crate) mod topics;
