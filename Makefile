@@ -126,6 +126,7 @@ compat-full: test-packages build
 	tests/compat/avro-oracle/run || [ $$? = 77 ]
 	tests/compat/offline-loads
 	tests/compat/evolving-columns
+	tests/tables/run --exec tests/tables/evolving.py || [ $$? = 77 ]
 
 # Needs a JDK of at least 17 and Maven.
 apps: test-packages build

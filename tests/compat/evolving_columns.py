@@ -14,7 +14,6 @@ from collections import defaultdict
 from pathlib import Path
 from random import Random
 
-import duckdb
 from evolving_schemas import FORMATS, fields_of
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
@@ -115,10 +114,16 @@ class Topic:
                 exported.setdefault((partition, offset), self.names)
         return exported
 
-    def check(self, kind, exported):
+    def rows(self, kind):
+        # The tests of tables have another reader.
+        import duckdb
+
         files = f"read_parquet('{self.directory}/{self.name}-{kind}/*.parquet', union_by_name = true)"
         with duckdb.connect(config={"autoinstall_known_extensions": False, "threads": 1}) as connection:
-            rows = connection.sql(f'SELECT "partition", "offset", value_error, value FROM {files}').fetchall()
+            return connection.sql(f'SELECT "partition", "offset", value_error, value FROM {files}').fetchall()
+
+    def check(self, kind, exported):
+        rows = self.rows(kind)
         assert sorted(row[:2] for row in rows) == sorted(exported)
         fields_in, columns_of, count = defaultdict(set), defaultdict(set), 0
         for partition, offset, error, value in rows:
