@@ -34,7 +34,29 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         protox::compile(files.iter().map(String::as_str).chain(["proto/thalweg/metadata.proto"]), ["proto"])?;
     let with_secrets =
         [".thalweg.v1.ScramCredentialRecord", ".thalweg.v1.DecoyKeyRecord", ".thalweg.v1.FetchCaKeyResponse"];
-    tonic_prost_build::configure()
+    let hidden = [
+        "CommandExtension",
+        "RecordExtension",
+        "ProbeVotersRequest",
+        "ProbeVotersResponse",
+        "ExpiredOffsets",
+        "MissingItem",
+        "MissingChanges",
+        "SourceGroupSettings",
+        "HeldOffsetsQuery",
+        "TopicsHold",
+        "TopicRewind",
+        "PartitionRewind",
+        "LogRewind",
+        "LinkChange.more",
+        "LinkedItemRecord.more",
+        "LinkedPartitionReport.more",
+    ];
+    hidden
+        .iter()
+        .fold(tonic_prost_build::configure(), |builder, name| {
+            builder.type_attribute(format!(".thalweg.v1.{name}"), "#[doc(hidden)]")
+        })
         .build_server(false)
         .skip_debug(with_secrets)
         .boxed(".thalweg.v1.ConsumerMemberRecord.member")
@@ -42,10 +64,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".thalweg.v1.StreamsMemberChange.member")
         .boxed(".thalweg.v1.ConsumerHeartbeats.streams")
         .boxed(".thalweg.v1.ConsumerHeartbeatResults.streams")
-        .type_attribute(".thalweg.v1.CommandExtension", "#[doc(hidden)]")
-        .type_attribute(".thalweg.v1.RecordExtension", "#[doc(hidden)]")
-        .type_attribute(".thalweg.v1.ProbeVotersRequest", "#[doc(hidden)]")
-        .type_attribute(".thalweg.v1.ProbeVotersResponse", "#[doc(hidden)]")
         .client_attribute("Reachability", "#[doc(hidden)]")
         .boxed(".thalweg.v1.CommandExtension.kind.change_link")
         .boxed(".thalweg.metadata.Command.kind.change_link")

@@ -142,7 +142,6 @@ impl Client {
 
     /// Sets `client.rack`. Consumers then read from the replica that the leader chooses for this rack, and from the leader while
     /// that replica fails (KIP-392). An empty name stands for no rack.
-    #[doc(hidden)]
     pub fn set_rack(&self, rack: &str) {
         *self.inner.rack.lock().unwrap_or_else(PoisonError::into_inner) = rack.to_owned();
     }

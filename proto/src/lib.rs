@@ -9,6 +9,8 @@ pub mod dismissal;
 pub mod headers;
 mod link;
 #[doc(hidden)]
+pub mod link_kinds;
+#[doc(hidden)]
 pub mod metadata;
 mod quota;
 mod security;

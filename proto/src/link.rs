@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use crate::v1::linked_item_record::Item;
+use crate::link_kinds::{Item, ItemRef};
 use crate::v1::{
     AclRecord, ConfigRecord, LinkRecord, LinkedItemRecord, LinkedTopicRecord, LinkedTopicState, QuotaRecord,
 };
@@ -45,13 +45,14 @@ impl LinkedTopicRecord {
 impl LinkedItemRecord {
     /// Equal for all records of one ACL, quota key, group setting or missing item.
     pub fn item_key(&self) -> Vec<u8> {
-        let item = self.item.clone().map(|item| match item {
-            Item::Acl(acl) => Item::Acl(AclRecord { removed: false, ..acl }),
-            Item::Quota(quota) => Item::Quota(QuotaRecord { value: None, ..quota }),
-            Item::GroupSetting(setting) => Item::GroupSetting(ConfigRecord { value: None, ..setting }),
-            Item::Missing(missing) => Item::Missing(missing),
-        });
-        LinkedItemRecord { item, ..LinkedItemRecord::default() }.encode_to_vec()
+        let item = match self.content() {
+            Some(ItemRef::Acl(acl)) => Item::Acl(AclRecord { removed: false, ..acl.clone() }),
+            Some(ItemRef::Quota(quota)) => Item::Quota(QuotaRecord { value: None, ..quota.clone() }),
+            Some(ItemRef::GroupSetting(setting)) => Item::GroupSetting(ConfigRecord { value: None, ..setting.clone() }),
+            Some(ItemRef::Missing(missing)) => Item::Missing(missing.clone()),
+            None => return Vec::new(),
+        };
+        LinkedItemRecord::default().with(item).encode_to_vec()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Turns the orders of `link reverse` into changes for the coordinators.
 
 use thalweg_model::TopicId;
-use thalweg_proto::v1::{self, LinkRecord, link_change::Kind};
+use thalweg_proto::link_kinds::Change as Kind;
+use thalweg_proto::v1::{self, LinkRecord};
 use thalweg_wire::link::{HeldTopic, PartitionRewind};
 
 use crate::machine::image::{ConfigScope, Image};

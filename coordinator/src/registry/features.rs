@@ -1,12 +1,11 @@
 //! The cluster id and the feature levels. A level only rises, and only if every node supports it (REPLICATION R4).
 
 use thalweg_model::{ErrorCode, NodeId, TopicId};
+use thalweg_proto::link_kinds::{ChangeRef, ReportRef};
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::metadata::{Command, Record, record};
-use thalweg_proto::v1::link_change::Kind as LinkKind;
 use thalweg_proto::v1::{
     BrokerRecord, ClusterRecord, FeatureRecord, InitCluster, Levels, LinkChange, RaiseLevel, RegisterBrokerRequest,
-    linked_partition_report,
 };
 
 pub use super::compat::features::{first_command, founding, init, is_first, level_of, raise};
@@ -71,7 +70,7 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
         Kind::ChangeStreamsGroup(_) => thalweg_proto::LEVEL_OF_STREAMS_GROUPS,
         Kind::StartAutomaticPlan(_) => thalweg_proto::LEVEL_OF_AUTO_REBALANCE,
         Kind::CommitHeads(_) | Kind::ClaimBucket(_) | Kind::ForgetTopics(_) => thalweg_proto::LEVEL_OF_TIERING,
-        Kind::ChangeLink(change) if matches!(change.kind, Some(LinkKind::Hold(_) | LinkKind::Rewind(_))) => {
+        Kind::ChangeLink(change) if matches!(change.content(), Some(ChangeRef::Hold(_) | ChangeRef::Rewind(_))) => {
             thalweg_proto::LEVEL_OF_FAILBACK
         }
         Kind::ChangeLink(change) if reports_expiry(change) => thalweg_proto::LEVEL_OF_EXPIRED_COUNTS,
@@ -85,8 +84,8 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
 }
 
 fn reports_expiry(change: &LinkChange) -> bool {
-    let Some(LinkKind::Report(sent)) = &change.kind else { return false };
-    sent.reports.iter().any(|report| matches!(report.kind, Some(linked_partition_report::Kind::Expired(_))))
+    let Some(ChangeRef::Report(sent)) = change.content() else { return false };
+    sent.reports.iter().any(|report| matches!(report.content(), Some(ReportRef::Expired(_))))
 }
 
 /// A command at the level that it needs.

@@ -9,7 +9,7 @@ use thalweg_client::Client;
 use thalweg_client::link::catalog::LogBound;
 use thalweg_model::ErrorCode;
 use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
-use thalweg_proto::v1::link_change::Kind;
+use thalweg_proto::link_kinds::Change as Kind;
 use thalweg_proto::v1::{self, LinkedTopicState};
 use thalweg_wire::link::{LateWrite, SupervisorStatus};
 use tokio::time::{Instant, sleep};

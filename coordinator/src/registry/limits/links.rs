@@ -1,7 +1,7 @@
 //! The limits on changes of cluster links. They equal those of the local requests with the same effect.
 
-use thalweg_proto::v1::link_change::Kind;
-use thalweg_proto::v1::{CommitOffset, GroupCommit, LinkChange, LinkRecord, linked_partition_report};
+use thalweg_proto::link_kinds::{ChangeRef as Kind, ReportRef};
+use thalweg_proto::v1::{CommitOffset, GroupCommit, LinkChange, LinkRecord};
 
 use super::{
     ADMIN_BYTES_MAX, CHANGES_MAX, Checked, PARTITIONS_MAX, State, check_bytes, check_count, check_new_partitions,
@@ -10,7 +10,11 @@ use super::{
 
 pub(super) fn check(change: &LinkChange) -> Checked {
     check_bytes(change, ADMIN_BYTES_MAX)?;
-    let names = match &change.kind {
+    // The second oneof then has no effect, but the log would store it.
+    if change.kind.is_some() && change.more.is_some() {
+        check(&LinkChange { more: change.more.clone(), ..LinkChange::default() })?;
+    }
+    let names = match change.content() {
         Some(Kind::Create(link)) => return check_link(link),
         Some(Kind::Update(update)) => return update.before.iter().chain(&update.after).try_for_each(check_link),
         Some(Kind::FollowTopics(source)) => {
@@ -47,8 +51,8 @@ pub(super) fn check(change: &LinkChange) -> Checked {
         Some(Kind::Report(reports)) => {
             check_count(reports.reports.len(), PARTITIONS_MAX, "partitions")?;
             check_ids(reports.reports.iter().map(|report| report.topic_id.len()))?;
-            return check_strings(reports.reports.iter().filter_map(|report| match &report.kind {
-                Some(linked_partition_report::Kind::Failure(failure)) => Some(failure),
+            return check_strings(reports.reports.iter().filter_map(|report| match report.content() {
+                Some(ReportRef::Failure(failure)) => Some(failure),
                 _ => None,
             }));
         }
@@ -89,7 +93,7 @@ fn check_ids(lengths: impl IntoIterator<Item = usize>) -> Checked {
 /// The limits that depend on what the registries hold.
 pub(crate) fn check_room(state: &State, change: &LinkChange) -> Checked {
     let mut after = state.usage();
-    match &change.kind {
+    match change.content() {
         Some(Kind::FollowTopics(source)) => {
             let added = source.topics.iter().map(|topic| {
                 let stored = state.topic(&topic.name).map_or(0, |stored| state.partitions_of(stored.id).count());

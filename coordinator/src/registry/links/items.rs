@@ -1,10 +1,10 @@
 //! ACLs and quotas that a link copies. It changes and removes only those that it has created.
 
+use thalweg_proto::link_kinds::Item;
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::alter_security_request::Change as SecurityChange;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::linked_item_record::Item;
 use thalweg_proto::v1::{
     AclRecord, AlterSecurityRequest, ConfigRecord, CreateAcls, KafkaError, LinkedItemRecord, QuotaRecord, SourceItems,
 };
@@ -63,7 +63,9 @@ impl Change<'_> {
     }
 
     pub(super) fn push_item(&mut self, item: Item, removed: bool) {
-        self.push(Kind::LinkedItem(LinkedItemRecord { link_id: self.link.link_id.clone(), item: Some(item), removed }));
+        self.push(Kind::LinkedItem(
+            LinkedItemRecord { link_id: self.link.link_id.clone(), removed, ..Default::default() }.with(item),
+        ));
     }
 
     fn acl_changes(&self, changes: &[AclRecord]) -> Result<(Vec<Checked>, Vec<Kind>), KafkaError> {
@@ -85,7 +87,7 @@ impl Change<'_> {
     }
 
     fn owns(&self, item: Item) -> bool {
-        self.state.links.item(self.id, &LinkedItemRecord { item: Some(item), ..Default::default() }).is_some()
+        self.state.links.item(self.id, &LinkedItemRecord::default().with(item)).is_some()
     }
 }
 
@@ -107,5 +109,5 @@ fn item_of(kind: &Kind) -> Option<LinkedItemRecord> {
         }
         _ => return None,
     };
-    Some(LinkedItemRecord { item: Some(item), removed, ..Default::default() })
+    Some(LinkedItemRecord { removed, ..Default::default() }.with(item))
 }

@@ -11,9 +11,9 @@ pub(super) mod table;
 mod topics;
 
 use thalweg_model::{ErrorCode, NodeId};
+use thalweg_proto::link_kinds::ChangeRef as Kind;
 use thalweg_proto::metadata::record::Kind as RecordKind;
 use thalweg_proto::metadata::{Record, command};
-use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::{KafkaError, LinkChange, LinkRecord, LinkUpdate, LinkedItemRecord};
 
 pub(crate) use self::deletions::held_offsets;
@@ -76,7 +76,7 @@ pub(super) fn check_growth(state: &State, name: &str) -> Checked {
 }
 
 pub(super) fn needs_complete_links(change: &LinkChange) -> bool {
-    match &change.kind {
+    match change.content() {
         Some(Kind::Create(link)) => link.copies_wide_acls,
         Some(Kind::Update(update)) => update.after.as_ref().is_some_and(|link| link.copies_wide_acls),
         kind => matches!(
@@ -96,7 +96,7 @@ fn try_decide(
     request: &LinkChange,
 ) -> Result<(Vec<Checked>, Vec<Record>), KafkaError> {
     let id = topic_id(&request.link_id).map_err(|_| invalid("a link's id has 16 bytes"))?;
-    let kind = request.kind.as_ref().ok_or_else(|| invalid("the change is of an unknown kind"))?;
+    let kind = request.content().ok_or_else(|| invalid("the change is of an unknown kind"))?;
     // Also at a promotion, because the link may come from an earlier level.
     let needs_own_ids = matches!(kind, Kind::Create(_) | Kind::Promote(_));
     let mut records =

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use thalweg_model::{ErrorCode, TopicId};
+use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::v1::AclRecord;
-use thalweg_proto::v1::linked_item_record::Item;
 
 use super::groups::{is_in_use, partitions_of, start_offset};
 use super::{Change, Checked, has_complete_links};
@@ -96,7 +96,7 @@ impl<'a> Moved<'a> {
             .collect();
         let mut principals = BTreeMap::<String, BTreeSet<&str>>::new();
         for record in state.links.items_of(link) {
-            let Some(Item::Acl(acl)) = &record.item else { continue };
+            let Some(ItemRef::Acl(acl)) = record.content() else { continue };
             let Some(acl) = acl.to_acl().filter(|acl| acl.permission == Permission::Allow) else { continue };
             if acl.resource_type == ResourceType::Group {
                 for id in covered(&acl, &groups) {

@@ -1,8 +1,7 @@
 //! Cluster links: topics, promotion, offsets, ACLs and quotas.
 
 use bytes::Bytes;
-use thalweg_proto::v1::link_change::Kind as Change;
-use thalweg_proto::v1::linked_partition_report::Kind as Report;
+use thalweg_proto::link_kinds::{Change, Report};
 
 use super::*;
 
@@ -56,10 +55,11 @@ impl Cluster {
             link_id,
             broker_id: 1,
             broker_epoch,
-            kind: Some(kind),
             replication_factor: 1,
             partitions_max: 10,
-        };
+            ..Default::default()
+        }
+        .with(kind);
         match self.apply(Kind::ChangeLink(Box::new(change))) {
             (Outcome::ChangedLink(results), _) => Ok(results.into_iter().map(|one| one.code).collect()),
             (Outcome::Refused(refused), records) if records.is_empty() => Err(refused.message),
@@ -98,7 +98,8 @@ impl Cluster {
 
     fn report_at(&mut self, partition: i32, leader_epoch: i32, kind: Report) -> i32 {
         let topic_id = self.linked_topic("t").topic_id;
-        let reports = vec![LinkedPartitionReport { topic_id, partition, leader_epoch, kind: Some(kind) }];
+        let reports =
+            vec![LinkedPartitionReport { topic_id, partition, leader_epoch, ..Default::default() }.with(kind)];
         self.link(Change::Report(LinkedPartitionReports { reports })).unwrap()[0]
     }
 

@@ -103,7 +103,7 @@ pub fn aim(state: &State, kind: Kind) -> Kind {
                 topic_id: one.topic_id.clone(),
                 partition: one.partition,
                 leader_epoch: one.leader_epoch,
-                kind: like.kind.clone(),
+                ..like.clone()
             }));
         }
         _ => {}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use thalweg_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
-use thalweg_proto::v1::linked_item_record::Item;
+use thalweg_proto::link_kinds::ItemRef;
 use thalweg_wire::link::LinkWarning;
 
 use super::offsets::Offsets;
@@ -108,7 +108,7 @@ impl Reach<'_> {
 
     fn owned(&self) -> BTreeSet<Acl> {
         let acls = self.local.image.linked_items(&self.local.link.link_id).filter_map(|record| {
-            let Some(Item::Acl(acl)) = &record.item else { return None };
+            let Some(ItemRef::Acl(acl)) = record.content() else { return None };
             acl.to_acl()
         });
         acls.collect()

@@ -119,7 +119,6 @@ impl Items {
                 Item::Acl(record) => owned_acls.extend(record.to_acl()),
                 Item::Quota(record) => owned_quotas
                     .extend(QuotaKey::from_name(&record.key).map(|key| (record.entity(), key)).zip(record.value)),
-                Item::GroupSetting(_) | Item::Missing(_) => {}
             }
         }
         self.warnings = wanted.warnings;
