@@ -4,7 +4,7 @@ use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::history::{self, POSITION, SEQUENCE_NUMBER};
+use crate::history::{self, POSITION, SEQUENCE_NUMBER, SNAPSHOT_ID};
 use crate::manifest::{self, DataFile, Manifest, ManifestWriter};
 use crate::metadata::{MAIN, Metadata};
 use crate::properties::Properties;
@@ -117,6 +117,7 @@ impl Append {
         let mut properties = self.properties.clone();
         properties.insert(POSITION.to_owned(), self.position.clone());
         properties.insert(SEQUENCE_NUMBER.to_owned(), sequence_number.to_string());
+        properties.insert(SNAPSHOT_ID.to_owned(), self.snapshot_id.to_string());
         updates.push(json!({ "action": "set-properties", "updates": properties }));
         if self.with_upkeep {
             // Older catalogs take one id in each update.

@@ -20,14 +20,24 @@ pub fn stored(table: &Metadata) -> Stored<'_> {
     }
     let Some(oldest) = table.main().last() else { return Stored::Nothing };
     // Properties survive an expiry, but also a rollback. They count only if their commit can be an ancestor.
+    let has_other_parent = oldest.parent_snapshot_id.is_some_and(|id| Some(id) != number(table, SNAPSHOT_ID));
     let can_be_ancestor = |number: i64| {
         let is_kept = table.snapshots.iter().any(|snapshot| snapshot.sequence_number == number);
-        number < oldest.sequence_number && (oldest.parent_snapshot_id.is_some() || !is_kept)
+        let is_bypassed = has_other_parent && number.saturating_add(1) == oldest.sequence_number;
+        number < oldest.sequence_number && !is_bypassed && (oldest.parent_snapshot_id.is_some() || !is_kept)
     };
     match table.properties.get(POSITION) {
         Some(position) if number(table, SEQUENCE_NUMBER).is_some_and(can_be_ancestor) => Stored::Position(position),
         _ => Stored::Unknown,
     }
+}
+
+/// Whether snapshots after the position's commit have expired, so that a rollback among them would have left no trace.
+pub fn is_unproven(table: &Metadata) -> bool {
+    let last_id = number(table, SNAPSHOT_ID);
+    let proves =
+        |snapshot: &Snapshot| snapshot.summary.contains_key(POSITION) || snapshot.parent_snapshot_id == last_id;
+    matches!(stored(table), Stored::Position(_)) && !table.main().any(proves)
 }
 
 /// The ids of the export's snapshots that nothing needs. A count decides, so a wrong clock cannot expire them all.
@@ -69,6 +79,8 @@ fn number(table: &Metadata, property: &str) -> Option<i64> {
 pub(crate) const POSITION: &str = "thalweg.position";
 /// The property with the sequence number of the commit that set [`POSITION`].
 pub(crate) const SEQUENCE_NUMBER: &str = "thalweg.sequence-number";
+/// The property with that commit's snapshot.
+pub(crate) const SNAPSHOT_ID: &str = "thalweg.snapshot-id";
 /// A day at the default interval. Every commit and every query reads the whole list.
 const KEPT_COUNT: i64 = 300;
 /// In one commit.
@@ -88,7 +100,9 @@ mod tests {
             snapshot.parent_snapshot_id = (id > 1).then_some(id - 1);
             if letter.eq_ignore_ascii_case(&'e') {
                 snapshot.summary.insert(POSITION.to_owned(), id.to_string());
-                table.properties.extend([POSITION, SEQUENCE_NUMBER].map(|key| (key.to_owned(), id.to_string())));
+                table
+                    .properties
+                    .extend([POSITION, SEQUENCE_NUMBER, SNAPSHOT_ID].map(|key| (key.to_owned(), id.to_string())));
             }
             table.snapshots.extend(letter.is_lowercase().then_some(snapshot));
         }

@@ -55,13 +55,35 @@ def test_deletes_compaction_rollback_and_expiry(scene):
     scene.step()
     scene.table().delete("partition = 2 and offset = 0")
     scene.forget([2])
-    table = scene.table()
-    last = table.current_snapshot().snapshot_id
-    table.maintenance.expire_snapshots().by_ids([each.snapshot_id for each in table.snapshots() if each.snapshot_id != last]).commit()
-    scene.step()
+    last = expire_history(scene)
+    assert "rolled back" not in scene.step()
     scene.table().manage_snapshots().rollback_to_snapshot(last).commit()
     scene.refused(["does not show which records", "--reset"])
     scene.step("--reset", "--from", "8")
+
+
+def test_a_rollback_whose_snapshots_expired(scene):
+    scene.step()
+    first = scene.table().current_snapshot().snapshot_id
+    scene.step()
+    scene.table().manage_snapshots().rollback_to_snapshot(first).commit()
+    scene.table().delete("partition = 2 and offset = 0")
+    scene.forget([2])
+    expire_history(scene)
+    scene.refused(["does not show which records", "--reset"])
+    scene.step("--reset", "--from", "2")
+    # An overwrite makes two snapshots.
+    scene.table().overwrite(scene.table().scan().to_arrow())
+    expire_history(scene)
+    assert "if the table was rolled back" in scene.step()
+
+
+def expire_history(scene):
+    """Returns the snapshot that stays."""
+    table = scene.table()
+    last = table.current_snapshot().snapshot_id
+    table.maintenance.expire_snapshots().by_ids([each.snapshot_id for each in table.snapshots() if each.snapshot_id != last]).commit()
+    return last
 
 
 def test_upkeep(scene):

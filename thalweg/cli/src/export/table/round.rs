@@ -75,6 +75,9 @@ impl Rounds<'_> {
                 return Ok(Ended::Overtaken);
             }
             report(&append, started, writing.as_deref());
+            if history::is_unproven(&table.metadata) {
+                note(UNPROVEN);
+            }
         }
         if let Some(group) = &self.export.group {
             lag::publish(&self.topic, group, &position).await;
@@ -196,5 +199,7 @@ fn report(append: &Append, started: Instant, writing: Option<&Writing>) {
     }
 }
 
+const UNPROVEN: &str = "the snapshots since the export's previous commit have expired; if the table was rolled back in \
+                        that time, it lacks the records of the undone commits";
 /// Each takes memory.
 const WORKERS_BY_DEFAULT: usize = 4;
