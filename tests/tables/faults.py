@@ -113,6 +113,22 @@ def test_follow_outlasts_outages(scene):
     scene.check()
 
 
+def test_a_failing_registry_is_replaced(scene):
+    """Of two addresses, the one that the export chose fails a request and then stays silent."""
+    for status in (503, 500, 429):
+        lost = []
+
+        def handle(request, lost=lost, status=status):
+            request.server = scene.node.registry_address
+            if not lost and "/versions" in request.path:
+                lost.append(request.headers["Host"])
+                return answer(status)
+            return None if request.headers["Host"] in lost else request.forward()
+
+        with proxied(scene.lake, handle) as first, proxied(scene.lake, handle) as second:
+            assert "trying again" in scene.step("--decode", f"--schema-registry={first},{second}", decode=False)
+
+
 def test_reused_offsets_after_a_restore(scene):
     """The node returns to a copy of its disk. Its leader epochs then rise past those of the lost records, as in a restore."""
     node, copy = scene.node, scene.node.data.with_name("copy")

@@ -19,6 +19,7 @@ use super::file_columns::{Earlier, FileColumns};
 use super::layouts::{Choice, Legend};
 use super::range::Task;
 use super::reader::Reader;
+use super::schemas::of_registry;
 use super::{Format, table_columns};
 use crate::shared::connection::Connection;
 use crate::shared::output::note;
@@ -215,7 +216,7 @@ impl Part<'_> {
             let name = if self.subject.is_some() { named.name.trusted() } else { named.name };
             let (id, schema) = match self.resolver.by_name(self.topic.as_str(), name).await {
                 Err(error) if error.concerns_one_schema() => continue,
-                schema => schema?,
+                schema => schema.map_err(of_registry)?,
             };
             let payload = &named.payload();
             if let Ok(index) = schema.to_json(payload).and_then(|_| schema.message_of(payload)) {
@@ -244,7 +245,7 @@ impl Part<'_> {
         let subjects: Vec<String> =
             match self.resolver.client().call(Method::GET, &path, &[("deleted", "true")], None).await {
                 Err(error) if error.is_not_found() => return Ok(None),
-                subjects => subjects?,
+                subjects => subjects.map_err(of_registry)?,
             };
         let prefix = format!("{}-", self.topic);
         match subjects.iter().min_by_key(|subject| (!subject.starts_with(&prefix), *subject)) {
@@ -256,7 +257,7 @@ impl Part<'_> {
     async fn with_versions(&self, subject: &str) -> Result<Option<(String, Vec<i32>)>, Failure> {
         let mut numbers = match self.resolver.client().versions(subject, true).await {
             Err(error) if error.is_not_found() => return Ok(None),
-            numbers => numbers?,
+            numbers => numbers.map_err(of_registry)?,
         };
         numbers.sort_unstable();
         Ok(Some((subject.to_owned(), numbers)))
@@ -270,7 +271,7 @@ impl Part<'_> {
         };
         match fetched.await {
             Err(error) if error.concerns_one_schema() => Ok(None),
-            fetched => Ok(Some(fetched?)),
+            fetched => Ok(Some(fetched.map_err(of_registry)?)),
         }
     }
 }

@@ -10,7 +10,7 @@ use thalweg_model::TopicName;
 use thalweg_schema::columns::{Batch, Outcome};
 use thalweg_schema::naming::{Name, Side};
 use thalweg_schema::{Frame, Schema};
-use thalweg_schema_registry::client::{Decoded, Resolver};
+use thalweg_schema_registry::client::{Decoded, Error, Resolver};
 
 pub struct Schemas<'a> {
     resolver: &'a Resolver,
@@ -41,7 +41,7 @@ impl<'a> Schemas<'a> {
         for name in self.names(record).into_iter().flatten() {
             for name in [name.trusted(), name] {
                 let found = match self.resolver.by_name(self.topic.as_str(), name).await {
-                    Err(error) if !error.concerns_one_schema() => return Err(error.into()),
+                    Err(error) if !error.concerns_one_schema() => return Err(of_registry(error)),
                     found => found.map_err(|error| error.to_string()),
                 };
                 self.known.insert(name, found);
@@ -82,6 +82,13 @@ impl<'a> Schemas<'a> {
     fn names(&self, record: &Record) -> [Option<Name>; 2] {
         [self.with_keys.then_some(Side::Key), Some(Side::Value)].map(|side| Some(named(record, side?)?.name))
     }
+}
+
+/// A registry that is overloaded or cannot reach its store is unavailable, which `--follow` waits out.
+pub fn of_registry(error: Error) -> Failure {
+    let is_outage = matches!(error, Error::Refused { status: 408 | 429 | 500, .. });
+    let failure = Failure::from(error);
+    if is_outage { Failure::no_cluster(failure.message()) } else { failure }
 }
 
 /// Bytes that only look framed can name any number of ids.

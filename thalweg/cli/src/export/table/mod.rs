@@ -116,6 +116,10 @@ async fn repeat(mut rounds: Rounds<'_>, options: &TableOptions) -> Result<(), Fa
                 note(&format!("{}; trying again in {pause_s} s", failure.message()));
                 tokio::time::sleep(Duration::from_secs(pause_s)).await;
                 failure_count += 1;
+                // A resolver keeps to one of the registry's addresses, which may be gone for good.
+                if let Ok(resolver) = rounds.export.decoding.resolver(&rounds.export.connection).await {
+                    rounds.resolver = resolver.map(Arc::new);
+                }
                 continue;
             }
             ended => ended?,
