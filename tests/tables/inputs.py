@@ -6,8 +6,10 @@ import hashlib
 import hmac
 import json
 import re
+import subprocess
 
 import pyarrow
+import requests
 from harness import nodes
 from lake import SECRET
 from proxy import answer, at_first, proxied
@@ -55,6 +57,20 @@ def test_logins_and_vended_keys(scene):
         for name, start in [("THALWEG_CATALOG_TOKEN", ""), ("THALWEG_CATALOG_CREDENTIAL", "me:")]:
             assert "hidden" not in scene.refused([name], *flags, via=url, env={name: f"{start}hidden"})
             scene.step(*flags, via=url, env={name: f"{start}right"})
+
+
+def test_files_in_a_bucket_that_refuses_reads(scene):
+    def handle(request):
+        return answer(403) if request.method == "GET" and request.path.endswith(".parquet") else request.forward()
+
+    requests.put(f"{scene.lake.store}/files", timeout=nodes.DEADLINE_S).raise_for_status()
+    line = [nodes.binary(), "export", scene.name, "--dir=s3://files", f"--group={scene.name}", "-b", scene.node.address]
+    line += ["--decode", f"--schema-registry=http://{scene.node.registry_address}"]
+    with proxied(scene.lake, handle) as url:
+        for has_files in (False, True):
+            scene.step()
+            done = subprocess.run(line, env=scene.lake.env | {"AWS_ENDPOINT_URL": url}, capture_output=True, text=True, timeout=nodes.DEADLINE_S)
+            assert (done.returncode, done.stdout.count(".parquet"), "right to read" in done.stderr) == (0, 3, has_files), done
 
 
 def test_tables_that_do_not_fit(scene):

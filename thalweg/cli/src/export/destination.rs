@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use thalweg_admin::failure::Failure;
-use thalweg_bucket::Bucket;
+use thalweg_bucket::{Bucket, BucketError};
 use thalweg_model::{TopicName, TopicPartition};
 use tokio::sync::Mutex;
 use tokio::task::block_in_place;
@@ -102,18 +102,20 @@ impl Destination {
         }
     }
 
-    /// A part of a finished file.
-    pub async fn read(&self, name: &str, range: Range<u64>) -> Result<Vec<u8>, String> {
+    /// A part of a finished file. `None` if the bucket refuses, as it does with keys that may only list and write.
+    pub async fn read(&self, name: &str, range: Range<u64>) -> Result<Option<Vec<u8>>, String> {
         match self {
             Destination::Folder(folder) => {
                 let mut bytes = vec![0; (range.end - range.start) as usize];
                 let file = File::open(folder.path().join(name));
                 file.and_then(|file| file.read_exact_at(&mut bytes, range.start)).map_err(|error| error.to_string())?;
-                Ok(bytes)
+                Ok(Some(bytes))
             }
-            Destination::Bucket(uploads) => {
-                uploads.bucket.get_range(name, range).await.map(Vec::from).map_err(|error| error.to_string())
-            }
+            Destination::Bucket(uploads) => match uploads.bucket.get_range(name, range).await {
+                Ok(bytes) => Ok(Some(Vec::from(bytes))),
+                Err(BucketError::Unusable(_)) => Ok(None),
+                Err(error) => Err(error.to_string()),
+            },
         }
     }
 

@@ -13,6 +13,7 @@ use super::decoding::{Layouts, Subjects};
 use super::destination::{Destination, Finished};
 use super::layouts::{Continued, LEGEND_KEY, Legend};
 use super::parquet_columns::{file_schema, slot_of};
+use crate::shared::output::note;
 use crate::shared::record_format::PARQUET_SCHEMA;
 
 /// The columns of one topic's files in this run.
@@ -32,15 +33,25 @@ pub struct Earlier {
 
 impl Earlier {
     pub async fn read(destination: &Destination, topic: &TopicName) -> Result<Earlier, Failure> {
-        let mut all = Earlier::default();
+        let (mut all, mut refused_count) = (Earlier::default(), 0usize);
         for files in destination.last_parquet_files(topic)?.chunks(PARALLEL_READS) {
             let reads: Vec<_> = files.iter().map(|file| Earlier::of_file(destination, file)).collect();
-            for mut other in try_join_all(reads).await? {
+            for other in try_join_all(reads).await? {
+                let Some(mut other) = other else {
+                    refused_count += 1;
+                    continue;
+                };
                 if other.legend.run > all.legend.run {
                     std::mem::swap(&mut all, &mut other);
                 }
                 unite(&mut all.slots, other.slots);
             }
+        }
+        if refused_count > 0 {
+            note(&format!(
+                "{topic}: the bucket refuses to read {refused_count} earlier file(s), so new files may not fit their \
+                 columns after a schema change; give the export the right to read objects"
+            ));
         }
         Ok(all)
     }
@@ -62,8 +73,9 @@ impl Earlier {
         })
     }
 
-    async fn of_file(destination: &Destination, file: &Finished) -> Result<Earlier, Failure> {
-        footer(destination, file).await.and_then(|footer| Earlier::parse(&footer)).map_err(|why| {
+    async fn of_file(destination: &Destination, file: &Finished) -> Result<Option<Earlier>, Failure> {
+        let footer = footer(destination, file).await;
+        footer.and_then(|footer| footer.as_deref().map(Earlier::parse).transpose()).map_err(|why| {
             Failure::failed(format!(
                 "cannot read the columns of {}/{}, which new files must continue: {why}; make the file readable, or \
                  move it away",
@@ -89,9 +101,9 @@ impl Earlier {
 }
 
 /// A Parquet file ends with its metadata, the length of that, and `PAR1`.
-async fn footer(destination: &Destination, file: &Finished) -> Result<Vec<u8>, String> {
+async fn footer(destination: &Destination, file: &Finished) -> Result<Option<Vec<u8>>, String> {
     let end = file.bytes.checked_sub(8).ok_or(NO_PARQUET)?;
-    let tail = destination.read(&file.key, end..file.bytes).await?;
+    let Some(tail) = destination.read(&file.key, end..file.bytes).await? else { return Ok(None) };
     let [a, b, c, d, b'P', b'A', b'R', b'1'] = tail[..] else { return Err(NO_PARQUET.to_owned()) };
     let length = u64::from(u32::from_le_bytes([a, b, c, d]));
     let start = end.checked_sub(length).filter(|_| length <= FOOTER_BYTES_MAX).ok_or(NO_PARQUET)?;
