@@ -22,3 +22,4 @@ services:
       - AWS_SECRET_ACCESS_KEY
       - AWS_SESSION_TOKEN
       - AWS_REGION
+      - AWS_ENDPOINT_URL
