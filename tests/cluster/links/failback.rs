@@ -97,6 +97,7 @@ fn a_torn_transaction_is_set_aside_whole_and_compacted_values_come_back() {
     old.ok("topic compact keyed");
     assert_eq!(read(old, "keyed -e"), "kept lost");
     write(old, "purged", "gone");
+    commit(&mut conn, "stayed", "purged", 1, 0, "");
     old.ok("topic trim purged --to 1");
     write(&pair.new, "purged", "x y");
 
@@ -115,6 +116,28 @@ fn a_torn_transaction_is_set_aside_whole_and_compacted_values_come_back() {
     assert_eq!(producer.end(&mut conn, 3, true), 0);
     assert_eq!(read(old, "t --committed -c 1"), "C");
     assert_eq!([read(old, "keyed -e"), read(old, "purged -e")], ["common kept", "x y"]);
+    assert_eq!(committed_offset(&mut conn, "stayed", "purged").0, 0);
+}
+
+#[test]
+fn a_source_that_shows_no_promotion_of_a_topic_needs_force() {
+    let pair = Pair::start();
+    let (old, new) = (&pair.old, &pair.new);
+    old.ok("topic create t");
+    write(old, "t", "a");
+    fail_over(&pair, &["t"]);
+    write(new, "t", "x");
+    for (at, word) in [(new, "theirs"), (old, "ours")] {
+        at.ok("topic create namesake");
+        write(at, "namesake", word);
+    }
+
+    let back = reverse_line(old, "back", &pair.target);
+    assert!(old.run(&back).err.contains("no promotion from this cluster for 1 topic(s), such as namesake"));
+    new.ok("link delete old");
+    assert!(new.run(&reverse_line(new, "wrong", &pair.source)).err.contains("for 2 topic(s)"));
+    assert_eq!([old.json("link list"), new.json("link list")], [json!([]), json!([])]);
+    assert_eq!(outcome(&old.json(&format!("{back} --force")), "namesake"), (0, "ours".to_owned()));
 }
 
 #[test]
@@ -141,6 +164,10 @@ fn an_unfinished_failback_keeps_all_records_across_a_crash_and_can_go_on_or_be_g
         0
     );
 
+    let status = pair.old.run("link status back").out;
+    assert!(status.contains("reversing 2 topic(s)") && !status.contains("delete the topic"), "{status}");
+    pair.new.ok("topic delete given-up");
+    assert!(pair.old.run(&back).err.contains("no longer lists given-up"));
     pair.old.ok("link promote back --topics given-up --force --yes");
     pair.new.ok("topic add-partitions goes-on --to 2");
     assert_eq!(outcome(&pair.old.json(&format!("{back} --exclude-topics given-up")), "goes-on"), (1, "b".to_owned()));

@@ -61,7 +61,15 @@ pub fn problems(status: &LinkStatus, commands: &Commands) -> Vec<Problem> {
         let problem = format!("was promoted without {} item(s), such as {}", all.len(), warning_line(first));
         add(false, problem, format!("{} ends this report", line("delete", "")));
     }
-    let mut failed = status.topics.iter().filter_map(|topic| Some((&topic.stored.name, topic.failure()?)));
+    let (held, others): (Vec<_>, Vec<_>) = status.topics.iter().partition(|topic| topic.stored.needs_rewind);
+    if let Some(first) = held.first() {
+        let remedy = format!(
+            "they may have records that exist nowhere else; if `link reverse` has stopped, run it again, or give up with {}",
+            line("promote", " --topics TOPIC --force")
+        );
+        add(true, format!("has not finished reversing {} topic(s), such as {}", held.len(), first.stored.name), remedy);
+    }
+    let mut failed = others.into_iter().filter_map(|topic| Some((&topic.stored.name, topic.failure()?)));
     if let Some((topic, failure)) = failed.next() {
         let remedy = format!(
             "remove the cause and run {}; otherwise keep what it has with {}, or delete the topic here to copy it afresh",

@@ -33,7 +33,7 @@ pub struct Batch {
 /// The result of a comparison. All ends are exclusive.
 #[derive(Debug)]
 pub struct Fork {
-    /// Of the last equal batch before the first difference. Without one, the local log's start.
+    /// Of the last equal batch before the first difference. Without one, the local log's start or an earlier fork.
     pub common_end: Offset,
     /// Of the part that stays; zero for a fresh copy.
     pub kept_end: Offset,
@@ -72,7 +72,9 @@ impl Fork {
                 break (from, equal, difference);
             }
         };
-        let common_end = equal.as_ref().map_or(local.offsets().start, |run| run.end);
+        // Retention may have passed the fork here, and a group must not skip the source's records after it.
+        let unproven_end = local.offsets().start.min(promoted_at.unwrap_or(source.offsets().start));
+        let common_end = equal.as_ref().map_or(unproven_end, |run| run.end);
         let proved = if is_compacted { difference.unwrap_or(source_end) } else { source.offsets().start };
         let lost_from = proved.min(promoted_at.unwrap_or(Offset::MAX)).max(common_end);
         // Any replica's cleaner may have removed common values in favour of later ones (C5), and the source's cleaner the

@@ -72,12 +72,8 @@ impl Site {
 
     pub fn log<'a>(&'a mut self, extent: &'a mut Extent, index: i32) -> Result<RemoteLog<'a>, Failure> {
         let offsets = usize::try_from(index).ok().and_then(|index| extent.offsets.get(index)).cloned();
-        let offsets = offsets.ok_or_else(|| {
-            Failure::failed(format!(
-                "partition {index} does not exist {}; add it with `thalweg topic add-partitions`",
-                self.place
-            ))
-        })?;
+        let offsets = offsets
+            .ok_or_else(|| Failure::failed(format!("partition {index} does not exist {}; add it there", self.place)))?;
         Ok(RemoteLog {
             site: self,
             topic: &mut extent.topic,

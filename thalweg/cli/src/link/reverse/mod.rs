@@ -38,6 +38,9 @@ pub struct Reverse {
     /// Only show what would be kept and set aside
     #[arg(short = 'n', long)]
     dry_run: bool,
+    /// Also take topics that no link of the source has promoted from this cluster
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     confirm: Confirm,
     #[command(flatten)]
@@ -70,6 +73,9 @@ impl Reverse {
             Client::connect_secure(ClientConfig::new(&settings.bootstrap.join(",")), self.settings.security()?);
         let source = source.await.map_err(|error| Failure::from(error).at("this command must reach the source"))?;
         let survey = Survey::take(&local, &source, &link).await?;
+        if !self.force {
+            survey.check_successor()?;
+        }
         if survey.pending.is_empty() && existing.is_none() {
             return Err(Failure::not_found(
                 "no topic that both clusters have matches --topics; see `thalweg link create`",

@@ -20,6 +20,8 @@ pub struct Survey {
     pub done: Vec<String>,
     pub local_only: Vec<String>,
     pub source_only: Vec<String>,
+    /// Pending topics that are not held yet, and that the source shows no promotion of.
+    unproven: Vec<String>,
 }
 
 /// A topic that both clusters have.
@@ -58,15 +60,24 @@ impl Survey {
             if topic.is_internal || !is_included(name) || is_excluded(name) {
                 continue;
             }
+            let (ours, theirs) = (ours.get(name.as_str()).copied(), theirs.get(name.as_str()).copied());
             let Some(counterpart) = there.topics.get(name) else {
+                if let Some((holder, _)) = ours.filter(|(_, stored)| stored.needs_rewind) {
+                    return Err(Failure::failed(format!(
+                        "the source no longer lists {name}; allow Describe there, or make the topic writable as it is \
+                         with `thalweg link promote {holder} --topics {name} --force`"
+                    )));
+                }
                 survey.local_only.push(name.clone());
                 continue;
             };
-            let (ours, theirs) = (ours.get(name.as_str()).copied(), theirs.get(name.as_str()).copied());
             check_direction(&link.name, ours, theirs)?;
             if ours.is_some_and(|(_, stored)| !stored.needs_rewind) {
                 survey.done.push(name.clone());
                 continue;
+            }
+            if ours.is_none() && theirs.is_none() {
+                survey.unproven.push(name.clone());
             }
             survey.pending.push(Subject {
                 local: topic.clone(),
@@ -78,6 +89,17 @@ impl Survey {
         }
         survey.read_configs(local, source).await?;
         Ok(survey)
+    }
+
+    /// Equal records do not show which cluster took over, and equal names do not show that either did.
+    pub fn check_successor(&self) -> Result<(), Failure> {
+        let Some(first) = self.unproven.first() else { return Ok(()) };
+        Err(Failure::failed(format!(
+            "the source shows no promotion from this cluster for {} topic(s), such as {first}, so its records may be \
+             older or unrelated. Check --from, --topics, and that the login may describe that cluster. If this is the \
+             old primary, add --force, at first with --dry-run",
+            self.unproven.len()
+        )))
     }
 
     async fn read_configs(&mut self, local: &Client, source: &Client) -> Result<(), Failure> {
@@ -141,10 +163,9 @@ fn check_direction(link: &str, ours: Option<Linked<'_>>, theirs: Option<Linked<'
         (Some((other, topic)), _) if other != link => {
             format!("link {other} has {} already; name that link, or use --exclude-topics", topic.name)
         }
-        (_, Some((other, topic))) if topic.state != LinkedState::Promoted => format!(
-            "the source still copies {} from this cluster; first run `thalweg link promote {other}` there",
-            topic.name
-        ),
+        (_, Some((other, topic))) if topic.state != LinkedState::Promoted => {
+            format!("the source still copies {} from this cluster; first promote link {other} there", topic.name)
+        }
         _ => return Ok(()),
     };
     Err(Failure::failed(message))

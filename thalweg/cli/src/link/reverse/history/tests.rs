@@ -72,12 +72,13 @@ fn a_log_keeps_what_is_equal_and_sets_the_other_committed_records_aside() {
         ("abcd", "ab.d", "2 2 cd/"),
         ("abcd", "_bxy", "2 2 cd/"),
         ("abcd", "___y", "0 0 d/abc"),
-        ("___d", "abxy", "3 0 d/"),
+        ("___d", "abxy", "0 0 d/"),
         ("A+BcD+", "A+Bc-x", "4 4 BD/"),
         ("AB-C+D", "A-", "1 1 C/D"),
     ] {
         assert_eq!(outcome(local, source, false, None), expected, "{local} and {source}");
     }
+    assert_eq!(outcome("___d", "abxy", false, Some(2)), "2 0 d/");
 }
 
 #[test]
