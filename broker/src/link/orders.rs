@@ -121,7 +121,7 @@ async fn create(
     let plan = timeout(PLAN_TIMEOUT, follow::plan(links, &source, &link, is_reversed)).await;
     let mut plan = plan.map_err(|_| silent(&link, PLAN_TIMEOUT))?.map_err(invalid)?;
     plan.warnings.extend(old_formats::warnings(&source, &link.source_cluster_id, &plan.topics).await);
-    let schemas = schemas::plan(links, &link, &source, login.as_ref()).await.map_err(invalid)?;
+    let schemas = schemas::plan(links, &link, &source, login.as_ref(), &plan.topics).await.map_err(invalid)?;
     plan.missing.extend(schemas.missing.iter().map(|one| Missing { warning: one.clone(), topic: String::new() }));
     plan.schemas = schemas.summary;
     plan.warnings.extend(schemas.missing.into_iter().chain(schemas.warnings));
@@ -177,7 +177,7 @@ async fn update(
         let source = try_source(&after, login.as_ref()).await?;
         source::check_cluster_id(&after, source.metadata().cluster_id.as_deref()).map_err(invalid)?;
         if has_registry {
-            schemas::plan(links, &after, &source, login.as_ref()).await.map_err(invalid)?;
+            schemas::plan(links, &after, &source, login.as_ref(), &[]).await.map_err(invalid)?;
         }
         // An unchanged login keeps its version, so that brokers which are down keep theirs.
         if links.login(&before).await.as_ref() != Ok(&login) {

@@ -1,5 +1,6 @@
 //! Makes the schema registry follow a link. The node supplies the registry, so the broker never parses a schema.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use futures_util::future::BoxFuture;
 use thalweg_client::Client;
 use thalweg_proto::LEVEL_OF_LINKED_SCHEMAS;
 use thalweg_proto::v1::LinkRecord;
-use thalweg_wire::link::{LinkLogin, LinkWarning, RegistryLogin};
+use thalweg_wire::link::{LinkLogin, LinkWarning, PlannedTopic, RegistryLogin};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
@@ -86,7 +87,7 @@ impl Schemas {
             self.finish().await;
         }
         if self.running.is_empty() && (must_be_fresh || self.due_at.is_none_or(|at| at <= Instant::now())) {
-            let run = Run { links: Arc::clone(links), link: Arc::clone(link), client: client.clone(), is_plan: false };
+            let run = Run { links: Arc::clone(links), link: Arc::clone(link), client: client.clone(), planned: None };
             let mut kept = self.follower.get_mut().take();
             self.running.spawn(async move {
                 let began = Instant::now();
@@ -120,8 +121,10 @@ pub(super) async fn plan(
     link: &LinkRecord,
     client: &Client,
     login: Option<&LinkLogin>,
+    topics: &[PlannedTopic],
 ) -> Result<Findings, String> {
-    let run = Run { links: Arc::clone(links), link: Arc::new(link.clone()), client: client.clone(), is_plan: true };
+    let planned = Some(topics.iter().map(|topic| topic.name.clone()).collect());
+    let run = Run { links: Arc::clone(links), link: Arc::new(link.clone()), client: client.clone(), planned };
     let planned = timeout(PLAN_TIMEOUT, run.pass(&mut None, login, true)).await;
     planned.unwrap_or_else(|_| {
         let seconds = PLAN_TIMEOUT.as_secs();
@@ -146,7 +149,8 @@ struct Run {
     links: Arc<Links>,
     link: Arc<LinkRecord>,
     client: Client,
-    is_plan: bool,
+    /// In a dry run, the topics that the link would take.
+    planned: Option<BTreeSet<String>>,
 }
 
 impl Run {
@@ -164,7 +168,7 @@ impl Run {
         };
         let has_level = self.links.manager.image().level() >= LEVEL_OF_LINKED_SCHEMAS;
         let (links, link, client) = (Arc::clone(&self.links), Arc::clone(&self.link), self.client.clone());
-        let (selection, is_plan) = (Arc::new(Selection::of(&link)?), self.is_plan);
+        let (selection, planned) = (Arc::new(Selection::of(&link)?), self.planned.clone());
         let ask = move |question: String| -> Answer {
             let client = client.clone();
             Box::pin(async move {
@@ -173,10 +177,10 @@ impl Run {
         };
         let subjects = move || -> UseOf {
             let local = Local::of(Arc::clone(&links.manager.next_image()), Arc::clone(&link));
-            let subjects = Subjects::new(local, Arc::clone(&selection), is_plan);
+            let subjects = Subjects::new(local, Arc::clone(&selection), planned.clone());
             Box::new(move |subject: &str| subjects.use_of(subject))
         };
-        let is_dry_run = is_plan || !has_level;
+        let is_dry_run = self.planned.is_some() || !has_level;
         let pass = SchemaPass { ask: Box::new(ask), subjects: Box::new(subjects), is_dry_run, must_be_fresh };
         let Some(mut report) = kept.insert(follower).pass(pass).await? else {
             return Ok(summarized(

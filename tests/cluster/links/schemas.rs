@@ -1,6 +1,6 @@
 //! Schemas follow a link, and those that do not hold up its promotion.
 
-use thalweg_tests::link::Pair;
+use thalweg_tests::link::{Pair, Site};
 use thalweg_tests::registry::{name_of, register};
 use thalweg_tests::{Node, until};
 
@@ -62,6 +62,10 @@ fn a_taken_id_fails_health_and_needs_force() {
     let refused = pair.new.run("link promote old");
     assert!(refused.code == 1 && format!("{refused:?}").contains(TAKEN), "{refused:?}");
     pair.new.ok("link promote old --force --yes");
+    let back = format!("link reverse back --from {} --topics payments --dry-run", Site::bootstrap(&pair.target));
+    assert!(!pair.old.json(&back)["missing"].to_string().contains(TAKEN));
+    register(&new, "payments-value", "Refund");
+    assert!(pair.old.json(&back)["missing"].to_string().contains(TAKEN));
 }
 
 const TAKEN: &str = "the id is another schema here";

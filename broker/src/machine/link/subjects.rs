@@ -1,5 +1,6 @@
 //! Decides which cluster's applications use a subject of the schema registry.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::follow::{Local, Selection};
@@ -21,13 +22,13 @@ pub enum SubjectUse {
 pub(crate) struct Subjects {
     local: Local,
     selection: Arc<Selection>,
-    /// The link has not created its topics yet.
-    is_plan: bool,
+    /// In a dry run, the topics that the link would take. Those of a reversed link exist here already.
+    planned: Option<BTreeSet<String>>,
     without_topic: SubjectUse,
 }
 
 impl Subjects {
-    pub fn new(local: Local, selection: Arc<Selection>, is_plan: bool) -> Subjects {
+    pub fn new(local: Local, selection: Arc<Selection>, planned: Option<BTreeSet<String>>) -> Subjects {
         let without_topic = if local.is_finished() {
             SubjectUse::Local
         } else if local.topics.values().all(|topic| topic.is_copied()) {
@@ -35,18 +36,18 @@ impl Subjects {
         } else {
             SubjectUse::Contested
         };
-        Subjects { local, selection, is_plan, without_topic }
+        Subjects { local, selection, planned, without_topic }
     }
 
     /// The empty subject stands for the registry's own settings.
     pub fn use_of(&self, subject: &str) -> SubjectUse {
         let topic = subject.strip_suffix("-key").or_else(|| subject.strip_suffix("-value"));
         let Some(topic) = topic.filter(|_| self.without_topic != SubjectUse::Local) else { return self.without_topic };
-        if self.local.copies(topic) {
+        if self.local.copies(topic) || self.planned.as_ref().is_some_and(|planned| planned.contains(topic)) {
             SubjectUse::Copied
         } else if self.local.topics.contains_key(topic) || self.local.image.topic(topic).is_some() {
             SubjectUse::Local
-        } else if self.is_plan && self.selection.has_topic(topic) {
+        } else if self.planned.is_some() && self.selection.has_topic(topic) {
             SubjectUse::Copied
         } else {
             SubjectUse::Unneeded
