@@ -1,5 +1,8 @@
 """What the table holds, also after other engines have changed it."""
 
+import json
+
+import requests
 from faults import at_commit
 from pyiceberg.types import StringType
 
@@ -22,6 +25,16 @@ def test_schema_changes_and_undecodable_records(scene):
     assert [(row["value"]["city"], row["value"]["tags"] or None) for row in rows[:3]] == [("Ulm", None), ("Graz", ["a"]), (None, None)], rows
     assert [(row["value_raw"], bool(row["value_error"])) for row in rows[3:]] == [(scene.prefix + b"\xff", True), (None, False)]
     scene.check()
+
+
+def test_a_dotted_name_beside_the_same_path(scene):
+    url, number = f"http://{scene.node.registry_address}/subjects/dotted/versions", {"type": "integer"}
+    schema = {"type": "object", "properties": {"id": number, "a.b": number, "a": {"type": "object", "properties": {"b": number}}}}
+    schema_id = requests.post(url, json={"schemaType": "JSON", "schema": json.dumps(schema)}, timeout=60).json()["id"]
+    for _ in range(2):
+        scene.send(1, encode=lambda key: b"\0" + schema_id.to_bytes(4, "big") + json.dumps({"id": key, "a.b": 1, "a": {"b": 2}}).encode())
+        scene.export("--subject", "dotted")
+    assert [row["value"] for row in scene.rows()] == [{"id": key, "a.b": 1, "a": {"b_2": 2, "_extra": None}, "_extra": None} for key in range(2)]
 
 
 def test_a_column_added_during_a_round(scene):

@@ -6,6 +6,8 @@ mod json;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use parquet::schema::types::TypePtr;
 use serde_json::{Value, json};
 use thalweg_admin::failure::Failure;
@@ -81,6 +83,10 @@ impl TableColumns {
         if let Some(twin) = stored.iter().find(|slot| is_new_twin(&slot.name)) {
             return Err(conflict(&format!("{} has the name of one that the export must add", twin.name)));
         }
+        let mut paths = BTreeSet::new();
+        for are_new in [false, true] {
+            claim_paths(&mut slots, "", are_new, &mut paths);
+        }
         let last_column_id = assign_ids(&mut stored, &mut slots, table.last_column_id).ok_or_else(invalid)?;
         let mut next = table.schema.clone();
         json::write_fields(&mut next, &slots, &["topic", "partition", "offset", "headers"])
@@ -142,6 +148,30 @@ fn headers(stored: &[Slot]) -> Option<String> {
          }} }} }}",
         list.id, element.id
     ))
+}
+
+/// Claims the paths of either the stored or the new columns, and gives a new one a suffix if its path is taken.
+/// Catalogs refuse a schema that has both a field `a.b` and a field `b` within `a`.
+fn claim_paths(slots: &mut [Slot], prefix: &str, are_new: bool, paths: &mut BTreeSet<String>) {
+    for slot in slots {
+        if (slot.id == 0) == are_new {
+            while !paths.insert(format!("{prefix}{}", slot.name).to_lowercase()) && are_new {
+                slot.name.push_str("_2");
+            }
+        }
+        let (prefix, mut form) = (format!("{prefix}{}.", slot.name), &mut slot.form);
+        // Engines leave the element of a list and the value of a map out of a path.
+        loop {
+            match form {
+                Form::List(inner) | Form::Map { value: inner, .. } => form = &mut inner.form,
+                Form::Struct(fields) => {
+                    claim_paths(fields, &prefix, are_new, paths);
+                    break;
+                }
+                Form::Leaf(_) | Form::Other => break,
+            }
+        }
+    }
 }
 
 /// Returns the last id. An id is never used twice, or the values of a dropped column would return under another name.
