@@ -132,6 +132,13 @@ compat-full: test-packages build
 apps: test-packages build
 	tests/compat/apps/run $(APPS)
 
+.PHONY: test-migration test-failover
+test-migration: test-packages build
+	tests/compat/apps/run migration migration_tls
+
+test-failover: test-packages build
+	tests/compat/apps/run failover
+
 lint: test-packages
 	.ci/lint-scripts
 	tests/tidy/citations

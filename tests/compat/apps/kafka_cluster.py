@@ -13,13 +13,14 @@ sys.path.append(str(ROOT / "tests/clients"))
 import secured_node
 
 USER, PASSWORD = "link", "link-secret"
+PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule"
 SCRAM_MODULE = "org.apache.kafka.common.security.scram.ScramLoginModule"
 
 
 class KafkaCluster:
     """`brokers` is a PLAINTEXT listener, on which everyone may do everything.
 
-    With `is_secured`, there is an authorizer, and `link_address` is a SASL_SSL listener for `USER`.
+    With `is_secured`, `link_address` is a SASL_SSL listener for `USER`. Without it, an ACL on a resource ends everyone's access.
     """
 
     def __init__(self, directory: Path, is_secured):
@@ -55,22 +56,30 @@ class KafkaCluster:
             "controller.listener.names": "CONTROLLER",
             "listeners": ",".join(listeners),
             "advertised.listeners": ",".join(listeners[:-1]),
-            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SECURED:SASL_SSL,CONTROLLER:PLAINTEXT",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SECURED:SASL_SSL,CONTROLLER:SASL_PLAINTEXT",
+            # Until a quorum exists, the authorizer admits only super users.
+            "super.users": "User:node",
+            "sasl.mechanism.controller.protocol": "PLAIN",
+            "listener.name.controller.sasl.enabled.mechanisms": "PLAIN",
+            "listener.name.controller.plain.sasl.jaas.config": f'{PLAIN_MODULE} required username="node" password="node" user_node="node";',
             "log.dirs": self.log_dir(node),
             "default.replication.factor": 3,
             "min.insync.replicas": 2,
             "auto.create.topics.enable": "false",
             "offsets.topic.num.partitions": 3,
             "transaction.state.log.num.partitions": 3,
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "allow.everyone.if.no.acl.found": str(not self.is_secured).lower(),
             # These only shorten waits.
             "group.initial.rebalance.delay.ms": 0,
+            "log.initial.task.delay.ms": 0,
+            "log.retention.check.interval.ms": 1000,
             "log.cleaner.backoff.ms": 500,
             "transaction.abort.timed.out.transaction.cleanup.interval.ms": 500,
         }
         if self.is_secured:
             config |= {
-                "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-                "super.users": "User:ANONYMOUS",
+                "super.users": "User:node;User:ANONYMOUS",
                 "sasl.enabled.mechanisms": "SCRAM-SHA-512",
                 "listener.name.secured.scram-sha-512.sasl.jaas.config": f"{SCRAM_MODULE} required;",
                 "ssl.keystore.type": "PEM",
@@ -78,10 +87,8 @@ class KafkaCluster:
             }
         return config
 
-    def link_flags(self):
-        """What `thalweg link create` needs to reach this cluster."""
-        if not self.is_secured:
-            return ["--from", self.link_address]
+    def link_login(self):
+        """The client.properties for `link_address`."""
         file = self.directory / "client.properties"
         write_properties(file, {
             "security.protocol": "SASL_SSL",
@@ -89,8 +96,8 @@ class KafkaCluster:
             "ssl.truststore.location": self.directory / "ca.pem",
             "sasl.mechanism": "SCRAM-SHA-512",
             "sasl.jaas.config": f'{SCRAM_MODULE} required username="{USER}" password="{PASSWORD}";',
-        })
-        return ["--from", self.link_address, "--command-config", str(file)]
+        } if self.is_secured else {})
+        return file
 
     def config_file(self, node):
         return self.directory / f"{node}.properties"

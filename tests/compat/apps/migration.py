@@ -10,10 +10,11 @@ from contextlib import closing
 
 import streams
 from cluster import NODES, Broken, say
-from confluent_kafka import OFFSET_BEGINNING, KafkaError, Producer, TopicPartition
-from confluent_kafka.admin import NewTopic
+from confluent_kafka import OFFSET_BEGINNING, KafkaError, Producer, TopicCollection, TopicPartition
+from confluent_kafka.admin import AclOperation, NewTopic
 from jvm import compile_class, jars
-from kafka_cluster import KafkaCluster
+from kafka_cluster import KafkaCluster, java
+from manual import Manual
 from mirror import committed
 from peers import ROOT
 from scenario import Scenario
@@ -21,8 +22,12 @@ from streams import IDLE_ACCOUNTS, PARTITION_COUNT
 from topics import TIMEOUT_S, Client, Topic, check_delivery, check_equal, checked, last_values
 
 # Neither cluster compacts or trims these, so their files can be compared.
-WHOLE_TOPICS = {"payments": PARTITION_COUNT, "balances": PARTITION_COUNT, "bank-store-repartition": PARTITION_COUNT, "events": 1}
-CHANGELOG = "bank-store-changelog"
+WHOLE_TOPICS = {"payments": PARTITION_COUNT, "balances": PARTITION_COUNT, "events": 1}
+CHANGELOG, REPARTITION = "bank-store-changelog", "bank-store-repartition"
+# Retention keeps at least the last `CLICKS_KEPT` records. Each value is its offset.
+CLICKS, CLICKS_KEPT = "clicks", 20
+CLICKS_CONFIG = {"retention.bytes": "2000", "segment.ms": "1000"}
+PREFIXES = (*WHOLE_TOPICS, CLICKS, "bank-")
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 CLIENTS = ("java", "confluent-kafka", "franz-go", "sarama", "kafka-python")
 
@@ -43,7 +48,13 @@ class Test(streams.Test):
         self.balances, self.random, self.payment_count = {}, random.Random(1), 0
         self.event_producers, self.event_count = event_producers(self.source), 0
         self.readers = None
-        for topic in ("payments", "balances", "events"):
+        self.manual = Manual("MIGRATING.md", end="### What a promotion waits for", values={
+            "thalweg": [cluster.binary], "kafka-acls.sh": java("org.apache.kafka.tools.AclCommand"),
+            "kafka-1:9092": [self.kafka.link_address], "$ADMIN": ["--bootstrap-server", self.kafka.brokers],
+            "old.properties": [self.kafka.link_login()], "orders.*": [",".join(f"{prefix}.*" for prefix in PREFIXES)],
+            "orders": " --topic ".join(PREFIXES).split(),
+        })
+        for topic in (*WHOLE_TOPICS, CLICKS):
             self.until(f"Kafka creates {topic}", lambda topic=topic: create(self.source, topic), load=False)
         self.until("Kafka's topics are in sync", lambda: is_in_sync(self.source), load=False)
         cluster.create_topic("ready", 1)
@@ -57,33 +68,63 @@ class Test(streams.Test):
         for account in IDLE_ACCOUNTS * 5:
             self.pay(account)
         self.advance()
+        self.await_cleaning()
         self.create_link()
+        self.fall_behind_retention()
         self.kill_kafka_leaders()
         self.kill_nodes("balances", count=2)
         self.kill_in_transaction(self.output, lambda: instance)
+        self.await_cleaning()
         self.move_readers()
         starts = self.commit_for_clients()
         self.cut_over(instance)
+        self.close_source_after_promotion()
         self.compare_logs()
         self.continue_on_thalweg()
         self.read_with_clients(starts)
-        self.until("the link can be deleted", lambda: self.link("delete", "old").returncode == 0, load=False)
+        self.until("the link can be deleted", lambda: self.documented("delete").returncode == 0, load=False)
 
     def start_application(self, brokers):
-        # A purge that overtakes the link fails the partition; docs/MIGRATING.md advises this setting.
-        return self.start_instance({"bootstrap.servers": brokers, "repartition.purge.interval.ms": 86_400_000})
+        return self.start_instance({"bootstrap.servers": brokers, "repartition.purge.interval.ms": 1000})
 
     def link(self, *words):
-        command = [self.cluster.binary, "link", *words, "-b", self.cluster.brokers]
-        return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT_S)
+        return execute([self.cluster.binary, "link", *words, "-b", self.cluster.brokers])
+
+    def documented(self, pattern, *more):
+        return execute([*self.manual.command(f"link {pattern}"), *more, "-b", self.cluster.brokers])
+
+    def await_cleaning(self):
+        """Returns once the source has expired, purged and compacted all that it has now."""
+        self.await_deletion(Topic(self.source, CLICKS, 1))
+        self.await_deletion(Topic(self.source, REPARTITION, PARTITION_COUNT))
+        self.await_compaction(Topic(self.source, CHANGELOG, PARTITION_COUNT))
+
+    def await_deletion(self, topic):
+        ends = self.until(f"{topic.name} has leaders", topic.end_offsets)
+        self.until(f"{topic.name} starts after {ends}",
+                   lambda: (starts := topic.start_offsets()) and all(starts[partition] > end for partition, end in ends.items()))
 
     def create_link(self):
-        words = ["create", "old", *self.kafka.link_flags(), "--topics", "payments|balances|events|bank-.*"]
-        for flags in (["--dry-run"], []):
-            done = self.link(*words, *flags)
-            if done.returncode or (flags and CHANGELOG not in done.stdout):
-                raise Broken(f"link {' '.join(words + flags)}:\n{done.stdout}{done.stderr}")
-        self.until("the link creates the topics", lambda: {*WHOLE_TOPICS, CHANGELOG} <= self.target.topics().keys())
+        if CHANGELOG not in (plan := output_of(self.documented("create .* --dry-run"))):
+            raise Broken(f"the dry run omits the changelog:\n{plan}")
+        output_of(self.documented("create .*properties$"))
+        self.until("the link creates the topics", lambda: {*WHOLE_TOPICS, CLICKS, CHANGELOG, REPARTITION} <= self.target.topics().keys())
+
+    def fall_behind_retention(self):
+        def expired_count():
+            topics = json.loads(self.documented("status", "--format", "json").stdout or "{}").get("topics", [])
+            return sum(topic["expired_count"] for topic in topics if topic["topic"] == CLICKS)
+
+        copy = Topic(self.target, CLICKS, 1)
+        self.until("the copy has clicks", lambda: (copy.end_offsets() or {}).get(0))
+        output_of(self.link("pause", "old"))
+        self.await_cleaning()
+        source = Topic(self.source, CLICKS, 1)
+        self.until("retention overtakes the copy",
+                   lambda: (starts := source.start_offsets()) and (ends := copy.end_offsets()) and starts[0] > ends[0])
+        output_of(self.link("resume", "old"))
+        say(f"{self.until('the status counts expired clicks', expired_count)} clicks expired before their copy")
+        self.await_deletion(Topic(self.target, REPARTITION, PARTITION_COUNT))
 
     def kill_kafka_leaders(self):
         """Also raises the source's leader epochs above those of Thalweg."""
@@ -137,12 +178,22 @@ class Test(streams.Test):
         self.until("all replicas are in sync", self.is_fully_replicated, load=False)
 
     def promote(self):
-        done = self.link("promote", "old")
+        done = self.documented("promote")
         say(f"link promote: exit code {done.returncode}\n{done.stdout}{done.stderr}")
         return done.returncode == 0
 
     def close_source(self):
-        """Without an authorizer, stopping the producers must do."""
+        """This source allows everyone, so stopping the producers must do."""
+
+    def close_source_after_promotion(self):
+        """The source must refuse writes. `compare_logs` shows that it can still be read."""
+        def is_closed():
+            future = self.source.admin.describe_topics(TopicCollection([CLICKS]), include_authorized_operations=True)[CLICKS]
+            return not future.exception() and AclOperation.WRITE not in future.result().authorized_operations
+
+        for flag in ("--allow-principal", "--deny-principal"):
+            output_of(execute(self.manual.command(flag)))
+        self.until("the source denies writes", is_closed, load=False)
 
     def compare_logs(self):
         for topic, count in WHOLE_TOPICS.items():
@@ -150,8 +201,9 @@ class Test(streams.Test):
                 source = max((batches(self.kafka.log_dir(node) / folder) for node in NODES), key=len)
                 for node in self.cluster.nodes.values():
                     copy = batches(node.home / "logs" / folder)
-                    # The promotion adds control batches.
-                    if not source or copy[:len(source)] != source or not all(map(is_control, copy[len(source):])):
+                    # The promotion adds control batches, but only after transactions.
+                    added = [batch for batch in copy[len(source):] if topic != "balances" or not is_control(batch)]
+                    if not source or copy[:len(source)] != source or added:
                         raise Broken(f"{folder} on node {node.number} differs from Kafka's {len(source)} batches")
         source, copy = (Topic(client, CHANGELOG, PARTITION_COUNT).read() for client in (self.source, self.target))
         check_equal("the copy of the changelog", last_values(copy).items(), last_values(source).items())
@@ -161,6 +213,9 @@ class Test(streams.Test):
             content = (record.key(), record.value(), record.timestamp())
             if known.get((record.partition(), record.offset()), content) != content:
                 raise Broken(f"{CHANGELOG}-{record.partition()} differs at offset {record.offset()}")
+        clicks = [(record.offset(), int(record.value())) for record in Topic(self.target, CLICKS, 1).read()]
+        offsets = {offset for offset, _ in clicks} | set(range(self.event_count - CLICKS_KEPT, self.event_count))
+        check_equal("the copy of the clicks", clicks, [(offset, offset) for offset in sorted(offsets)])
         say("the logs have Kafka's offsets and bytes")
 
     def continue_on_thalweg(self):
@@ -211,6 +266,7 @@ class Test(streams.Test):
         super().write_input(number)
         producer = self.event_producers[number // 100 % len(CODECS)]
         producer.produce("events", value=f"event {self.event_count}", on_delivery=check_delivery)
+        self.client.send(CLICKS, None, str(self.event_count))
         self.event_count += 1
 
     def check(self):
@@ -260,12 +316,23 @@ class Readers:
         self.consumer = None
 
 
+def execute(command):
+    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT_S)
+
+
+def output_of(done):
+    if done.returncode:
+        raise Broken(f"{done.args} exited with {done.returncode}:\n{done.stdout}{done.stderr}")
+    return done.stdout
+
+
 def event_producers(client):
     return [Producer({**client.settings, "enable.idempotence": True, "compression.type": codec}) for codec in CODECS]
 
 
 def create(client, topic):
-    error = client.admin.create_topics([NewTopic(topic, WHOLE_TOPICS[topic], 3)])[topic].exception()
+    new = NewTopic(topic, 1, 3, config=CLICKS_CONFIG) if topic == CLICKS else NewTopic(topic, WHOLE_TOPICS[topic], 3)
+    error = client.admin.create_topics([new])[topic].exception()
     return error is None or error.args[0].code() == KafkaError.TOPIC_ALREADY_EXISTS
 
 

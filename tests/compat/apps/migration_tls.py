@@ -7,7 +7,7 @@ from kafka_cluster import PASSWORD, USER
 
 PERMISSIONS = [
     (ResourceType.TOPIC, "*", [AclOperation.READ, AclOperation.DESCRIBE_CONFIGS]),
-    (ResourceType.GROUP, "*", [AclOperation.DESCRIBE]),
+    (ResourceType.GROUP, "*", [AclOperation.DESCRIBE, AclOperation.DESCRIBE_CONFIGS]),
     # librdkafka's name for the cluster resource.
     (ResourceType.BROKER, "kafka-cluster", [AclOperation.DESCRIBE, AclOperation.DESCRIBE_CONFIGS]),
 ]
@@ -26,7 +26,10 @@ class Test(migration.Test):
             raise Broken("the source's password is in a log or in the link's status")
 
     def close_source(self):
-        self.add_acl(ResourceType.TOPIC, "*", "User:*", AclOperation.WRITE, AclPermissionType.DENY)
+        migration.output_of(migration.execute(self.manual.command("--deny-principal")))
+
+    def close_source_after_promotion(self):
+        """It is closed already."""
 
     def add_acl(self, resource, name, principal, operation, permission):
         acl = AclBinding(resource, name, ResourcePatternType.LITERAL, principal, "*", operation, permission)

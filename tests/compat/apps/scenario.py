@@ -15,9 +15,9 @@ KILL_ATTEMPTS = 10
 
 
 class Scenario(ABC):
-    def __init__(self, cluster, cleanup):
+    def __init__(self, cluster, cleanup, login=None):
         self.cluster, self.cleanup, self.directory = cluster, cleanup, cluster.directory
-        self.client = Client(cluster.brokers)
+        self.client = Client(cluster.brokers, login)
         self.jvms, self.outputs = [], []
         self.killed_node = None
         self.input_count = 0

@@ -15,10 +15,10 @@ TIMEOUT_S = 300
 class Client:
     """The connection to one cluster."""
 
-    def __init__(self, brokers):
+    def __init__(self, brokers, login=None):
         self.settings = {"bootstrap.servers": brokers, "log_level": 0, "reconnect.backoff.max.ms": 200,
                          "retry.backoff.max.ms": 200, "topic.metadata.refresh.interval.ms": 1000,
-                         "metadata.max.age.ms": 900_000, "allow.auto.create.topics": False}
+                         "metadata.max.age.ms": 900_000, "allow.auto.create.topics": False, **(login or {})}
         self.connect()
 
     def connect(self):
@@ -56,6 +56,8 @@ class Topic:
         wanted = {TopicPartition(self.name, partition): spec for partition in self.partitions}
         futures = self.client.admin.list_offsets(wanted, isolation_level=isolation)
         if any(future.exception() for future in futures.values()):
+            # The admin client keeps a stale leader or epoch until it is asked for metadata.
+            self.client.topics()
             return None
         return {tp.partition: future.result().offset for tp, future in futures.items()}
 
