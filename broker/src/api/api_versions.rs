@@ -36,6 +36,7 @@ pub(crate) async fn respond(
         return ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() };
     }
     if request.client_software_name == OUR_CLIENT {
+        services.own_clients.add(&cx.connection);
         services.catch_up.prefer().await;
     }
     let image = services.image();

@@ -18,6 +18,7 @@ use super::state::disk_status::DiskStatus;
 use super::state::fetch_sessions::SharedSessions;
 use super::state::history::SharedHistory;
 use super::state::offsets_readers::OffsetsReaders;
+use super::state::own_clients::OwnClients;
 use super::state::patterns::Patterns;
 use super::state::quota_buckets::SharedBuckets;
 use super::state::refusals::SharedRefusals;
@@ -52,6 +53,7 @@ pub struct Services {
     pub(crate) links: Arc<Links>,
     pub(crate) consumers: ConsumerCalls,
     pub(super) patterns: Patterns,
+    pub(super) own_clients: OwnClients,
     pub(super) offsets_readers: OffsetsReaders,
     pub fetch_sessions: SharedSessions,
     pub producer_ids: ProducerIds,
@@ -124,6 +126,7 @@ impl Services {
             links: Arc::new(Links::new(Arc::clone(&manager))),
             disks: Arc::default(),
             patterns: Patterns::default(),
+            own_clients: OwnClients::default(),
             offsets_readers: OffsetsReaders::default(),
             fetch_sessions,
             queues: Queues::new(manager.config.properties.read(keys::GROUP_SHARE_MAX_SHARE_SESSIONS)),

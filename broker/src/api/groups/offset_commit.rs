@@ -24,7 +24,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetCom
         let count = commit.offsets.len();
         let codes = match services.groups.commit(commit).await {
             Ok(result) if result.errors.len() == count => {
-                result.errors.iter().map(|error| for_version(cx.version(), kafka_code(Some(error)))).collect()
+                result.errors.iter().map(|error| for_client(services, cx, kafka_code(Some(error)))).collect()
             }
             Ok(_) => vec![ErrorCode::UnknownServerError; count],
             Err(code) => vec![code; count],
@@ -79,6 +79,14 @@ fn forwarded(request: OffsetCommitRequest, outline: &[OffsetCommitResponseTopic]
 fn fill(topics: &mut [OffsetCommitResponseTopic], codes: Vec<ErrorCode>) {
     let open = topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|partition| partition.error_code == 0);
     open.zip(codes).for_each(|(partition, code)| partition.error_code = code.code());
+}
+
+/// Up to release 0.3.0, our client does not join again after error 69, and programs that use it expect 22.
+fn for_client(services: &Services, cx: &RequestContext, code: ErrorCode) -> ErrorCode {
+    if code == ErrorCode::GroupIdNotFound && services.own_clients.contains(&cx.connection) {
+        return ErrorCode::IllegalGeneration;
+    }
+    for_version(cx.version(), code)
 }
 
 fn for_version(version: i16, code: ErrorCode) -> ErrorCode {

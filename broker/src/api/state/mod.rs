@@ -6,6 +6,7 @@ pub mod disk_status;
 pub mod fetch_sessions;
 pub mod history;
 pub mod offsets_readers;
+pub mod own_clients;
 pub mod patterns;
 pub mod quota_buckets;
 pub mod refusals;
