@@ -3,7 +3,7 @@
 use thalweg_tests::calls::{append, produce, read_from};
 use thalweg_tests::link::{Pair, Site, commit, committed_offset};
 use thalweg_tests::transaction::{Producer, committed};
-use thalweg_tests::{Batch, Cluster, Node, until_value};
+use thalweg_tests::{Batch, Cluster, ErrorCode, Node, until_value};
 
 #[test]
 fn topics_are_promoted_together_once_their_transaction_has_ended() {
@@ -166,4 +166,20 @@ fn another_broker_finishes_the_promotion_of_a_killed_supervisor() {
         until_value("the promoted topic takes a write", write, |response| response.error_code == 0).base_offset;
     assert_eq!(read_from(&mut target, "orders", offset), ["c"]);
     assert_eq!(pair.new.ok("topic consume orders -e").out, "a\nb\nc\n");
+}
+
+#[test]
+fn a_batch_is_no_duplicate_of_a_copied_one_if_both_clusters_may_have_issued_its_id() {
+    let pair = Pair::start();
+    pair.old.ok("topic create orders");
+    let batch = |value, epoch| Batch::values(&[value]).producer(7, epoch, 0).encode();
+    append(&mut pair.source.leader_conn("orders"), "orders", batch("theirs", 0));
+    pair.link("--topics orders");
+    pair.until_copied("orders");
+    pair.new.ok("link promote old");
+    let mut target = pair.target.leader_conn("orders");
+    assert_eq!(produce(&mut target, "orders", batch("ours", 0)).error_code, ErrorCode::UnknownProducerId.code());
+    for _ in 0..2 {
+        assert_eq!(append(&mut target, "orders", batch("ours", 1)), 1);
+    }
 }

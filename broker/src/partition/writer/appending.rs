@@ -106,6 +106,11 @@ impl PartitionWriter {
 
     pub(super) fn conclude(&mut self, append: Append, result: Result<AppendInfo, AppendError>) {
         let info = match result {
+            Ok(info) if info.duplicate && self.may_collide_with_copy(&append.batch, info.base_offset) => {
+                // The producer sends the batch again with a new epoch or id.
+                append.ack.answer(AppendOutcome::failed(ErrorCode::UnknownProducerId));
+                return;
+            }
             Ok(info) => info,
             Err(error) => {
                 if matches!(error, AppendError::LogDirOffline) {

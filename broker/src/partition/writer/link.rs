@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use thalweg_proto::OWN_PRODUCER_ID_MIN;
 use thalweg_storage::{AppendError, CLEARING_PRODUCER_ID, ReadError};
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, Batches};
 use thalweg_wire::records::{ControlRecord, RecordBatchBuilder, Records};
@@ -102,6 +103,15 @@ impl PartitionWriter {
             self.write_linked(epoch, &markers.iter().map(|marker| &marker[..]).collect::<Vec<_>>())?;
         }
         Ok(source_end)
+    }
+
+    /// Whether `batch`, which has the id and sequences of the one at `offset`, may come from another producer. Kafka and release
+    /// 0.2.0 both count ids from 0, and a producer keeps its id through an upgrade.
+    pub(super) fn may_collide_with_copy(&self, batch: &[u8], offset: Offset) -> bool {
+        let image = self.env.image.load();
+        let linked = image.linked_partition(self.partition.topic_id, self.partition.index);
+        linked.and_then(|linked| linked.cleared_end_offset).is_some_and(|end| offset.0 < end)
+            && BatchHeader::read(batch).is_ok_and(|header| header.producer_id.0 < OWN_PRODUCER_ID_MIN)
     }
 
     pub(crate) fn open_transaction_count(&self) -> u64 {
