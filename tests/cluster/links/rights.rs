@@ -67,3 +67,22 @@ fn what_has_moved_keeps_its_rights_and_a_finished_link_does_nothing() {
     assert!(!pair.new.ok("topic list").out.contains("late"));
     assert!(pair.new.run("link update old --topics late").err.contains("create another link"));
 }
+
+/// Goal: a client gets no right that the source never gave. Method: after a promotion, only half of each pair could follow.
+#[test]
+fn a_change_that_does_not_follow_holds_back_those_that_rely_on_it() {
+    let pair = Pair::start_with(&AUTHORIZER, &AUTHORIZER);
+    pair.old.ok("topic create orders returns");
+    let add = |rule: &str| drop(pair.old.ok(&format!("acl add --operation read --principal {rule}")));
+    add("shop --topic * --group *");
+    add("shop --deny --topic secret --group private --prefixed");
+    add("app --topic orders");
+    pair.link("--topics .* --wide-acls");
+    until_shown(&pair.new, "acl list", &["secret", "private", "User:app"], &[]);
+    pair.new.ok("link promote old --topics orders");
+    pair.old.ok("acl delete --principal shop --yes");
+    add("app --deny --topic * --group *");
+    add("app --topic returns --group billing");
+    add("last --group other");
+    until_shown(&pair.new, "acl list", &["User:last", "secret", "private"], &["returns", "billing"]);
+}

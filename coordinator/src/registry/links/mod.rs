@@ -60,8 +60,10 @@ pub(super) fn with_consequences(
     let mut all = groups::consequences(state, context, kind, &records);
     all.extend(topics::consequences(state, &records));
     all.extend(items::consequences(state, &records));
+    let widened = moved::keep_wide_acls(state, &records);
     // The command's own offsets replace those whose retention starts again.
     all.extend(records);
+    all.extend(widened);
     all
 }
 

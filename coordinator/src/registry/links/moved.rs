@@ -4,12 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use thalweg_model::{ErrorCode, TopicId};
+use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
 use thalweg_proto::link_kinds::ItemRef;
-use thalweg_proto::v1::AclRecord;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{AclRecord, LinkRecord};
 
 use super::groups::{is_in_use, partitions_of, start_offset};
 use super::{Change, Checked, has_complete_links};
 use crate::registry::error;
+use crate::registry::features::VERSION;
 use crate::registry::state::State;
 
 /// A fresh copy gets only the source's offsets, so deleting a copy would discard what groups have read here.
@@ -35,6 +39,28 @@ pub(crate) fn check_deletion(state: &State, name: &str, id: TopicId) -> Checked 
     Err(error(ErrorCode::PolicyViolation, message))
 }
 
+/// If `changes` bring the level of `copies_wide_acls`, sets it on each link that has copied such ACLs. Clients may depend on them.
+pub(super) fn keep_wide_acls(state: &State, changes: &[Record]) -> Vec<Record> {
+    let reaches_level = |change: &Record| matches!(&change.kind, Some(Kind::Feature(one)) if one.name == VERSION && one.level >= LEVEL_OF_COMPLETE_LINKS);
+    if has_complete_links(state) || !changes.iter().any(reaches_level) {
+        return Vec::new();
+    }
+    let narrow_types = [ResourceType::Topic, ResourceType::Group, ResourceType::TransactionalId];
+    let mut records = Vec::new();
+    for (id, link) in state.links.links().filter(|(_, link)| link.copies_acls) {
+        let mut acls = state.links.items_of(id).filter_map(|record| {
+            let Some(ItemRef::Acl(acl)) = record.content() else { return None };
+            acl.to_acl()
+        });
+        if acls.any(|acl| {
+            acl.pattern != PatternType::Literal || acl.name == WILDCARD || !narrow_types.contains(&acl.resource_type)
+        }) {
+            records.push(super::record(Kind::Link(LinkRecord { copies_wide_acls: true, ..link.clone() })));
+        }
+    }
+    records
+}
+
 impl Change<'_> {
     /// Refuses each change that would take a right from what has moved, or reach a local group or transactional id.
     pub(super) fn check_acls(&self, changes: &[AclRecord]) -> Vec<Checked> {
@@ -50,8 +76,7 @@ impl Change<'_> {
         };
         let check = |record: &AclRecord| {
             let Some(acl) = record.to_acl() else { return Ok(()) };
-            let takes_right = (acl.permission == Permission::Allow) == record.removed;
-            let reason = if takes_right && moved.needs(&acl) {
+            let reason = if takes_right(record) && moved.needs(&acl) {
                 "an application that has moved depends on it"
             } else if !self.link.copies_wide_acls && is_local(&acl) {
                 "that name is in use here"
@@ -61,16 +86,13 @@ impl Change<'_> {
             Err(error(ErrorCode::PolicyViolation, format!("'{acl}' differs at the source, but {reason}")))
         };
         let mut results: Vec<Checked> = changes.iter().map(check).collect();
-        // Without a refused Deny, a new Allow beside it would give a right that the source does not give.
-        let is_new = |record: &AclRecord, permission: Permission| {
-            !record.removed && record.permission == i32::from(permission.code())
-        };
-        let refused =
-            changes.iter().zip(&results).filter(|(one, result)| result.is_err() && is_new(one, Permission::Deny));
-        let closed: BTreeMap<_, _> =
-            refused.map(|(one, result)| ((one.resource_type, &one.name), result.clone())).collect();
-        for (one, result) in changes.iter().zip(&mut results).filter(|(one, _)| is_new(one, Permission::Allow)) {
-            if let Some(refusal) = closed.get(&(one.resource_type, &one.name)) {
+        // Else a client would get a right that the source gave neither before nor after these changes.
+        let refused = changes.iter().zip(&results).filter(|(one, result)| result.is_err() && takes_right(one));
+        let refused: Vec<(Acl, Checked)> =
+            refused.filter_map(|(one, result)| Some((one.to_acl()?, result.clone()))).collect();
+        for (one, result) in changes.iter().zip(&mut results).filter(|(one, _)| !takes_right(one)) {
+            let opposed = one.to_acl().and_then(|acl| refused.iter().find(|(other, _)| are_opposed(&acl, other)));
+            if let Some((_, refusal)) = opposed {
                 result.clone_from(refusal);
             }
         }
@@ -116,11 +138,29 @@ impl<'a> Moved<'a> {
         let is_needed = |topics: &BTreeSet<&str>| {
             acl.resource_type != ResourceType::Topic || (is_for_reading && covered(acl, topics).next().is_some())
         };
-        if acl.principal == "User:*" {
+        if acl.principal == EVERYONE {
             return self.principals.values().any(is_needed);
         }
         self.principals.get(&acl.principal).is_some_and(is_needed)
     }
+}
+
+fn takes_right(change: &AclRecord) -> bool {
+    (change.permission == i32::from(Permission::Allow.code())) == change.removed
+}
+
+/// Whether one allows and the other denies, and a request may match both.
+fn are_opposed(one: &Acl, other: &Acl) -> bool {
+    let (allow, deny) = if one.permission == Permission::Allow { (one, other) } else { (other, one) };
+    // Other operations imply these.
+    let is_implied = [Operation::Describe, Operation::DescribeConfigs].contains(&deny.operation);
+    allow.permission != deny.permission
+        && allow.resource_type == deny.resource_type
+        && (allow.covers(&deny.name) || deny.covers(&allow.name))
+        && (allow.principal == deny.principal || allow.principal == EVERYONE || deny.principal == EVERYONE)
+        && (is_implied
+            || allow.operation == deny.operation
+            || [allow.operation, deny.operation].contains(&Operation::All))
 }
 
 fn covered<'a>(acl: &'a Acl, names: &'a BTreeSet<&'a str>) -> impl Iterator<Item = &'a str> {
@@ -128,4 +168,5 @@ fn covered<'a>(acl: &'a Acl, names: &'a BTreeSet<&'a str>) -> impl Iterator<Item
     names.range(first..).copied().take_while(|name| acl.covers(name))
 }
 
+const EVERYONE: &str = "User:*";
 const SHOWN_MAX: usize = 10;

@@ -420,3 +420,23 @@ fn a_group_setting_follows_until_the_group_is_used_here() {
         assert_eq!(set(&mut cluster, value).as_deref(), Some("3"));
     }
 }
+
+#[test]
+fn a_link_that_copied_wide_acls_at_level_12_goes_on_doing_so() {
+    for (resource_type, name, pattern, is_wide) in
+        [(2, "t", 3, false), (2, "*", 3, true), (5, "app", 4, true), (4, "kafka-cluster", 3, true)]
+    {
+        let mut cluster = Cluster::at_level(12, 1);
+        cluster.link(Change::Create(LinkRecord { copies_acls: true, ..link("old") })).unwrap();
+        let (name, principal, host) = (name.into(), "User:a".into(), "*".into());
+        let acl =
+            AclRecord { resource_type, name, pattern, principal, host, operation: 2, permission: 3, removed: false };
+        assert_eq!(
+            cluster.link(Change::FollowItems(SourceItems { acls: vec![acl], quotas: Vec::new() })).unwrap(),
+            [0]
+        );
+        assert_eq!(cluster.apply(Kind::RaiseLevel(RaiseLevel { level: 13, brokers: Vec::new() })).0, Outcome::Done);
+        let Record::Link(after) = cluster.link_records().remove(0) else { panic!() };
+        assert_eq!(after.copies_wide_acls, is_wide);
+    }
+}

@@ -13,6 +13,7 @@ use thalweg_wire::messages::describe_acls::DescribeAclsResource;
 use thalweg_wire::messages::describe_client_quotas::EntryData;
 
 pub(crate) use super::acls::Reach;
+use super::acls::{are_opposed, is_wide};
 use super::{Attempt, Local, warning};
 
 type Quotas = BTreeMap<(QuotaEntity, QuotaKey), f64>;
@@ -139,17 +140,29 @@ impl Items {
         let removed = owned.difference(wanted).map(|acl| (acl, true));
         let promoted: Vec<&String> = local.topics.keys().filter(|name| !local.copies(name)).collect();
         let mut changes: Vec<(&Acl, bool)> = added.chain(removed).collect();
-        changes.retain(|(acl, _)| {
+        let gives_right = |acl: &Acl, is_removed: bool| (acl.permission == Permission::Deny) == is_removed;
+        let mut withheld: Vec<&Acl> = Vec::new();
+        changes.retain(|&(acl, is_removed)| {
             // Taking the source out of service must not lock clients out of a topic that has moved.
             let topic = promoted.iter().find(|name| acl.resource_type == ResourceType::Topic && acl.covers(name));
             if let Some(topic) = topic {
                 let text = format!("'{acl}' differs at the source, and is not followed because {topic} is promoted");
                 self.warnings.push(warning("acl", &acl.principal, text));
+                withheld.extend((is_wide(acl) && !gives_right(acl, is_removed)).then_some(acl));
             }
             topic.is_none()
         });
+        changes.retain(|&(acl, is_removed)| {
+            let opposed = withheld.iter().find(|other| gives_right(acl, is_removed) && are_opposed(acl, other));
+            if let Some(other) = opposed {
+                let text =
+                    format!("'{acl}' differs at the source, and is not followed until '{other}' is the same here");
+                self.warnings.push(warning("acl", &acl.principal, text));
+            }
+            opposed.is_none()
+        });
         // Between two commands, no client may have a right that it has neither before nor after them.
-        changes.sort_by_key(|(acl, is_removed)| (acl.permission == Permission::Deny) == *is_removed);
+        changes.sort_by_key(|&(acl, is_removed)| gives_right(acl, is_removed));
         changes.into_iter().map(|(acl, removed)| v1::AclRecord { removed, ..acl.into() }).collect()
     }
 
