@@ -54,8 +54,8 @@ class Topic:
         self.records = [[], []]
         # By the identity of a field.
         self.names, self.retyped = {}, set()
-        # Names before a rename. Their columns may not suit the next field of that name.
-        self.freed = set()
+        # Names before a rename, and how often a field that took one has ended a directory.
+        self.freed, self.restart_count = set(), 0
 
     def evolve(self, release):
         self.run("topic", "create", self.name, "-p", "2")
@@ -106,9 +106,16 @@ class Topic:
 
     def export(self, kind, exported, program=None):
         """Adds to `exported`, for each new row, the names that the fields have now."""
-        name = f"{self.name}-{kind}"
-        ran = self.run("export", self.name, "-G", name, "--dir", self.directory / name, "--decode", *self.registry_flag(), program=program)
+        name = f"{self.name}-{kind}{self.restart_count}"
+        ran = self.run("export", self.name, "-G", name, "--dir", self.directory / name, "--decode", *self.registry_flag(), program=program, may_fail=True)
         self.story.append(f"export {kind}: {ran.stderr}")
+        if ran.returncode:
+            taken = re.search(r"(\w+?)(?:_+\d+)* holds what is now", ran.stderr)
+            assert exported and taken and taken[1] in self.freed, ran
+            self.check(kind, exported)
+            self.restart_count += 1
+            exported.clear()
+            return self.export(kind, exported)
         for partition, records in enumerate(self.records):
             for offset in range(len(records)):
                 exported.setdefault((partition, offset), self.names)
@@ -118,7 +125,7 @@ class Topic:
         # The tests of tables have another reader.
         import duckdb
 
-        files = f"read_parquet('{self.directory}/{self.name}-{kind}/*.parquet', union_by_name = true)"
+        files = f"read_parquet('{self.directory}/{self.name}-{kind}{self.restart_count}/*.parquet', union_by_name = true)"
         with duckdb.connect(config={"autoinstall_known_extensions": False, "threads": 1}) as connection:
             return connection.sql(f'SELECT "partition", "offset", value_error, value FROM {files}').fetchall()
 
@@ -136,15 +143,11 @@ class Topic:
                 steps, keys = ([step for step in part if not NO_FIELD.fullmatch(step.split("__")[0])] for part in (column, in_text))
                 # JSON text has the names of the record's own version.
                 assert len(steps) <= len(path) and keys == [one.name for one in path[len(steps):]], context
-                is_reused = False
                 for step, one in zip(steps, path, strict=False):
-                    is_reused |= names[one.identity] in self.freed
-                    may_split = kind == "runs" and (is_reused or one.identity in self.retyped)
+                    may_split = kind == "runs" and one.identity in self.retyped
                     assert is_column_of(re.sub(r"__\d+$", "", step) if may_split else step, names[one.identity]), context
                 identities = tuple(one.identity for one in path[:len(steps)])
-                # A name that a rename has freed goes to the next field that takes it.
-                if all(names[identity] == self.names[identity] for identity in identities):
-                    fields_in[column].add(identities)
+                fields_in[column].add(identities)
                 if not in_text and path[-1].identity not in self.retyped:
                     columns_of[identities].add(tuple(step for step in column if step != "array"))
         assert all(len(fields) == 1 for fields in fields_in.values()), (kind, fields_in)
@@ -159,9 +162,9 @@ class Topic:
         with urllib.request.urlopen(urllib.request.Request(url, json.dumps(body).encode(), headers, method=method), timeout=60) as response:
             return json.load(response)
 
-    def run(self, *arguments, program=None, **more):
+    def run(self, *arguments, program=None, may_fail=False, **more):
         ran = subprocess.run([program or binary(), *arguments, "-b", self.node.address], capture_output=True, text=True, check=False, **more)
-        assert ran.returncode == 0, (ran, more)
+        assert may_fail or ran.returncode == 0, (ran, more)
         return ran
 
 

@@ -89,10 +89,10 @@ impl Merger {
     ) {
         if let Some((earlier, _)) = owner.earlier.zip(owner.next).filter(|(earlier, next)| earlier != next) {
             let now = fields[earlier].history.newest().name;
-            self.remark(
-                &slot.name,
-                &format!("is another field from now on; in earlier files it holds what is now {now}"),
-            );
+            let column = self.path_of(&slot.name);
+            self.findings
+                .conflicts
+                .push(format!("{column} holds what is now {now}, and another field has taken its name"));
         }
         let field = owner.next.map(|at| &mut fields[at]);
         if slot.is_written(self.target) {
