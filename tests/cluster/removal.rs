@@ -112,7 +112,10 @@ fn the_dead_target_of_a_move_is_removed_and_then_one_of_two_rivals() {
     cli.ok("partition move t --to 1,2");
     cli.ok_with("topic produce t", b"a\n");
     cluster.kill(3);
-    until("the fencing", || cli.json_if_answered("broker list").is_some_and(|all| all[3].is_null()));
+    // The list fails while it includes a broker that has stopped.
+    let states =
+        || serde_json::from_str(&cli.run("broker list --format json").out).ok().map(|all| column(&all, "state"));
+    until("the fencing", || states().is_some_and(|all| all[3].is_null()));
     cli.ok("partition move t --to 1,4 --no-wait");
     cli.ok(&removal(4));
     until("the old replicas", || cli.json("partition list t")[0]["replicas"] == json!([1, 2]));
@@ -120,8 +123,6 @@ fn the_dead_target_of_a_move_is_removed_and_then_one_of_two_rivals() {
     let mut rivals = [1, 2].map(|id| cli.start(&removal(id))).map(|running| running.end());
     rivals.sort_by_key(|ran| ran.code);
     assert!(rivals[0].code == 0 && rivals[1].err.contains("nothing was changed"), "{rivals:?}");
-    until("two active brokers", || {
-        column(&cli.json_when_answered("broker list"), "state") == json!(["active", "active"])
-    });
+    until("two active brokers", || states() == Some(json!(["active", "active"])));
     assert_eq!(cli.ok("topic consume t -e").out, "a\n");
 }

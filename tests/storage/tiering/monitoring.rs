@@ -93,7 +93,10 @@ fn the_tools_show_where_records_lie_and_what_waits_for_an_upload() {
 #[test]
 fn health_names_a_missing_object_until_it_is_back() {
     let Some(tiered) = Tiered::start() else { return };
-    tiered.write(3);
+    // The first object must have no record that stays on disk, or a repair replaces its entry.
+    tiered.write(1);
+    until("the first object", || tiered.partition()["tier"]["uploaded_end_offset"] == 1);
+    tiered.write(2);
     tiered.until_evicted(3);
     let folder = only_entry(&tiered.bucket.path().join("topics")).join("0");
     let objects = fs::read_dir(&folder).unwrap().map(Result::unwrap);
