@@ -100,7 +100,9 @@ fn a_group_that_is_used_here_and_further_at_the_source_needs_force_and_stays_on_
     pair.source.kill();
     pair.target.kill();
     pair.target.restart();
-    assert_named(pair.new.json("link promote old --force --yes")["lost"].to_string());
+    let lost = pair.new.json("link promote old --force --yes")["lost"].take();
+    assert_eq!(lost["unreported_ms"], 3_000);
+    assert_named(lost.to_string());
     let report = pair.new.json("link promote old");
     assert_eq!(report["complete"], false);
     assert_named(report["remarks"].to_string());

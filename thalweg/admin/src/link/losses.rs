@@ -14,6 +14,8 @@ pub struct Losses {
     pub groups_doubt: Option<String>,
     /// What the link could not copy.
     pub missing: Vec<String>,
+    /// The lists may lack what the source took in this much time before the promotion.
+    pub unreported_ms: i64,
 }
 
 #[derive(Debug, Serialize)]
@@ -44,7 +46,7 @@ pub struct BehindGroup {
 impl Losses {
     /// `topics` are those of `status` that are to be promoted.
     pub fn of(status: &LinkStatus, topics: &[&TopicStatus]) -> Losses {
-        let mut losses = Losses::default();
+        let mut losses = Losses { unreported_ms: CURRENT_MS, ..Losses::default() };
         for topic in topics {
             for partition in 0..topic.stored.partition_count {
                 let (name, known) = (&topic.stored.name, topic.partitions.get(&partition));

@@ -278,10 +278,12 @@ fn waits(status: &LinkStatus, waiting: &[&TopicStatus]) -> Vec<String> {
 
 fn describe(losses: &Losses, heading: &str) -> String {
     let lines: Vec<String> = losses.lines().iter().map(|line| printable(line)).collect();
+    let doubt =
+        format!("Records and commits of the last {} s may be lost without a report.", losses.unreported_ms / 1_000);
     if lines.is_empty() {
-        return format!("{heading} nothing that the source has reported.");
+        return format!("{heading} nothing that the source has reported. {doubt}");
     }
-    format!("{heading}:\n  {}", lines.join("\n  "))
+    format!("{heading}:\n  {}\n{doubt}", lines.join("\n  "))
 }
 
 fn names<'a>(topics: impl IntoIterator<Item = &'a TopicStatus>) -> Vec<String> {
