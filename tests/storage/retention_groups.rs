@@ -97,4 +97,13 @@ fn a_followers_full_disk_takes_only_the_oldest_records() {
     assert!((1..5).contains(&start), "{start}");
 }
 
+#[test]
+fn why_kept_counts_the_partitions_without_a_leader() {
+    let mut cluster = Cluster::start(2, &[]);
+    let cli = cluster.cli();
+    cli.ok("topic create t -p 2 -r 1");
+    cluster.stop(1);
+    until("the note", || cli.run("topic why-kept t").err.contains("1 partition(s) have no leader"));
+}
+
 const CREATE: &str = "topic create t -p 1 -c retention.ms=1 -c segment.bytes=1048576";

@@ -28,6 +28,12 @@ impl Retention {
     pub async fn fetch(admin: &Admin, topic: &str, notes: &mut Notes) -> Result<Retention, Failure> {
         let report = admin.explain_topic(topic).await?;
         let info = admin.topic(topic).await?;
+        let missing_count = info.partitions.len().saturating_sub(report.partitions.len());
+        if missing_count > 0 {
+            notes.push(format!(
+                "{missing_count} partition(s) have no leader and are not shown; see `thalweg cluster health`"
+            ));
+        }
         let replicas = compaction(admin, &info, notes).await?;
         let leaders = info.partitions.iter().filter_map(|partition| partition.leader).collect();
         let holds = holds::fetch(admin, leaders, topic, notes).await;
