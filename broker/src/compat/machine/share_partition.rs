@@ -154,3 +154,25 @@ fn without_delays(rules: Rules) -> own::Rules {
 fn any_time() -> own::Moment {
     own::Moment { mono: MonoTime(0), wall: TimeBounds::exact(Timestamp(0)) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changed_rules_apply_and_a_released_record_returns_at_once() {
+        let rules = Rules { delivery_count_max: 5, unfinished_count_max: 2, ..Rules::default() };
+        let mut machine =
+            SharePartition::new(SharePartitionRecord::default(), NodeId(1), LeaderEpoch(0), Offset(0), rules);
+        machine.rules.unfinished_count_max = 4;
+        let offsets = Offset(0)..Offset(4);
+        assert_eq!(machine.wanted(Offset(0), 9), Some(offsets.clone()));
+        let scan = Scan { records: vec![offsets.clone()], offsets: offsets.clone() };
+        for delivery_count in [1, 2] {
+            let demand = &mut Demand { record_count: 9, is_strict: true, is_first: true };
+            let acquired = machine.acquire(MonoTime::ZERO, &"a".into(), &scan, demand);
+            assert_eq!(acquired, [Acquired { offsets: offsets.clone(), delivery_count }]);
+            machine.release_member("a");
+        }
+    }
+}
