@@ -14,6 +14,9 @@ pub fn rewrite(pages: &[PathBuf], report: &Report) -> Result<()> {
             let text = fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
             if let Some(text) = replaced(&text, section.id, section.text.trim_end()) {
                 fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))?;
+                for (name, svg) in &section.pictures {
+                    fs::write(path.with_file_name(name), svg).with_context(|| format!("cannot write {name}"))?;
+                }
                 continue 'sections;
             }
         }

@@ -27,7 +27,7 @@ pub fn describe(report: &mut Report, binary: Option<&Path>, dir: &Path, peers: &
     row("file system", first_line("findmnt", &["-no", "FSTYPE", "-T", &dir.to_string_lossy()]));
     row("append and sync of 4 KiB", format!("{} ms", number(sync_ms(dir)?)));
     row("load average at the start", number(load_average()));
-    row("runs for each figure", runs.to_string());
+    row("runs for a figure with a range", runs.to_string());
     report.table(&table);
     Ok(())
 }

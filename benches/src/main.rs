@@ -2,6 +2,7 @@
 
 mod aims;
 mod answerer;
+mod chart;
 mod document;
 mod experiments;
 mod load;

@@ -20,11 +20,13 @@ pub struct Section {
     /// The name in the document's marks.
     pub id: &'static str,
     pub text: String,
+    /// The path from the page, and the SVG.
+    pub pictures: Vec<(&'static str, String)>,
 }
 
 impl Report {
     pub fn section(&mut self, id: &'static str, title: &str) {
-        self.sections.push(Section { id, text: String::new() });
+        self.sections.push(Section { id, text: String::new(), pictures: Vec::new() });
         self.paragraph(&format!("## {title}"));
     }
 
@@ -34,6 +36,13 @@ impl Report {
 
     pub fn table(&mut self, table: &Table) {
         self.line(&table.to_string());
+    }
+
+    pub fn picture(&mut self, description: &str, path: &'static str, svg: String) {
+        self.paragraph(&format!("![{description}]({path})"));
+        if let Some(section) = self.sections.last_mut() {
+            section.pictures.push((path, svg));
+        }
     }
 
     pub fn judge(&mut self, aim: &'static Aim, what: &str, value: f64) {

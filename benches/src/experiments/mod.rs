@@ -98,7 +98,7 @@ pub enum Experiment {
 
 impl Experiment {
     /// Those that have a section of the same name on one of the benchmark pages.
-    pub const DOCUMENTED: [Experiment; 18] = {
+    pub const DOCUMENTED: [Experiment; 22] = {
         use Experiment::*;
         [
             Stock,
@@ -119,6 +119,10 @@ impl Experiment {
             Objects,
             Link,
             Schemas,
+            Paper,
+            RetentionGroups,
+            Retries,
+            Validation,
         ]
     };
 

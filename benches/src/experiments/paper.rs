@@ -7,14 +7,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use thalweg_model::Durability;
 
-use super::{Bench, in_turn};
+use super::{Bench, in_turn_writing};
+use crate::chart;
 use crate::load::client::{self, Messages};
 use crate::load::{Batch, Target, Topic, Wanted};
-use crate::machine;
 use crate::process::Processes;
-use crate::report::{Report, Table, progress, times};
+use crate::report::{Report, Table, progress};
 use crate::servers::{ActiveMq, Nats, RabbitMq};
-use crate::stats::Series;
+use crate::stats::{Series, number};
 
 pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.section("paper", "The Kafka paper's experiment");
@@ -24,10 +24,9 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         side.choose_count(bench)?;
     }
     for run in 0..bench.runs {
-        in_turn(run, &mut sides, |side| side.measure(run))?;
+        in_turn_writing(3 * bench.top_rate_bytes(), run, &mut sides, |side| side.measure(run))?;
     }
-    tables(&sides, report);
-    compare(&sides, report);
+    show(&sides, report);
     sides.into_iter().try_for_each(Side::stop)
 }
 
@@ -46,16 +45,12 @@ struct Side {
 struct Figures {
     k_per_s: Series,
     server_us: Series,
-    client_us: Series,
-    flushes: Series,
 }
 
 /// One way's outcome.
 struct Once {
     elapsed: Duration,
     server_cpu: Duration,
-    client_cpu: Duration,
-    flushes: u64,
 }
 
 enum System {
@@ -84,12 +79,13 @@ fn sides(bench: &Bench) -> Vec<Side> {
     for is_batched in [false, true] {
         for target in &bench.targets {
             let durabilities: &[Durability] = if target.is_thalweg {
-                &[Durability::Replicated, Durability::Flushed]
+                &[Durability::Flushed, Durability::Replicated]
             } else {
                 &[Durability::Replicated]
             };
             for durability in durabilities {
-                let name = if target.is_thalweg { format!("Thalweg `{durability}`") } else { target.name.clone() };
+                let is_default = !target.is_thalweg || *durability == Durability::Flushed;
+                let name = if is_default { target.name.clone() } else { format!("{}, {durability}", target.name) };
                 let system = System::KafkaProtocol { target: target.clone(), durability: *durability };
                 sides.push(Side::new(name, is_batched, Ok(system)));
             }
@@ -242,101 +238,42 @@ impl Foreign {
 
 /// `load` gives its wall and its own processor time.
 fn measured(processes: &Processes, load: impl FnOnce() -> Result<(Duration, Duration)>) -> Result<Once> {
-    let (cpu, flushes) = (processes.cpu()?, machine::disk_flushes());
+    let cpu = processes.cpu()?;
     let (elapsed, client_cpu) = load()?;
     let server_cpu = processes.cpu()?.since(cpu);
-    Ok(Once { elapsed, server_cpu, client_cpu, flushes: machine::disk_flushes() - flushes })
+    progress(&format!("{elapsed:.1?}; CPU of the server {server_cpu:.1?}, of the client {client_cpu:.1?}"));
+    Ok(Once { elapsed, server_cpu })
 }
 
 impl Figures {
     fn add(&mut self, once: &Once, count: u64) {
-        let per_message = |time: Duration| time.as_secs_f64() * 1e6 / count as f64;
         self.k_per_s.push(count as f64 / 1e3 / once.elapsed.as_secs_f64());
-        self.server_us.push(per_message(once.server_cpu));
-        self.client_us.push(per_message(once.client_cpu));
-        self.flushes.push(once.flushes as f64);
-    }
-
-    fn cells(&self) -> [String; 4] {
-        [self.k_per_s.show(), self.server_us.show(), self.client_us.show(), format!("{:.0}", self.flushes.median())]
+        self.server_us.push(once.server_cpu.as_secs_f64() * 1e6 / count as f64);
     }
 }
 
-fn tables(sides: &[Side], report: &mut Report) {
-    for (way, figures) in [("Producing", Side::produced as fn(&Side) -> &Figures), ("Consuming", Side::consumed)] {
-        let mut table = Table::new(&HEADER);
-        for is_batched in [false, true] {
-            for side in sides.iter().filter(|side| side.is_batched == is_batched) {
-                let batch = if is_batched { "50" } else { "1" }.to_owned();
-                let cells = match &side.system {
-                    Ok(_) => figures(side).cells(),
-                    Err(reason) => [format!("not run: {reason}"), String::new(), String::new(), String::new()],
-                };
-                let count =
-                    if side.system.is_ok() { format!("{:.2}", side.message_count as f64 / 1e6) } else { String::new() };
-                table.row([batch, side.name.clone(), count].into_iter().chain(cells).collect());
-            }
-        }
-        report.paragraph(&format!("**{way}**"));
-        report.table(&table);
-    }
-}
-
-impl Side {
-    fn produced(&self) -> &Figures {
-        &self.produce
-    }
-
-    fn consumed(&self) -> &Figures {
-        &self.consume
-    }
-
-    fn is_of(&self, system: &str) -> bool {
-        self.name.starts_with(system)
-    }
-}
-
-/// Thalweg `replicated`, which like the peers does not wait for the disk, against each of them.
-fn compare(sides: &[Side], report: &mut Report) {
-    let mut table = Table::new(&["", "batch", "times as many messages a second, producing", "consuming"]);
-    for is_batched in [false, true] {
-        let Some(ours) = sides.iter().find(|side| side.is_of("Thalweg `flushed`") && side.is_batched == is_batched)
-        else {
+fn show(sides: &[Side], report: &mut Report) {
+    let mut table = Table::new(&["system", "million messages", "produce", "consume", "CPU, µs"]);
+    let mut bars = Vec::new();
+    for Side { name, is_batched, system, message_count, produce, consume } in sides {
+        let name = if *is_batched { format!("{name}, batched") } else { name.clone() };
+        if let Err(reason) = system {
+            report.paragraph(&format!("{name} was not run: {reason}"));
             continue;
-        };
-        let peers = sides.iter().filter(|side| {
-            !side.is_of("Thalweg") && side.system.is_ok() && (side.is_batched == is_batched || !side.is_of("Kafka"))
-        });
-        for peer in peers {
-            let ratios = [Side::produced, Side::consumed]
-                .map(|figures: fn(&Side) -> &Figures| figures(ours).k_per_s.median() / figures(peer).k_per_s.median());
-            let batch = if is_batched { "50" } else { "1" };
-            let mut cells = vec![format!("Thalweg `flushed` against {}", peer.name), batch.to_owned()];
-            cells.extend(ratios.map(times));
-            table.row(cells);
         }
+        let count = (*message_count as f64 / 1e6).to_string();
+        let cpu = number(produce.server_us.median() + consume.server_us.median());
+        table.row(vec![name.clone(), count, produce.k_per_s.show(), consume.k_per_s.show(), cpu]);
+        bars.push((name, [produce.k_per_s.median(), consume.k_per_s.median()]));
     }
+    let chart = chart::bars(["produce, 1000 messages/s", "consume, 1000 messages/s"], &bars);
+    report.picture("The rates of the table below", "../pictures/paper.svg", chart);
     report.table(&table);
 }
 
-const ABOUT: &str = "One producer, then one consumer, messages of 200 bytes, one queue, stream or partition; no system but Thalweg \
-    `flushed` waits for the disk. A producer may have 500 messages unacknowledged (RabbitMQ and ActiveMQ, as in the paper: sent \
-    without an answer for each, and the time ends when the broker has all of them); a consumer prefetches 200 KB or 1,000 \
-    messages and acknowledges automatically. In batches of 50 only where the protocol has batches: the others are compared with \
-    as they are. Ten million messages, or as many as a system takes in some ten seconds (3 with `--quick`), which the table \
-    says. The client for Thalweg and Kafka is this program, the same for both: it encodes every record anew, takes its CRC, \
-    checks each answer, and unpacks every record that it reads. RabbitMQ by lapin, NATS by async-nats, ActiveMQ by its own Java \
-    client. Processor time in microseconds a message, of all processes of the server and of the client. *Disk flushes* are those \
-    of the whole machine meanwhile.";
-const HEADER: [&str; 7] = [
-    "batch",
-    "system",
-    "million messages",
-    "1000 messages/s",
-    "server CPU, µs a message",
-    "client CPU, µs a message",
-    "disk flushes",
-];
+const ABOUT: &str = "One producer sends messages of 200 bytes to one partition or queue, singly or *batched* by 50. One consumer then \
+    reads them. A system gets the paper's ten million, or as many as it handles in about 10 s. Only Thalweg waits for the disk, except \
+    with `durability=replicated`. Rates are in 1000 messages a second. CPU is the broker's, to receive and deliver one message.";
 const VALUE_BYTES: usize = 200;
 const WINDOW: u64 = 500;
 const PREFETCH_BYTES: i32 = 200_000;

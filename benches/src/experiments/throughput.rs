@@ -28,7 +28,7 @@ pub fn run(bench: &Bench, pair: &Pair, report: &mut Report) -> Result<()> {
         }
     }
     let all =
-        bench.turns(bench.top_rate_bytes(), &sides, |(_, target, durability)| once(target, *durability, &load))?;
+        bench.turns(3 * bench.top_rate_bytes(), &sides, |(_, target, durability)| once(target, *durability, &load))?;
     report.section("throughput", "Throughput of one partition");
     report.paragraph(
         "The benchmark program is the client here. It sends batches of 128 KiB that it encoded in advance, 16 at a time, for \
