@@ -26,7 +26,6 @@ pub fn describe(report: &mut Report, binary: Option<&Path>, dir: &Path, peers: &
     row("kernel", first_line("uname", &["-sr"]));
     row("file system", first_line("findmnt", &["-no", "FSTYPE", "-T", &dir.to_string_lossy()]));
     row("append and sync of 4 KiB", format!("{} ms", number(sync_ms(dir)?)));
-    row("load average at the start", number(load_average()));
     row("runs for a figure with a range", runs.to_string());
     report.table(&table);
     Ok(())
@@ -91,11 +90,6 @@ pub fn raise_file_limit() -> Result<()> {
 pub fn many_partitions() -> u16 {
     let limit = rustix::process::getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     if limit < 40_000 { 5_000 } else { 10_000 }
-}
-
-/// The load that others put on the machine; figures taken under it are too low.
-fn load_average() -> f64 {
-    read("loadavg").split_ascii_whitespace().next().and_then(|text| text.parse().ok()).unwrap_or(f64::NAN)
 }
 
 /// Waits for a few seconds in which the processors neither work nor wait for a disk.

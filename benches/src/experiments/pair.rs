@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use tempfile::TempDir;
 
 use super::{Bench, Experiment, FIXED_RATE, Node};
@@ -72,6 +72,16 @@ impl Pair {
         self.folder.path()
     }
 
+    /// Waits until a deleted topic's files are gone. Thalweg removes them after 10 s, which would slow the next system's turn.
+    pub fn await_removal(&self, topic: &str) -> Result<()> {
+        let began = Instant::now();
+        while has_folder(self.folder(), &format!("{topic}-")) {
+            ensure!(began.elapsed() < REMOVED_WITHIN, "the files of the deleted topic {topic} are still there");
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        Ok(())
+    }
+
     /// Repeats `round` on Kafka until three rounds in a row fail to improve its figure by 5 %, or for `seconds_max`.
     /// Returns a sentence with the figures.
     pub fn warm_kafka(
@@ -130,6 +140,13 @@ impl Drop for Pair {
     }
 }
 
+/// At any depth. Folders may vanish meanwhile.
+fn has_folder(dir: &Path, prefix: &str) -> bool {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let mut folders = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    folders.any(|entry| entry.file_name().to_string_lossy().starts_with(prefix) || has_folder(&entry.path(), prefix))
+}
+
 #[derive(Clone, Copy, Debug)]
 pub enum Better {
     Higher,
@@ -150,12 +167,13 @@ const SETTINGS: [&str; 4] = [
     // Workers of a share group get their partitions sooner.
     "group.share.min.heartbeat.interval.ms=1000",
     "group.share.heartbeat.interval.ms=1000",
-    // Retention works within a turn, and the files of one turn are not removed during the next.
+    // Retention works within a turn.
     "log.retention.check.interval.ms=5000",
     "log.segment.delete.delay.ms=100",
 ];
 const WARM_UP_ROUND: Duration = Duration::from_secs(3);
 const WARM_UP_PARTITIONS: u32 = 48;
+const REMOVED_WITHIN: Duration = Duration::from_secs(180);
 const FLAT_ROUNDS: usize = 3;
 
 #[cfg(test)]

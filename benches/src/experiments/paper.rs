@@ -85,7 +85,7 @@ fn sides(bench: &Bench) -> Vec<Side> {
             };
             for durability in durabilities {
                 let is_default = !target.is_thalweg || *durability == Durability::Flushed;
-                let name = if is_default { target.name.clone() } else { format!("{}, {durability}", target.name) };
+                let name = if is_default { target.name.clone() } else { format!("{}, no sync", target.name) };
                 let system = System::KafkaProtocol { target: target.clone(), durability: *durability };
                 sides.push(Side::new(name, is_batched, Ok(system)));
             }
@@ -273,7 +273,7 @@ fn show(sides: &[Side], report: &mut Report) {
 
 const ABOUT: &str = "One producer sends messages of 200 bytes to one partition or queue, singly or *batched* by 50. One consumer then \
     reads them. A system gets the paper's ten million, or as many as it handles in about 10 s. Only Thalweg waits for the disk, except \
-    with `durability=replicated`. Rates are in 1000 messages a second. CPU is the broker's, to receive and deliver one message.";
+    with *no sync* (`durability=replicated`). Rates are in 1000 messages a second. CPU is the broker's, to receive and deliver one message.";
 const VALUE_BYTES: usize = 200;
 const WINDOW: u64 = 500;
 const PREFETCH_BYTES: i32 = 200_000;

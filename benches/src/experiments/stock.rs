@@ -16,7 +16,8 @@ pub fn one_node(bench: &Bench, pair: &Pair, report: &mut Report) -> Result<()> {
     report.section("stock", "Stock clients on one node");
     report.paragraph(&format!(
         "The [stock load](#method) runs for {} s without a limit, and as long at 10,000 records a second. The top rate and its \
-         worst second are in 1000 records a second. Latency and CPU belong to the fixed rate. *Syncing* is `flush.messages=1`.",
+         worst second are in 1000 records a second. Latency and CPU belong to the fixed rate. *Syncing* is `flush.messages=1`. \
+         A system marked † did not keep up with the fixed rate, so its latency includes a growing backlog.",
         bench.scaled(bench.long_turn).as_secs()
     ));
     let rows = [("franz-go", 12), ("franz-go", 100), ("franz-go", 1000), ("java", 100), ("librdkafka", 100)];
@@ -69,7 +70,9 @@ fn compare(bench: &Bench, pair: &Pair, rows: &[Row], report: &mut Report) -> Res
                 series(&fixed, |run| run.cpu_percent),
             ];
             let load = if medians.is_empty() { format!("{}, {}", row.0, row.1) } else { String::new() };
-            table.row([load, target.name].into_iter().chain(figures.iter().map(Series::show)).collect());
+            let is_behind = series(&fixed, |run| run.records_per_s).median() < 0.98 * f64::from(FIXED_RATE);
+            let system = if is_behind { format!("{} †", target.name) } else { target.name };
+            table.row([load, system].into_iter().chain(figures.iter().map(Series::show)).collect());
             medians.push(figures.map(|figure| figure.median()));
         }
         let [ours, kafka, ..] = medians[..] else { continue };
@@ -116,7 +119,9 @@ fn measure(bench: &Bench, pair: &Pair, row @ (producer, partitions): Row, rate: 
         if producer == "java" {
             load.lead *= 8;
         }
-        load.with_topic(std::slice::from_ref(target), partitions, || load.measure(target))
+        let sample = load.with_topic(std::slice::from_ref(target), partitions, || load.measure(target))?;
+        pair.await_removal(&load.topic)?;
+        Ok(sample)
     })
 }
 
