@@ -74,10 +74,9 @@ all-packages:
 rocksdb: packages
 	@deploy/rocksdb/build >/dev/null
 
-# With `--test binary`, dependencies get the features and profiles that they have in `cargo test --workspace`, so all builds share them.
 build: packages
 	@$(call rocksdb_beside,--dev)
-	cargo build --workspace --bin thalweg --test binary
+	cargo build --bin thalweg
 
 release: packages
 	@$(call rocksdb_beside)
@@ -115,7 +114,7 @@ test-install: build
 # Programs that tests start.
 .PHONY: test-programs
 test-programs: test-packages build
-	cargo build --workspace --test binary --bin thalweg-compat-client \
+	cargo build --bin thalweg-compat-client \
 	    $(patsubst client/examples/%.rs,--example %,$(wildcard client/examples/*.rs))
 
 test: test-programs
@@ -125,7 +124,7 @@ else
 	CHAOS_BIN_DIR=$(abspath $(TARGET)/debug) tests/run --script 'tests/clients/run thalweg kcat confluent-kafka' \
 	    --script 'tests/compat/real-work --lines $(REAL_WORK_LINES)' --script 'tests/cli/export-under-kills --records $(EXPORT_RECORDS)' \
 	    --script 'tests/compat/evolving-columns --seeds 6'
-	cargo test --workspace --doc
+	cargo test --doc
 endif
 
 # These keep the processor busy. With the usual number at once, secured clusters lose their leaders again and again.
@@ -172,6 +171,7 @@ test-failover: test-packages build
 lint: test-packages
 	.ci/lint-scripts
 	tests/tidy/citations
+	tests/tidy/shared-build
 	tests/releases/chart || [ $$? = 77 ]
 
 verify: lint
@@ -222,23 +222,23 @@ test-pipelines: all-packages build
 
 # Passes JOBS (1000000) jobs through a share group of 20 workers while workers and nodes are killed.
 test-jobs: build
-	cargo test --workspace --test binary --test groups share::jobs:: -- --ignored --nocapture
+	cargo test --test groups share::jobs:: -- --ignored --nocapture
 
 # `make test test-slow` runs each procedure of docs/operate/recovery.md on one kind of cluster; this runs it on all three.
 .PHONY: test-recovery
 test-recovery: build
-	cargo test --workspace --test binary --test cluster recovery::procedures:: -- --include-ignored
+	cargo test --test cluster recovery::procedures:: -- --include-ignored
 
 # `make test` runs a smaller form that compares only bytes written and threads.
 .PHONY: scale
 scale: build
-	cargo test --workspace --test binary --test limits scale:: -- --ignored --nocapture
+	cargo test --test limits scale:: -- --ignored --nocapture
 
 # Installs the server into the user's cache, once. BUCKET_SERVER=azurite runs Azure's emulator instead.
 .PHONY: test-bucket
 BUCKET_SERVER ?= minio
 test-bucket: build
-	tests/storage/with-bucket $(BUCKET_SERVER) cargo test --workspace --test binary --test storage a_real_server -- --ignored || [ $$? = 77 ]
+	tests/storage/with-bucket $(BUCKET_SERVER) cargo test --test storage a_real_server -- --ignored || [ $$? = 77 ]
 
 # Builds the earlier releases from the git history, once.
 test-upgrade: test-packages build

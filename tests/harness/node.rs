@@ -176,7 +176,7 @@ pub fn binary() -> PathBuf {
     }
     let test = env::current_exe().expect("a test has a path");
     let path = test.ancestors().nth(3).expect("tests lie in target/<profile>/deps").join("debug/thalweg");
-    assert!(path.exists(), "{} is missing: run `cargo build --workspace` or set THALWEG_BIN", path.display());
+    assert!(path.exists(), "{} is missing: run `cargo build` or set THALWEG_BIN", path.display());
     path
 }
 

@@ -1,5 +1,4 @@
-//! `make` builds this test together with the binary. Cargo then gives the dependencies the features that they have in
-//! `cargo test --workspace`, and the tests reuse the build.
+//! Because this package has an integration test, `cargo test` builds the binary that the tests of whole nodes start.
 
 use std::process::Command;
 
