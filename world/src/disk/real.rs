@@ -125,17 +125,11 @@ impl DiskFile for RealFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let read: fn(&File, &mut [u8], u64) -> io::Result<usize> = if may_wait() { File::read_at } else { read_cached };
-        let mut filled = 0;
-        while filled < buffer.len() {
-            match read(&self.file, &mut buffer[filled..], position + filled as u64) {
-                Ok(0) => break,
-                Ok(count) => filled += count,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(filled)
+        let read = |buffer: &mut [u8], position| match may_wait() {
+            true => self.file.read_at(buffer, position),
+            false => read_cached(&self.file, buffer, position),
+        };
+        fill(buffer, position, read, || self.len())
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -183,6 +177,31 @@ impl DiskFile for RealFile {
 struct RealLock(#[expect(dead_code, reason = "held, never read")] File);
 
 impl DiskLock for RealLock {}
+
+/// Repeats `read` until `buffer` is full or the file ends. Only the file's length proves its end: on Linux 5.9 and 5.10, a read
+/// with `RWF_NOWAIT` may return 0 before it (readv(2), BUGS).
+fn fill(
+    buffer: &mut [u8],
+    position: u64,
+    mut read: impl FnMut(&mut [u8], u64) -> io::Result<usize>,
+    file_len: impl Fn() -> io::Result<u64>,
+) -> io::Result<usize> {
+    let (mut filled, mut retry_count) = (0, 0);
+    while filled < buffer.len() {
+        let at = position + filled as u64;
+        match read(&mut buffer[filled..], at) {
+            Ok(0) if at >= file_len()? => break,
+            Ok(0) if !may_wait() => return Err(io::ErrorKind::WouldBlock.into()),
+            // The file may have grown since the read.
+            Ok(0) if retry_count < RETRY_COUNT_MAX => retry_count += 1,
+            Ok(0) => return Err(io::Error::other("the file system returns no bytes before the end of the file")),
+            Ok(count) => (filled, retry_count) = (filled + count, 0),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(filled)
+}
 
 /// Reads what is in the page cache; `WouldBlock` if nothing at `position` is.
 fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
@@ -239,6 +258,8 @@ fn write_chunk(file: &File, parts: &[IoSlice<'_>], position: u64) -> io::Result<
 
 /// What Linux takes in one call.
 const IOV_MAX: usize = 1024;
+const RETRY_COUNT_MAX: u32 = 3;
+
 /// Makes a directory and those above it that are missing. When this returns, the names of all of them survive a loss of
 /// power.
 ///
@@ -278,6 +299,20 @@ pub fn preallocate(path: &Path, bytes: u64) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::without_waiting;
+
+    /// Method: the reads of a file of 6 bytes return the given counts, and then 0.
+    #[test]
+    fn only_its_length_ends_a_file() {
+        let filled = |counts: &[usize]| {
+            let mut counts = counts.iter().copied();
+            fill(&mut [0; 8], 0, |_, _| Ok(counts.next().unwrap_or(0)), || Ok(6)).map_err(|error| error.kind())
+        };
+        assert_eq!(filled(&[0, 2, 0, 4]), Ok(6));
+        assert_eq!(filled(&[2]), Err(io::ErrorKind::Other));
+        assert_eq!(without_waiting(|| filled(&[2, 4])), Ok(6));
+        assert_eq!(without_waiting(|| filled(&[2, 0, 4])), Err(io::ErrorKind::WouldBlock));
+    }
 
     #[test]
     fn a_failed_sync_is_not_tried_again() {
