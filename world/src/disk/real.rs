@@ -92,14 +92,32 @@ impl Disk for RealDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-        // flock keeps out a second holder in this process as well; the record lock is the one that
-        // the JVM takes, so that a Kafka broker and we keep out of each other's directories.
-        rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)?;
-        match rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
+        let flock = |operation| rustix::fs::flock(&file, operation);
+        match take_locks(flock, |operation| rustix::fs::fcntl_lock(&file, operation)) {
             Ok(()) => Ok(Box::new(RealLock(file))),
             Err(Errno::ACCESS) => Err(io::ErrorKind::WouldBlock.into()),
             Err(error) => Err(error.into()),
         }
+    }
+}
+
+/// flock keeps out a second holder in this process as well. The record lock is the one that the JVM takes, so that a Kafka broker
+/// and we keep out of each other's directories.
+fn take_locks(
+    flock: impl Fn(FlockOperation) -> Result<(), Errno>,
+    record_lock: impl Fn(FlockOperation) -> Result<(), Errno>,
+) -> Result<(), Errno> {
+    let (take, release) = (FlockOperation::NonBlockingLockExclusive, FlockOperation::NonBlockingUnlock);
+    flock(take)?;
+    match record_lock(take) {
+        // On NFS and SMB, a flock is a record lock of another owner (flock(2)). If ours was the only obstacle, it does both jobs.
+        Err(Errno::ACCESS | Errno::AGAIN) => {
+            flock(release)?;
+            record_lock(take)?;
+            record_lock(release)?;
+            flock(take)
+        }
+        other => other,
     }
 }
 
@@ -172,7 +190,7 @@ impl DiskFile for RealFile {
     }
 }
 
-/// The file keeps both locks until it is closed.
+/// The file keeps its locks until it is closed.
 #[derive(Debug)]
 struct RealLock(#[expect(dead_code, reason = "held, never read")] File);
 
@@ -298,6 +316,8 @@ pub fn preallocate(path: &Path, bytes: u64) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
     use crate::disk::without_waiting;
 
@@ -312,6 +332,27 @@ mod tests {
         assert_eq!(filled(&[2]), Err(io::ErrorKind::Other));
         assert_eq!(without_waiting(|| filled(&[2, 4])), Ok(6));
         assert_eq!(without_waiting(|| filled(&[2, 0, 4])), Err(io::ErrorKind::WouldBlock));
+    }
+
+    /// Method: both kinds of lock compete for one place, as on NFS.
+    #[test]
+    fn only_the_lock_of_another_process_is_an_obstacle() {
+        let holder = &Cell::new(None);
+        let lock = |owner: &'static str| {
+            move |operation: FlockOperation| {
+                if holder.get().is_some_and(|other| other != owner) {
+                    return Err(Errno::AGAIN);
+                }
+                holder.set((operation == FlockOperation::NonBlockingLockExclusive).then_some(owner));
+                Ok(())
+            }
+        };
+        assert_eq!(take_locks(lock("flock"), lock("record")), Ok(()));
+        assert_eq!(holder.get(), Some("flock"));
+
+        holder.set(Some("kafka"));
+        assert_eq!(take_locks(lock("flock"), lock("record")), Err(Errno::AGAIN));
+        assert_eq!(take_locks(|_| Ok(()), lock("record")), Err(Errno::AGAIN), "on a local file system");
     }
 
     #[test]
