@@ -15,6 +15,7 @@ use std::sync::Arc;
 use thalweg_model::Timestamp;
 
 mod real;
+mod recent_writes;
 mod sim;
 mod waiting;
 mod watched;

@@ -5,14 +5,15 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, UNIX_EPOCH};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rustix::fs::{FallocateFlags, FlockOperation, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 use rustix::mm;
 use thalweg_model::Timestamp;
 
+use super::recent_writes::RecentWrites;
 use super::waiting::may_wait;
 use super::{DirEntry, Disk, DiskFile, DiskLock, OpenMode};
 use crate::shortage::sync_failure;
@@ -40,7 +41,7 @@ impl Disk for RealDisk {
         let file = options.open(path)?;
         // With relatime, each read after an append would update the inode. Only the file's owner may set this.
         let _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
-        Ok(Arc::new(RealFile { file, has_sync_failed: Mutex::new(false) }))
+        Ok(Arc::new(RealFile { file, has_sync_failed: Mutex::new(false), recent_writes: Mutex::default() }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -126,14 +127,38 @@ struct RealFile {
     file: File,
     /// Held during a sync. The kernel reports a failed writeback once per descriptor, and each thread that syncs must see it.
     has_sync_failed: Mutex<bool>,
+    recent_writes: Mutex<RecentWrites>,
+}
+
+impl RealFile {
+    /// Reads what is in memory; `WouldBlock` or 0 if nothing at `position` is.
+    fn read_cached(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        match rustix::io::preadv2(&self.file, &mut [IoSliceMut::new(buffer)], position, ReadWriteFlags::NOWAIT) {
+            // overlayfs and ZFS, among others.
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
+                let is_recent = self.recent_writes().contains(position, Instant::now());
+                if !is_recent && is_resident(&self.file, position) == Some(false) {
+                    return Ok(0);
+                }
+                self.file.read_at(buffer, position)
+            }
+            other => Ok(other?),
+        }
+    }
+
+    fn recent_writes(&self) -> MutexGuard<'_, RecentWrites> {
+        self.recent_writes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl DiskFile for RealFile {
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        self.recent_writes().note(position, Instant::now());
         self.file.write_all_at(bytes, position)
     }
 
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
+        self.recent_writes().note(position, Instant::now());
         let mut at = position;
         for chunk in parts.chunks(IOV_MAX) {
             write_chunk(&self.file, chunk, at)?;
@@ -145,7 +170,7 @@ impl DiskFile for RealFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let read = |buffer: &mut [u8], position| match may_wait() {
             true => self.file.read_at(buffer, position),
-            false => read_cached(&self.file, buffer, position),
+            false => self.read_cached(buffer, position),
         };
         fill(buffer, position, read, || self.len())
     }
@@ -219,20 +244,6 @@ fn fill(
         }
     }
     Ok(filled)
-}
-
-/// Reads what is in the page cache; `WouldBlock` if nothing at `position` is.
-fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-    match rustix::io::preadv2(file, &mut [IoSliceMut::new(buffer)], position, ReadWriteFlags::NOWAIT) {
-        // overlayfs, for one.
-        Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-            if is_resident(file, position) == Some(false) && position < file.metadata()?.len() {
-                return Err(io::ErrorKind::WouldBlock.into());
-            }
-            file.read_at(buffer, position)
-        }
-        other => Ok(other?),
-    }
 }
 
 /// Whether the page at `position` is in the page cache; `None` if the kernel cannot tell.
