@@ -211,7 +211,7 @@ pub struct LinkWarning {
     pub text: String,
 }
 
-/// Something that applications need and that does not follow. It fails the health check, and a promotion needs force.
+/// Something that applications need and that does not follow. A promotion needs force.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(default)]
 pub struct Missing {
@@ -388,6 +388,16 @@ impl LinkedState {
             LinkedState::Clearing => "clearing",
             LinkedState::Promoted => "promoted",
         }
+    }
+}
+
+impl LinkWarning {
+    /// The kind for group settings and schemas that the source does not show to the link. Links of release 0.3.0 were set up
+    /// without access to either, so this kind fails no health check.
+    pub const UNREAD: &str = "unread";
+
+    pub fn is_unread(&self) -> bool {
+        self.kind == LinkWarning::UNREAD
     }
 }
 

@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::Links;
+use crate::machine::link::follow::findings::SCHEMA_KIND;
 use crate::machine::link::follow::{Local, Pace, Selection, summarize, warning};
 use crate::machine::link::subjects::{SubjectUse, Subjects};
 
@@ -56,6 +57,8 @@ pub struct SchemaReport {
     /// Each is a subject and a text.
     pub missing: Vec<(String, String)>,
     pub notes: Vec<(String, String)>,
+    /// Why the source does not show all its schemas.
+    pub unread: Option<String>,
 }
 
 /// What a pass found, for the link's status.
@@ -189,24 +192,28 @@ impl Run {
             report.missing.push((String::new(), NEEDS_LEVEL.to_owned()));
         }
         let listed = |all: Vec<(String, String)>| {
-            summarize(all.into_iter().map(|(subject, text)| warning(KIND, &subject, text)).collect(), LISTED_MAX)
+            summarize(all.into_iter().map(|(subject, text)| warning(SCHEMA_KIND, &subject, text)).collect(), LISTED_MAX)
         };
         let summary = match (report.present_count, report.pending_count) {
+            (0, 0) if report.unread.is_some() => "not following".to_owned(),
             (present, 0) => format!("{present} version(s) of the source are here"),
             (present, pending) => format!("{pending} version(s) to copy, {present} here already"),
         };
-        Ok(Findings { summary, missing: listed(report.missing), warnings: listed(report.notes) })
+        let mut missing = listed(report.missing);
+        missing.extend(report.unread.map(|text| warning(LinkWarning::UNREAD, "", text)));
+        Ok(Findings { summary, missing, warnings: listed(report.notes) })
     }
 
     /// A copy that validates schemas misses them: after its promotion it would refuse the records that the source takes.
     fn not_copied(&self, summary: &str) -> Findings {
         let local = Local::of(Arc::clone(&self.links.manager.next_image()), Arc::clone(&self.link));
+        let kind = if self.link.skips_schemas { SCHEMA_KIND } else { LinkWarning::UNREAD };
         let mut missing = Vec::new();
         for name in local.topics.keys().filter(|name| local.copies(name)) {
             let validation = local.image.schema_validation(name);
             if validation.is_on() {
                 let side = if validation.values { "value" } else { "key" };
-                missing.push(warning(KIND, &format!("{name}-{side}"), NEEDS_SCHEMAS));
+                missing.push(warning(kind, &format!("{name}-{side}"), NEEDS_SCHEMAS));
             }
         }
         Findings { missing: summarize(missing, LISTED_MAX), ..summarized(summary.to_owned()) }
@@ -225,10 +232,12 @@ fn summarized(summary: String) -> Findings {
 }
 
 fn failed(cause: &str) -> Findings {
-    Findings { missing: vec![warning(KIND, "", format!("{cause:.800}"))], ..summarized("not following".to_owned()) }
+    Findings {
+        missing: vec![warning(SCHEMA_KIND, "", format!("{cause:.800}"))],
+        ..summarized("not following".to_owned())
+    }
 }
 
-const KIND: &str = "schema";
 const NEEDS_LEVEL: &str = "schemas follow a link only after `thalweg cluster upgrade finalize`";
 const NEEDS_SCHEMAS: &str = "its topic validates schemas against this cluster's registry, but the link copies none; copy them \
                              (--schemas, --from-schema-registry), or unset the validation here with `thalweg topic alter`";

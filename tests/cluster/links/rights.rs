@@ -86,3 +86,18 @@ fn a_change_that_does_not_follow_holds_back_those_that_rely_on_it() {
     add("last --group other");
     until_shown(&pair.new, "acl list", &["User:last", "secret", "private"], &["returns", "billing"]);
 }
+
+/// Goal: a login that was enough for release 0.3.0 keeps the standby healthy, and no promotion passes over what it cannot read.
+#[test]
+fn denied_group_settings_are_a_warning_that_stops_a_promotion() {
+    let pair = Pair::start_with(&["authorizer.enable=true", "allow.everyone.if.no.acl.found=true"], &[]);
+    pair.old.ok("topic create jobs");
+    pair.old.ok("group seek workers -t jobs --to earliest --share");
+    pair.old.ok("acl add --principal ANONYMOUS --operation describe --group workers");
+    pair.link("--topics jobs");
+
+    let health = pair.new.run_until("cluster health", |ran| ran.out.contains("lacks 1 item(s)"));
+    assert_eq!(health.code, 0, "{health:?}");
+    let refused = pair.new.run("link promote old");
+    assert!(refused.code == 1 && refused.err.contains("allow DescribeConfigs on the group"), "{refused:?}");
+}

@@ -37,6 +37,7 @@ impl Released {
         }
         self.check_reports();
         self.check_access();
+        self.until_ok("cluster health");
     }
 
     pub fn check_restored(&self) {

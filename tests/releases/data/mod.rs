@@ -4,6 +4,7 @@
 
 mod checks;
 mod cluster;
+mod standby;
 
 use cluster::{Release, Released, string};
 use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest, TransactionalId};

@@ -87,6 +87,8 @@ fn a_link_reads_only_the_schemas_of_its_login_and_gives_a_url_only_its_own() {
         created.out.contains("1 version(s) to copy") && created.out.contains("may not read 1 subject"),
         "{created:?}"
     );
+    let health = Cli::at(target.addr()).run_until("cluster health", |ran| ran.out.contains("may not read 1 subject"));
+    assert_eq!(health.code, 0, "{health:?}");
 
     let update = format!("link update old --from-schema-registry https://{address}");
     let refused = run(&update, "");

@@ -39,6 +39,9 @@ pub(super) async fn run(links: Arc<Links>, link: Arc<v1::LinkRecord>, report: Ar
     let mut supervisor = Supervisor::new(links, link);
     let (mut connection, mut pace) = (None, Pace::default());
     loop {
+        if supervisor.level != supervisor.links.manager.image().level() {
+            supervisor = Supervisor::new(Arc::clone(&supervisor.links), Arc::clone(&supervisor.link));
+        }
         let began = Instant::now();
         let outcome = if supervisor.link.is_paused { Ok(Step::Wait) } else { supervisor.poll(&mut connection).await };
         supervisor.publish(&report, began, outcome.as_ref().err());
@@ -70,6 +73,8 @@ struct Connection {
 struct Supervisor {
     links: Arc<Links>,
     link: Arc<v1::LinkRecord>,
+    /// The feature level at its start. Findings outlive a round, and those that only await a higher level must never be stored.
+    level: u32,
     peers: PeerPool,
     topics: Topics,
     items: Items,
@@ -105,9 +110,11 @@ struct Supervisor {
 
 impl Supervisor {
     fn new(links: Arc<Links>, link: Arc<v1::LinkRecord>) -> Supervisor {
+        let level = links.manager.image().level();
         Supervisor {
             links,
             link,
+            level,
             peers: PeerPool::new(leaders::CLIENT_ID),
             topics: Topics::default(),
             items: Items::default(),
@@ -262,11 +269,11 @@ impl Supervisor {
                 found.miss(topic.filter(|name| local.topics.contains_key(*name)).unwrap_or_default(), missing.clone());
             }
         } else {
-            found.doubt("", warning("schema", "", "the registries are being compared"));
+            found.doubt("", warning(findings::SCHEMA_KIND, "", "the registries are being compared"));
         }
         let changes = found.settle(&local, &findings::stored(&local.image, &self.link.link_id));
         self.findings = found;
-        if local.image.level() >= LEVEL_OF_COMPLETE_LINKS {
+        if self.level >= LEVEL_OF_COMPLETE_LINKS {
             for added in batches(changes.added, Message::encoded_len) {
                 self.change(Kind::NoteMissing(v1::MissingChanges { added, removed: Vec::new() })).await?;
             }

@@ -99,6 +99,20 @@ async fn registries_that_follow_each_other_stay_in_their_ranges() {
 }
 
 #[tokio::test]
+async fn a_source_that_is_partly_upgraded_is_unread_while_an_old_broker_answers() {
+    let (source, target) = (Cluster::new(), Cluster::new());
+    let mut follower = Follower::new(target.registries[0].clone(), None);
+    for is_old in [false, true, false] {
+        let mut pass = pass_from(&source);
+        if is_old {
+            pass.ask = Box::new(|_| -> Answer { Box::pin(async { Ok(None) }) });
+        }
+        let report = follower.pass(pass).await.unwrap().unwrap();
+        assert_eq!((report.unread.is_some(), report.missing.len()), (is_old, 0));
+    }
+}
+
+#[tokio::test]
 async fn what_cannot_follow_is_missing_and_changes_nothing_local() {
     let (source, target) = (Cluster::new(), Cluster::new());
     let (old, new) = (&source.nodes[0], &target.nodes[0]);
@@ -115,7 +129,8 @@ async fn what_cannot_follow_is_missing_and_changes_nothing_local() {
     target.store.with(|state| state.refused_subject = Some("refused".to_owned()));
 
     let report = follow(&target, &source).await;
-    assert_eq!(missing(&report), ["", "moved", "refused", "same-id-value", "unrelated", "user-value"]);
+    assert_eq!(missing(&report), ["moved", "refused", "same-id-value", "unrelated", "user-value"]);
+    assert!(report.unread.unwrap().contains("may not read 1 subject"));
     assert_eq!(new.0.compatibility(Some("good-value")).await.unwrap(), "NONE");
     assert_eq!(new.0.compatibility(Some("local-value")).await.unwrap(), "BACKWARD");
     new.purge("good-value").await.unwrap();

@@ -53,10 +53,14 @@ pub fn problems(status: &LinkStatus, commands: &Commands) -> Vec<Problem> {
             add(false, format!("has been behind its source for {}", span(ms)), remedy);
         }
     }
-    let open = status.missing(&|name| status.topic(name).is_none_or(TopicStatus::is_copied));
+    let is_open = |name: &str| status.topic(name).is_none_or(TopicStatus::is_copied);
+    let open = status.missing(&is_open);
     if let Some(first) = open.first().filter(|_| !status.is_finished()) {
         let remedy = format!("{} lists them; remove the causes, or a promotion needs --force", line("status", ""));
-        add(true, format!("lacks {} item(s), such as {}", open.len(), warning_line(first)), remedy);
+        // An upgrade must not fail a link that was healthy: nothing is stored before `finalize`, and unread items need new access.
+        let serious = status.stored_missing.iter().find(|one| is_open(&one.topic) && !one.warning.is_unread());
+        let example = warning_line(serious.map_or(*first, |one| &one.warning));
+        add(serious.is_some(), format!("lacks {} item(s), such as {example}", open.len()), remedy);
     } else if let all @ [first, ..] = &status.missing(&|_| true)[..] {
         let problem = format!("was promoted without {} item(s), such as {}", all.len(), warning_line(first));
         add(false, problem, format!("{} ends this report", line("delete", "")));

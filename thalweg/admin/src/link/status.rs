@@ -10,7 +10,7 @@ use thalweg_client::{Client, Metadata};
 use thalweg_model::NodeId;
 use thalweg_wire::link::{
     FailedPartition, LinkReport, LinkSettings, LinkSummary, LinkWarning, LinkedPartitionStatus, LinkedState,
-    LinkedTopic, SupervisorStatus,
+    LinkedTopic, Missing, SupervisorStatus,
 };
 use tokio::time::timeout;
 
@@ -25,6 +25,8 @@ pub struct LinkStatus {
     pub topics: Vec<TopicStatus>,
     /// Empty until a supervisor has polled the source, except for the stored items in `missing`.
     pub supervisor: SupervisorStatus,
+    /// Those of the missing items that the cluster has stored. It stores none below level 13.
+    pub stored_missing: Vec<Missing>,
     pub login_errors: Vec<String>,
 }
 
@@ -100,6 +102,7 @@ impl LinkStatus {
             link: newest.link.clone(),
             topics: topics.into_values().collect(),
             supervisor,
+            stored_missing: newest.missing.clone(),
             login_errors: reports().filter_map(|report| report.login_error.clone()).collect(),
         }
     }

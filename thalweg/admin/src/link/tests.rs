@@ -34,8 +34,6 @@ fn a_problem_is_serious_if_records_are_not_copied_or_were_left_behind_unasked() 
     for (topic, supervisor, lag_ms, expected) in [
         (&copying, &json!({}), 0, None),
         (&copying, &json!({}), 60_000, Some(false)),
-        (&copying, &json!({"missing": [{"kind": "topic", "topic": "taken"}]}), 0, Some(true)),
-        (&copying, &json!({"missing": [{"kind": "schema"}]}), 0, Some(true)),
         (&promoted, &json!({"missing": [{"kind": "offsets", "topic": "t"}]}), 0, Some(false)),
         (&copying, &json!({"warnings": [{"kind": "topic", "subject": "t"}]}), 0, None),
         (&copying, &silent, 0, Some(true)),
@@ -50,6 +48,21 @@ fn a_problem_is_serious_if_records_are_not_copied_or_were_left_behind_unasked() 
         let found: Vec<bool> =
             problems(&status, &Commands::default()).iter().map(|problem| problem.is_serious).collect();
         assert_eq!(found, Vec::from_iter(expected), "{topic} {supervisor}");
+    }
+}
+
+#[test]
+fn a_missing_item_is_serious_once_it_is_stored_unless_it_is_unread_or_its_topic_is_promoted() {
+    let topics = json!([{"name": "moved", "state": "promoted"}, {"name": "t"}]);
+    for (missing, is_stored, is_serious) in [
+        (json!([{"kind": "schema"}]), false, false),
+        (json!([{"kind": "schema"}]), true, true),
+        (json!([{"kind": "unread"}, {"kind": "offsets", "topic": "moved"}]), true, false),
+        (json!([{"kind": "unread"}, {"kind": "topic", "topic": "taken"}]), true, true),
+    ] {
+        let stored = if is_stored { missing.clone() } else { json!([]) };
+        let status = combined(json!([{"topics": topics, "missing": stored, "supervisor": {"missing": missing}}]));
+        assert_eq!(problems(&status, &Commands::default())[0].is_serious, is_serious, "{missing} {is_stored}");
     }
 }
 

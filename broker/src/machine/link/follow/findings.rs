@@ -7,7 +7,7 @@ use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::v1;
 use thalweg_wire::link::{LinkWarning, Missing};
 
-use super::{Local, warning};
+use super::{Local, group_settings, warning};
 use crate::machine::image::Image;
 
 #[derive(Clone, Debug, Default)]
@@ -46,20 +46,29 @@ impl Findings {
         let doubted: BTreeSet<(&str, &str)> =
             self.doubts.iter().map(|one| (&*one.warning.kind, &*one.warning.subject)).collect();
         let renewed: BTreeSet<_> = self.missing.iter().map(|one| (&one.warning.kind, &one.warning.subject)).collect();
+        let is_doubted =
+            |kind: &str, subject: &str| doubted.contains(&(kind, subject)) || doubted.contains(&(kind, ""));
         let is_open = |one: &&Missing| {
             let LinkWarning { kind, subject, .. } = &one.warning;
-            !renewed.contains(&(kind, subject))
-                && [subject.as_str(), ""].iter().any(|subject| doubted.contains(&(kind.as_str(), *subject)))
+            let kinds: &[&str] =
+                if one.warning.is_unread() { &[group_settings::KIND, SCHEMA_KIND] } else { &[kind.as_str()] };
+            !renewed.contains(&(kind, subject)) && kinds.iter().any(|kind| is_doubted(kind, subject))
         };
-        let mut open = self.missing.iter().chain(stored.iter().filter(is_open)).filter(|one| !is_final(one));
-        let mut all: BTreeSet<Missing> = open.by_ref().take(MISSING_MAX).cloned().collect();
-        if open.next().is_some() {
+        let open = self.missing.iter().chain(stored.iter().filter(is_open));
+        let mut open = Vec::from_iter(open.filter(|one| !is_final(one)));
+
+        // No number of unread items may fail the health check, or hide an item that does.
+        open.sort_by_key(|one| one.warning.is_unread());
+        let mut all: BTreeSet<Missing> = open.iter().copied().take(MISSING_MAX).cloned().collect();
+        if let Some(next) = open.get(MISSING_MAX) {
+            let kind = if next.warning.is_unread() { LinkWarning::UNREAD } else { "link" };
             all.insert(Missing {
                 topic: String::new(),
-                warning: warning("link", "", "more is missing than this list holds"),
+                warning: warning(kind, "", "more is missing than this list holds"),
             });
         }
         all.extend(stored.iter().filter(|one| is_final(one)).cloned());
+
         let changes = v1::MissingChanges {
             added: all.difference(stored).map(record).collect(),
             removed: stored.difference(&all).take(MISSING_MAX).map(record).collect(),
@@ -87,5 +96,6 @@ fn record(missing: &Missing) -> v1::MissingItem {
     v1::MissingItem { topic, kind, subject, text }
 }
 
+pub(crate) const SCHEMA_KIND: &str = "schema";
 const MISSING_MAX: usize = 500;
 const TEXT_BYTES_MAX: usize = 1_000;

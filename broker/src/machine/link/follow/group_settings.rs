@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use thalweg_model::{MonoTime, NodeId};
 use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::{LEVEL_OF_COMPLETE_LINKS, v1};
+use thalweg_wire::link::LinkWarning;
 
 use super::findings::Findings;
 use super::offsets::{Offsets, Unread};
@@ -67,11 +68,10 @@ impl GroupSettings {
                 // No setting applies to a classic group.
                 Err(Unread::Denied(_)) if matches!(here.offsets.type_of(id), "" | "classic") => {}
                 Err(Unread::Denied(cause)) => {
-                    here.miss(
-                        &mut findings,
-                        id,
-                        format!("they are not copied; allow DescribeConfigs on the group at the source ({cause})"),
+                    let text = format!(
+                        "its settings are not copied; allow DescribeConfigs on the group at the source ({cause})"
                     );
+                    here.report(&mut findings, warning(LinkWarning::UNREAD, id, text));
                 }
             }
         }
@@ -142,10 +142,13 @@ impl Here<'_> {
         Ok(())
     }
 
-    /// The settings of a group without offsets in the link's topics hold up no promotion.
     fn miss(&self, findings: &mut Findings, id: &str, text: String) {
-        let found = warning(KIND, id, text);
-        self.offsets.topics_of(id).for_each(|topic| findings.miss(topic, found.clone()));
+        self.report(findings, warning(KIND, id, text));
+    }
+
+    /// The settings of a group without offsets in the link's topics hold up no promotion.
+    fn report(&self, findings: &mut Findings, found: LinkWarning) {
+        self.offsets.topics_of(&found.subject).for_each(|topic| findings.miss(topic, found.clone()));
         findings.warnings.push(found);
     }
 }

@@ -348,6 +348,26 @@ fn a_stored_item_goes_only_when_it_is_disproved_before_its_topic_is_promoted() {
 }
 
 #[test]
+fn an_unread_item_stays_while_its_group_or_the_registry_is_in_doubt() {
+    for (kind, removed_count) in [("settings", 0), ("schema", 0), ("config", 1)] {
+        let (mut stored, mut found) = (Findings::default(), Findings::default());
+        stored.miss("a", warning("unread", "workers", ""));
+        found.doubt("", warning(kind, "", ""));
+        assert_eq!(found.settle(&local(&[("a", Copying)]), &stored.missing).removed.len(), removed_count, "{kind}");
+    }
+}
+
+#[test]
+fn too_many_unread_items_add_no_other_kind_and_hide_none() {
+    let (mut stored, mut found) = (Findings::default(), Findings::default());
+    stored.miss("a", warning("offsets", "billing", ""));
+    found.doubt("", warning("offsets", "billing", ""));
+    (0..600).for_each(|group| found.miss("a", warning("unread", &group.to_string(), "")));
+    let changes = found.settle(&local(&[("a", Copying)]), &stored.missing);
+    assert!(changes.removed.is_empty() && changes.added.iter().all(|one| one.kind == "unread"));
+}
+
+#[test]
 fn a_setting_that_should_follow_and_cannot_is_missing() {
     for (line, count) in [("!vendor.key=1", 1), ("!segment.bytes=x", 1), ("!min.insync.replicas=2", 0)] {
         let (local, catalog, mut topics) = (local(&[("a", Copying)]), catalog(&["a"]), Topics::default());

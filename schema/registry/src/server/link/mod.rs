@@ -75,7 +75,7 @@ impl Follower {
             match source::ask::<Option<Index>>(&pass, Question::Index { tag }).await? {
                 Some(index) => index.map(|index| Reading { index, ..Reading::default() }),
                 None if tag.is_none() => return Ok(None),
-                None => return Err("the source no longer offers its schemas; upgrade all its brokers".to_owned()),
+                None => return Ok(Some(Report { unread: Some(OLD_BROKER.to_owned()), ..Report::default() })),
             }
         };
         let last = if reading.is_some() { self.source.take().map(|(source, _)| source) } else { None };
@@ -150,6 +150,7 @@ fn unreadable(error: Error) -> String {
     )
 }
 
+const OLD_BROKER: &str = "the source no longer offers its schemas; upgrade all its brokers";
 const QUICK_VERSIONS_MAX: usize = 500;
 const EDITS_MAX: usize = 2_000;
 const CHANGES_MAX: usize = 2_000;

@@ -34,6 +34,8 @@ pub struct Report {
     /// Each is a subject and a text.
     pub missing: Vec<(String, String)>,
     pub notes: Vec<(String, String)>,
+    /// Why the source does not show all its schemas.
+    pub unread: Option<String>,
 }
 
 #[derive(Default)]
@@ -110,7 +112,7 @@ pub(in crate::server) fn step(
     };
     let mut lacking: Vec<String> = source.omissions.iter().map(|what| format!("not copied: {what:.500}")).collect();
     if source.hidden_count > 0 {
-        lacking.push(format!(
+        planner.step.report.unread = Some(format!(
             "the link's login may not read {} subject(s) that any topic could use; at the source, allow it Describe on \
              topics with those subjects' names",
             source.hidden_count

@@ -54,8 +54,8 @@ impl SchemaFollower for Follower {
         };
         let pass = link::Pass { ask, subjects: Box::new(subjects), is_dry_run, must_be_fresh };
         Box::pin(async move {
-            Ok(self.0.pass(pass).await?.map(|link::Report { present_count, pending_count, missing, notes }| {
-                SchemaReport { present_count, pending_count, missing, notes }
+            Ok(self.0.pass(pass).await?.map(|link::Report { present_count, pending_count, missing, notes, unread }| {
+                SchemaReport { present_count, pending_count, missing, notes, unread }
             }))
         })
     }

@@ -1,0 +1,34 @@
+//! A standby that was healthy under its release stays healthy through the upgrade.
+
+use thalweg_tests::node::free_addr;
+use thalweg_tests::{Cli, registry, until_value};
+
+use crate::data::THIRD;
+use crate::data::cluster::{Released, string};
+
+/// Method: the source is upgraded first, and gets a schema and settings that level 12 cannot copy.
+#[test]
+fn what_awaits_finalize_is_a_warning_until_it_is_copied() {
+    let (mut standby, address) = (Released::unpack(THIRD, "one-node-stopped"), free_addr());
+    standby.expected["link_source"].as_array_mut().unwrap().push(format!("--schema-registry={address}").into());
+    standby.start();
+    let source = Cli::at(string(&standby.expected["topics"]["linked"]["source"]));
+    source.run_until("cluster upgrade finalize", |ran| ran.code == 0);
+    standby.until_ok("cluster health");
+
+    source.run_until("topic alter linked --set retention.groups=linked-readers", |ran| ran.code == 0);
+    source.ok("group alter linked-readers --set consumer.session.timeout.ms=50000");
+    // The standby has used the first ids for its own schemas.
+    assert_eq!(registry::until_served(&address, "PUT /mode", r#"{"mode": "IMPORT"}"#).0, 200);
+    let schema = r#"{"schema": "\"string\"", "id": 100, "version": 1}"#;
+    assert_eq!(registry::until_served(&address, "POST /subjects/linked-value/versions", schema).0, 200);
+
+    let health = || standby.cli.ok("cluster health").out;
+    until_value("three missing items", health, |report| report.contains("lacks 3 item(s)"));
+    let refused = standby.cli.run("link promote old");
+    assert!(refused.code == 1 && refused.err.contains("finalize"), "{refused:?}");
+
+    standby.until_ok("cluster upgrade finalize");
+    until_value("no missing item", health, |report| !report.contains("item(s)"));
+    assert_eq!(standby.cli.json("link promote old")["complete"], true);
+}
