@@ -240,10 +240,7 @@ fn an_old_leader_epoch_is_fenced_and_only_v16_names_the_leader() {
     node.restart();
     let mut conn = node.conn();
     let current = list_offset(&mut conn, "t", 0, -1).3;
-    if current == 0 {
-        println!("not run: a restart without another replica kept leader epoch 0, so none is older");
-        return;
-    }
+    assert!(current > 0, "a restart begins a leader epoch");
     for version in [12, 15, 16, 17] {
         let fenced = Fetch { version, current_leader_epoch: current - 1, ..Fetch::default() };
         let answer = fenced.call(&mut conn, "t", &[(0, 0)]);
@@ -340,11 +337,7 @@ fn fetch_sessions_check_their_id_and_epoch() {
     let opened = Fetch { session_epoch: 0, ..Fetch::default() }.call(&mut conn, &topic, &[(0, 0)]);
     assert_eq!(opened.error_code, 0);
     assert_eq!(opened.responses[0].partitions.len(), 1, "a full answer");
-    if opened.session_id == 0 {
-        assert!(!target.is_kafka());
-        println!("no session is kept, which the protocol allows");
-        return;
-    }
+    assert_ne!(opened.session_id, 0);
     let at = |epoch| Fetch { session_id: opened.session_id, session_epoch: epoch, ..Fetch::default() };
     let wrong = conn.call(12, &none_added(&at(5)));
     assert_eq!(wrong.error_code, code(ErrorCode::InvalidFetchSessionEpoch));
@@ -439,10 +432,7 @@ fn a_forgotten_partition_leaves_its_session() {
     let mut conn = target.conn();
     let topic = target.topic_with(&mut conn, 2, &[]);
     let opened = Fetch { session_epoch: 0, ..Fetch::default() }.call(&mut conn, &topic, &[(0, 0), (1, 0)]);
-    if opened.session_id == 0 {
-        println!("not run: no session is kept, which the protocol allows");
-        return;
-    }
+    assert_ne!(opened.session_id, 0);
     let next = Fetch { session_id: opened.session_id, session_epoch: 1, ..Fetch::default() };
     let forgotten = ForgottenTopic::default().with_topic(topic_name(&topic)).with_partitions(vec![0]);
     conn.call(12, &none_added(&next).with_forgotten_topics_data(vec![forgotten]));
