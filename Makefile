@@ -1,6 +1,7 @@
 # make run        build and start a node; data in ./thalweg-data
 # make test       unit, end-to-end and client tests; needs no root
 # make test ONLY='cluster joining::'   the tests of one program whose names contain a text
+# make quick      the checks for each change; `make full` and `make deep` add more. FROM=STEP goes on from a step.
 # make verify     formatting, lints and architecture rules; changes nothing
 # make fix        apply automatic fixes
 # make install    a release build into PREFIX (/usr/local)
@@ -58,9 +59,16 @@ RELEASE_BUILD := $(if $(GIVEN_BIN),,release)
 export THALWEG_BIN ?= $(abspath $(TARGET)/debug/thalweg)
 # Starts on RocksDB at once, with the CPU time that Cargo leaves. Cargo waits for it, and reports its errors.
 rocksdb_beside = $(if $(ROCKSDB_LIB_DIR)$(ROCKSDB_COMPILE),,nice -n 19 deploy/rocksdb/build $(1) >/dev/null &)
+# A script exits with 77 if it lacks a prerequisite. tests/tier reports the step as skipped when it reads this line.
+OR_SKIP = || { [ $$? = 77 ] && echo "not run: all or part of make $@"; }
 
 help:
 	@sed -n '1,/^SHELL/s/^# //p' Makefile
+
+# tests/tier lists the steps. It needs Python, which is among the packages.
+.PHONY: quick full deep
+quick full deep: all-packages
+	@tests/tier $@ $(FROM:%=--from %) $(ALLOW_SKIP:%=--allow-skip %)
 
 packages:
 	@deploy/system-packages
@@ -114,17 +122,17 @@ test-install: build
 # Programs that tests start.
 .PHONY: test-programs
 test-programs: test-packages build
-	cargo build --bin thalweg-compat-client \
+	cargo build --bin thalweg-compat-client --bin thalweg-sim \
 	    $(patsubst client/examples/%.rs,--example %,$(wildcard client/examples/*.rs))
 
 test: test-programs
 ifdef ONLY
 	tests/run $(ONLY)
 else
+	cargo test --doc
 	CHAOS_BIN_DIR=$(abspath $(TARGET)/debug) tests/run --script 'tests/clients/run thalweg kcat confluent-kafka' \
 	    --script 'tests/compat/real-work --lines $(REAL_WORK_LINES)' --script 'tests/cli/export-under-kills --records $(EXPORT_RECORDS)' \
-	    --script 'tests/compat/evolving-columns --seeds 6'
-	cargo test --doc
+	    --script 'tests/compat/evolving-columns --seeds 6' --script 'python3 tests/harness/test_tier.py'
 endif
 
 # These keep the processor busy. With the usual number at once, secured clusters lose their leaders again and again.
@@ -133,8 +141,7 @@ test-slow: test-programs
 
 # Apache Kafka's own classes read our segments, indexes and messages. Needs a JDK of at least 17 and Maven.
 test-kafka:
-	tests/compat/dump-log-segments
-	wire/tests/kafka/check
+	tests/clients/java/setup && tests/compat/dump-log-segments && wire/tests/kafka/check $(OR_SKIP)
 
 # Clients whose package manager is missing are reported as not run.
 compat: test-packages build
@@ -145,21 +152,21 @@ compat-full: test-packages build
 	tests/clients/run -j2
 	tests/clients/run -j3 --secure=scram
 	tests/clients/run -j3 --secure=certificate
-	tests/clients/secured || [ $$? = 77 ]
-	tests/clients/oauth-quotas || [ $$? = 77 ]
-	tests/clients/groups || [ $$? = 77 ]
+	tests/clients/secured $(OR_SKIP)
+	tests/clients/oauth-quotas $(OR_SKIP)
+	tests/clients/groups $(OR_SKIP)
 	tests/compat/suites/run
-	tests/compat/oracle/run || [ $$? = 77 ]
-	tests/compat/oracle/run --authorizer || [ $$? = 77 ]
-	tests/compat/schemas/run || [ $$? = 77 ]
-	tests/compat/avro-oracle/run || [ $$? = 77 ]
+	tests/compat/oracle/run $(OR_SKIP)
+	tests/compat/oracle/run --authorizer $(OR_SKIP)
+	tests/compat/schemas/run $(OR_SKIP)
+	tests/compat/avro-oracle/run $(OR_SKIP)
 	tests/compat/offline-loads
 	tests/compat/evolving-columns
-	tests/tables/run --exec tests/tables/evolving.py || [ $$? = 77 ]
+	tests/tables/run --exec tests/tables/evolving.py $(OR_SKIP)
 
 # Needs a JDK of at least 17 and Maven.
 apps: test-packages build
-	tests/compat/apps/run $(APPS)
+	tests/compat/apps/run $(APPS) $(OR_SKIP)
 
 .PHONY: test-migration test-failover
 test-migration: test-packages build
@@ -172,12 +179,12 @@ lint: test-packages
 	.ci/lint-scripts
 	tests/tidy/citations
 	tests/tidy/shared-build
-	tests/releases/chart || [ $$? = 77 ]
+	tests/releases/chart $(OR_SKIP)
 
 verify: lint
 	cargo fmt --all --check
 	cargo fmt --manifest-path $(PEER_LOAD) --check
-	cargo clippy --workspace --all-targets -- -D warnings
+	cargo clippy --workspace --all-targets --features thalweg-sim/mutants -- -D warnings
 	cargo clippy --locked --manifest-path $(PEER_LOAD) --all-targets -- -D warnings
 	tests/harness/build --bin thalweg-tidy >/dev/null
 	$(TARGET)/debug/thalweg-tidy .
@@ -193,22 +200,28 @@ fix: packages
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
 # A `replicated` topic runs only the faults that can truncate records before they are on disk.
-.PHONY: chaos-faults chaos-operations
-chaos: chaos-faults chaos-operations
+.PHONY: chaos-faults chaos-operations chaos-power-cuts chaos-leader chaos-long
+chaos: chaos-faults chaos-operations chaos-power-cuts
 
 chaos-faults: all-packages build
 	tests/chaos/run --records $(CHAOS_RECORDS)
 	tests/chaos/run --replicated --records 50000 --only syncs --only fill --only 'kill the leader' --only 'kill all' \
 	    --only 'cut the leader from all nodes'
 
-chaos-operations: all-packages build
+chaos-leader: all-packages build
+	tests/chaos/run --records 20000 --only 'kill the leader'
+
+chaos-power-cuts: all-packages build
 	tests/chaos/power-cut --cuts $(POWER_CUTS)
+
+chaos-operations: all-packages build
 	tests/chaos/transactions --cuts 2 --gap 1 --transactions 200
-	tests/chaos/accidents --only transient --count $(ACCIDENTS) --seed $(ACCIDENT_SEED) || [ $$? = 77 ]
+	tests/chaos/accidents --only transient --count $(ACCIDENTS) --seed $(ACCIDENT_SEED) $(OR_SKIP)
 	tests/chaos/rolling --rounds $(ROLLING_ROUNDS)
 
-# Too long for CI.
-chaos-full: chaos test-jobs
+chaos-full: chaos chaos-long
+
+chaos-long: all-packages test-jobs
 	tests/chaos/moves --megabytes $(MOVES_MEGABYTES)
 	tests/chaos/moves --megabytes $(MOVES_MEGABYTES) --kill
 
@@ -218,7 +231,7 @@ accidents: all-packages build
 # Needs root, a JDK, Maven and Go. CLIENTS selects among java, librdkafka and franz-go.
 .PHONY: test-pipelines
 test-pipelines: all-packages build
-	tests/chaos/pipelines $(CLIENTS) || [ $$? = 77 ]
+	tests/chaos/pipelines $(CLIENTS) $(OR_SKIP)
 
 # Passes JOBS (1000000) jobs through a share group of 20 workers while workers and nodes are killed.
 test-jobs: build
@@ -227,7 +240,7 @@ test-jobs: build
 # `make test test-slow` runs each procedure of docs/operate/recovery.md on one kind of cluster; this runs it on all three.
 .PHONY: test-recovery
 test-recovery: build
-	cargo test --test cluster recovery::procedures:: -- --include-ignored
+	cargo test --test cluster recovery::procedures:: -- --include-ignored --nocapture
 
 # `make test` runs a smaller form that compares only bytes written and threads.
 .PHONY: scale
@@ -238,31 +251,34 @@ scale: build
 .PHONY: test-bucket
 BUCKET_SERVER ?= minio
 test-bucket: build
-	tests/storage/with-bucket $(BUCKET_SERVER) cargo test --test storage a_real_server -- --ignored || [ $$? = 77 ]
+	tests/storage/with-bucket $(BUCKET_SERVER) cargo test --test storage a_real_server -- --ignored --nocapture $(OR_SKIP)
 
-# Builds the earlier releases from the git history, once.
+# These build the earlier releases from the git history, once.
+.PHONY: test-last-upgrade
+test-last-upgrade: test-packages build
+	tests/releases/upgrade --release last
+
 test-upgrade: test-packages build
 	tests/releases/upgrade
-	tests/compat/evolving-columns --release "$${XDG_CACHE_HOME:-$$HOME/.cache}/thalweg/releases/40f7143"
+	tests/compat/evolving-columns --release "$(CACHE)/releases/40f7143"
 
 .PHONY: semver
 semver: test-packages
 	python3 tests/releases/test_rust_api.py
 	tests/releases/semver
 
-# Both build their tool into the user's cache, once.
+# Both install their tool into the user's cache, once.
 .PHONY: semver-full deny
 semver-full: packages
 	tests/releases/semver-full
 
 deny: packages
-	tests/tidy/cargo-tool cargo-deny 0.19.0
-	$(CACHE)/tools/bin/cargo-deny check --hide-inclusion-graph licenses bans sources
+	tests/harness/from-conda cargo-deny=0.19.0 cargo-deny check --hide-inclusion-graph licenses bans sources $(OR_SKIP)
 
 # These need micromamba. tests/tables/run describes the SCENARIOS.
 .PHONY: test-tables bench-tables
 test-tables: build
-	tests/tables/run $(SCENARIOS) || [ $$? = 77 ]
+	tests/tables/run $(SCENARIOS) $(OR_SKIP)
 
 bench-tables: $(RELEASE_BUILD)
 	THALWEG_BIN="$(RELEASE_BIN)" tests/tables/run --exec tests/tables/bench.py
@@ -270,7 +286,7 @@ bench-tables: $(RELEASE_BUILD)
 # Runs the manual's commands and programs as pasted, each page in a network namespace.
 .PHONY: test-manual
 test-manual: test-packages build
-	tests/manual/run $(PAGES) || [ $$? = 77 ]
+	tests/manual/run $(PAGES) $(OR_SKIP)
 
 # These need Chromium and chromedriver.
 .PHONY: test-console bench-console
@@ -283,22 +299,28 @@ bench-console: $(RELEASE_BUILD)
 # Needs root and micromamba. Installs Docker and Kubernetes into the user's cache, once. SCENARIOS=compose runs only those.
 .PHONY: test-containers
 test-containers: test-packages build
-	tests/containers/run $(SCENARIOS) || [ $$? = 77 ]
+	tests/containers/run $(SCENARIOS) $(OR_SKIP)
 
-# Needs promtool, which comes with Prometheus.
 test-alerts:
-	promtool test rules deploy/monitoring/alerts-test.yaml
+	tests/releases/alerts $(OR_SKIP)
 
-# One build for both, with one set of features.
-.PHONY: sim-build
+# One build serves sim, mutants and count. A mutant is off unless the simulator turns it on.
+.PHONY: sim-build sim-short mutants
 sim-build: packages
-	cargo build --profile sim -p thalweg-sim -p thalweg-benches --bin thalweg-sim --bin thalweg-hot
+	cargo build --profile sim -p thalweg-sim -p thalweg-benches --features thalweg-sim/mutants --bin thalweg-sim --bin thalweg-hot
 
 sim: sim-build
 	$(TARGET)/sim/thalweg-sim --seeds $(SIM_SEEDS)
 
+# For this many seeds, the optimized build takes longer to compile than it saves.
+sim-short: test-programs
+	$(TARGET)/debug/thalweg-sim --seeds 1000
+
+mutants: sim-build
+	$(TARGET)/sim/thalweg-sim --mutants
+
 fuzz:
-	fuzz/run $(FUZZ_SECONDS)
+	fuzz/run $(FUZZ_SECONDS) $(OR_SKIP)
 
 # Peers that cannot be had (no JDK, no Debian) are reported as not run.
 bench bench-full: release
