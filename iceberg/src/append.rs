@@ -4,18 +4,18 @@ use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use crate::history::{self, POSITION, SEQUENCE_NUMBER, SNAPSHOT_ID};
+use crate::history::{POSITION, SEQUENCE_NUMBER, SNAPSHOT_ID};
 use crate::manifest::{self, DataFile, Manifest, ManifestWriter};
 use crate::metadata::{MAIN, Metadata};
 use crate::properties::Properties;
-use crate::{Error, Files};
+use crate::{Error, Expiry, Files};
 
 #[derive(Debug)]
 pub struct Append {
     /// Random and positive. All attempts share it.
     pub snapshot_id: i64,
     pub files: Vec<DataFile>,
-    /// What [`history::stored`] returns afterwards.
+    /// What [`crate::history::stored`] returns afterwards.
     pub position: String,
     pub next_schema: Option<NextSchema>,
     pub properties: Properties,
@@ -119,11 +119,9 @@ impl Append {
         properties.insert(SEQUENCE_NUMBER.to_owned(), sequence_number.to_string());
         properties.insert(SNAPSHOT_ID.to_owned(), self.snapshot_id.to_string());
         updates.push(json!({ "action": "set-properties", "updates": properties }));
-        if self.with_upkeep {
-            // Older catalogs take one id in each update.
-            let removal = |id: i64| json!({ "action": "remove-snapshots", "snapshot-ids": [id] });
-            updates.extend(history::expired(table, now_ms).into_iter().map(removal));
-        }
+        // Older catalogs take one id in each update.
+        let removal = |id: i64| json!({ "action": "remove-snapshots", "snapshot-ids": [id] });
+        updates.extend(Expiry::plan(table, self.with_upkeep, now_ms).expired.into_iter().map(removal));
         updates
     }
 

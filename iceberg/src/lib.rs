@@ -8,6 +8,7 @@ mod catalog;
 mod container;
 #[cfg(test)]
 mod corpus;
+mod expiry;
 mod files;
 pub mod history;
 pub mod manifest;
@@ -17,6 +18,7 @@ mod transport;
 
 pub use append::{Append, NextSchema};
 pub use catalog::{Catalog, Table, TableName};
+pub use expiry::Expiry;
 pub use files::Files;
 pub use metadata::Metadata;
 pub use transport::Login;

@@ -4,6 +4,7 @@ import json
 
 import requests
 from faults import at_commit
+from pyiceberg.table.snapshots import ancestors_of
 from pyiceberg.types import StringType
 
 
@@ -101,11 +102,9 @@ def expire_history(scene):
 
 def test_upkeep(scene):
     scene.step()
-    tagged = scene.table().current_snapshot().snapshot_id
-    scene.table().manage_snapshots().create_tag(tagged, "first").commit()
     limits = {"commit.manifest.min-count-to-merge": "4", "history.expire.min-snapshots-to-keep": "2"}
     scene.table().transaction().set_properties(limits).commit_transaction()
-    for flags, counts in [(["--no-upkeep"], (6, 6)), ([], (4, 3))]:
+    for flags, counts in [(["--no-upkeep"], (6, 6)), ([], (3, 3))]:
         for _ in range(5):
             scene.send(day_of=lambda number: number // 6)
             scene.export(*flags)
@@ -113,12 +112,58 @@ def test_upkeep(scene):
         manifests = table.current_snapshot().manifests(table.io)
         assert (len(table.snapshots()), len(manifests)) == counts, (table.snapshots(), manifests)
     assert sorted(entry.sequence_number for manifest in manifests for entry in manifest.fetch_manifest_entry(table.io)) == list(range(1, 12))
-    assert len(table.scan(snapshot_id=tagged).to_arrow()) == 6
     scene.check()
     for row in scene.rows()[::5]:
         condition = f"partition = {row['partition']} and offset = {row['offset']}"
         for each in (condition, f"timestamp = '{row['timestamp'].isoformat()}'"):
             assert scene.rows(each) == [row] and len(list(table.scan(each).plan_files())) == 1, each
+
+
+def test_expiry_leaves_no_gap(scene):
+    """Neither another engine's snapshots nor a tagged one are cut off from the current snapshot."""
+    def step():
+        output = scene.step()
+        assert not detached(scene)
+        return output
+
+    step()
+    scene.table().transaction().set_properties({"history.expire.min-snapshots-to-keep": "1"}).commit_transaction()
+    scene.table().overwrite(scene.table().scan().to_arrow())
+    for _ in range(3):
+        step()
+    assert len(scene.table().snapshots()) == 2
+
+    tagged = scene.table().current_snapshot().snapshot_id
+    scene.table().manage_snapshots().create_tag(tagged, "audit").commit()
+    assert [f"needs snapshot {tagged}" in step() for _ in range(3)] == [False, True, True]
+    assert len(scene.table().scan(snapshot_id=tagged).to_arrow()) == 24
+    scene.table().manage_snapshots().remove_tag("audit").commit()
+    step()
+    assert len(scene.table().snapshots()) == 2
+
+
+def test_a_gap_is_mended_without_new_records(scene):
+    scene.step()
+    scene.table().overwrite(scene.table().scan().to_arrow())
+    compacted = scene.table().current_snapshot().snapshot_id
+    scene.step()
+    scene.step()
+    scene.table().maintenance.expire_snapshots().by_id(scene.table().current_snapshot().parent_snapshot_id).commit()
+    scene.refused([f"gap after snapshot {compacted}"], "--no-upkeep", code=0)
+
+    scene.table().manage_snapshots().create_tag(compacted, "audit").commit()
+    scene.refused([f"gap after snapshot {compacted}"], code=0)
+    scene.table().manage_snapshots().remove_tag("audit").commit()
+    assert "has a gap" in scene.export()
+    assert not detached(scene)
+    assert scene.export() == ""
+    scene.step()
+
+
+def detached(scene):
+    """The ids of the snapshots that are not ancestors of the current one."""
+    table = scene.table()
+    return {each.snapshot_id for each in table.snapshots()} - {each.snapshot_id for each in ancestors_of(table.current_snapshot(), table.metadata)}
 
 
 def test_ten_years_of_shuffled_timestamps(scene):

@@ -103,7 +103,7 @@ async fn open<'a>(export: &'a Export, name: &TableName) -> Result<Rounds<'a>, Fa
         lag::check_group(export, &topic.client.admin(), catalog.load().await.map_err(of_table)?.is_some()).await?;
     }
     let resolver = export.decoding.resolver(&export.connection).await?.map(Arc::new);
-    Ok(Rounds { export, catalog, topic, resolver, has_seen_table: false, last_ends: None })
+    Ok(Rounds { export, catalog, topic, resolver, has_seen_table: false, last_ends: None, remarks: Vec::new() })
 }
 
 async fn repeat(mut rounds: Rounds<'_>, options: &TableOptions) -> Result<(), Failure> {

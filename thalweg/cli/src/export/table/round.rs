@@ -6,9 +6,10 @@ use std::time::Instant;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::position::Position;
 use thalweg_common::text::printable;
+use thalweg_common::time;
 use thalweg_iceberg::history::{self, Stored};
 use thalweg_iceberg::properties::Properties;
-use thalweg_iceberg::{Append, Catalog, Files, NextSchema, Table};
+use thalweg_iceberg::{Append, Catalog, Expiry, Files, NextSchema, Table};
 use thalweg_model::Offset;
 use thalweg_schema_registry::client::Resolver;
 
@@ -33,6 +34,8 @@ pub struct Rounds<'a> {
     pub has_seen_table: bool,
     /// Without `--follow`, the end of each partition in the first round.
     pub last_ends: Option<Vec<Offset>>,
+    /// About the last round's expiry. The next round does not repeat them.
+    pub remarks: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +51,11 @@ impl Rounds<'_> {
     pub async fn run(&mut self) -> Result<Ended, Failure> {
         let table = self.table().await?;
         check_record_columns(table.metadata.schema())?;
+        let with_upkeep = !self.export.table.no_upkeep;
+        let expiry = Expiry::plan(&table.metadata, with_upkeep, time::now().0);
+        let noted = std::mem::replace(&mut self.remarks, remarks(&expiry));
+        self.remarks.iter().filter(|remark| !noted.contains(remark)).for_each(|remark| note(remark));
+
         let stored = history::stored(&table.metadata);
         let (mut position, ranges) = self.plan(stored).await?;
         let writing = if ranges.is_empty() { None } else { Some(Arc::new(self.writing(&table, &ranges).await?)) };
@@ -58,6 +66,7 @@ impl Rounds<'_> {
         for (index, mark) in (0..).zip(&mut position.partitions) {
             *mark = reached.marks.get(&index).copied().or(*mark);
         }
+
         let columns = writing.as_ref().map(|writing| &writing.columns);
         let append = Append {
             snapshot_id: rand::random_range(1..i64::MAX),
@@ -67,9 +76,9 @@ impl Rounds<'_> {
                 Some(NextSchema { schema: columns.next_schema.clone()?, last_column_id: columns.last_column_id })
             }),
             properties: Properties::from_iter(columns.map(|columns| (PROPERTY.to_owned(), columns.property.clone()))),
-            with_upkeep: !self.export.table.no_upkeep,
+            with_upkeep,
         };
-        if stored != Stored::Position(&append.position) {
+        if stored != Stored::Position(&append.position) || expiry.mends_gap {
             let started = Instant::now();
             if !commit(&self.catalog, &table.metadata, &append).await? {
                 return Ok(Ended::Overtaken);
@@ -79,6 +88,7 @@ impl Rounds<'_> {
                 note(UNPROVEN);
             }
         }
+
         if let Some(group) = &self.export.group {
             lag::publish(&self.topic, group, &position).await;
         }
@@ -172,6 +182,27 @@ impl Rounds<'_> {
         }
         Ok(written)
     }
+}
+
+fn remarks(expiry: &Expiry) -> Vec<String> {
+    let mut remarks = Vec::new();
+    if expiry.mends_gap {
+        remarks
+            .push("the table's history has a gap; the next commit expires the unused snapshots before it".to_owned());
+    }
+    if let Some(id) = expiry.detached.last() {
+        remarks.push(format!(
+            "the table's history has a gap after snapshot {id}, and the export may not expire that snapshot; Iceberg \
+             Java before 1.10 can delete live files when it does, see docs/develop/tables.md#gaps-in-the-history"
+        ));
+    }
+    if let Some(id) = expiry.held_by {
+        remarks.push(format!(
+            "a tag, a branch or a staged write needs snapshot {id}, so no later snapshot expires and the table's \
+             metadata grows; see docs/develop/tables.md#upkeep"
+        ));
+    }
+    remarks
 }
 
 /// Where the partition at `place` goes on with `--reset`.
