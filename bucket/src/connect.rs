@@ -18,6 +18,7 @@ use object_store::{BackoffConfig, ClientOptions, CredentialProvider, ObjectStore
 use url::Url;
 
 use self::transport::Connector;
+pub use self::transport::observe_trust;
 use crate::environment::Environment;
 use crate::location::{Remote, Service, parse_endpoint};
 

@@ -28,7 +28,7 @@ pub mod survey;
 pub mod sweep;
 mod threads;
 
-pub use connect::aws_credentials;
+pub use connect::{aws_credentials, observe_trust};
 pub use counters::{Counter, counters};
 pub use error::BucketError;
 pub use store::{Bucket, Listed};

@@ -114,6 +114,16 @@ pub(crate) fn public_point(algorithm: &[u8], secret: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
+/// False also if the algorithm is unknown, as the MD5 of an old root is.
+pub(crate) fn is_signed_by_another_key(certificate: &Certificate) -> bool {
+    let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&certificate.der) else { return true };
+    let Some(parts) = CertificateParts::of(&certificate.der) else { return true };
+    let (key, signature) = (&parsed.public_key().subject_public_key.data, &parsed.signature_value.data);
+    let known = supported().all.iter().copied().chain([&RsaSha1 as Algorithm]);
+    let fitting = Vec::from_iter(known.filter(|one| one.signature_alg_id().as_ref() == parts.signature_algorithm));
+    !fitting.is_empty() && fitting.iter().all(|one| one.verify_signature(key, parts.signed, signature).is_err())
+}
+
 /// The name of the algorithm that signed `certificate`, if it cannot be verified.
 pub(crate) fn unsupported_signature(certificate: &Certificate, accepted: &[Algorithm]) -> Option<String> {
     let id = CertificateParts::of(&certificate.der)?.signature_algorithm;

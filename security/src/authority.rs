@@ -89,6 +89,9 @@ impl Authority {
         if !ca.is_ca {
             return Err(error("the first certificate in ca.pem is not marked CA:TRUE"));
         }
+        if !ca.may_issue() {
+            return Err(error("the key usage of the first certificate in ca.pem lacks keyCertSign"));
+        }
         let intermediates = Vec::from_iter(trust.issuer_chain().into_iter().filter(|ca| !ca.is_root()));
         let intermediates_pem = chain_pem(&chain::ders(&intermediates));
         let issuer = Issuer::from_ca_cert_der(trust.issuer(), key).map_err(failed)?;

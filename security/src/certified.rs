@@ -4,25 +4,25 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
-use rustls::{CertificateError, RootCertStore};
 
 use crate::Secret;
 use crate::chain::{self, Certificate};
+use crate::client_verifier::ClientVerifier;
 use crate::key_store::KeyEntry;
 use crate::pem::{self, Contents};
 use crate::subject::{Claims, now};
-use crate::tls::{Identity, TlsError, certificates, invalid, provider};
+use crate::tls::{Identity, TlsError, certificates, invalid};
+use crate::trust_store::{Peer, Rules, TrustStore};
 
-/// At least one CA. The first one issues new certificates.
+/// At least one certificate. The first one issues new certificates. One that is no CA vouches only for itself.
 #[derive(Clone, Debug)]
 pub struct Trust {
     certificates: Vec<Certificate>,
-    roots: Arc<RootCertStore>,
+    store: Arc<TrustStore>,
 }
 
 /// A certificate chain and the matching private key.
@@ -42,10 +42,9 @@ impl Trust {
 
     /// `None` if there is no certificate or one is malformed.
     pub fn of(certificates: Vec<CertificateDer<'static>>) -> Option<Trust> {
-        let mut roots = RootCertStore::empty();
-        let (added, malformed) = roots.add_parsable_certificates(certificates.iter().cloned());
-        let certificates = certificates.into_iter().map(Certificate::parse).collect::<Option<_>>()?;
-        (added > 0 && malformed == 0).then(|| Trust { certificates, roots: Arc::new(roots) })
+        let certificates: Vec<_> = certificates.into_iter().map(Certificate::parse).collect::<Option<_>>()?;
+        let store = TrustStore::new(&certificates, Rules::Web).filter(|store| !store.is_empty())?;
+        Some(Trust { certificates, store: Arc::new(store) })
     }
 
     pub fn issuer(&self) -> &CertificateDer<'static> {
@@ -98,8 +97,7 @@ impl Trust {
 
     /// Also admits clients without a certificate.
     pub fn client_verifier(&self) -> Arc<dyn ClientCertVerifier> {
-        let builder = WebPkiClientVerifier::builder_with_provider(Arc::clone(&self.roots), provider());
-        builder.allow_unauthenticated().build().expect("there is a root")
+        Arc::new(ClientVerifier { store: Arc::clone(&self.store), is_mandatory: false })
     }
 
     /// Checks the chain, the dates and the key usage, but no name.
@@ -107,8 +105,7 @@ impl Trust {
     /// # Errors
     /// The certificate is not valid for a server.
     pub fn verify_server(&self, leaf: &CertificateDer<'_>, rest: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
-        let (leaf, algorithms) = (ParsedCertificate::try_from(leaf)?, provider().signature_verification_algorithms);
-        verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, rest, UnixTime::now(), algorithms.all)
+        self.store.verify(leaf, rest, Peer::Server { host: None }, UnixTime::now())
     }
 
     /// Checks our own certificate as a peer would.
@@ -117,7 +114,7 @@ impl Trust {
     /// Says why peers would refuse it.
     pub fn verify(&self, certified: &Certified) -> Result<(), TlsError> {
         use CertificateError::{
-            BadSignature, ExpiredContext, InvalidPurposeContext, NotValidYetContext, UnknownIssuer,
+            BadSignature, ExpiredContext, InvalidPurpose, NotValidYetContext, Other, UnknownIssuer,
         };
         let (leaf, rest) = (&certified.key.cert[0], &certified.key.cert[1..]);
         let subject = &certified.claims.subject;
@@ -132,7 +129,8 @@ impl Trust {
             ExpiredContext { .. } => "has expired",
             NotValidYetContext { .. } => "is not valid yet; check this machine's clock",
             UnknownIssuer | BadSignature => "was not issued by a trusted CA",
-            InvalidPurposeContext { .. } => "needs the extended key usage clientAuth, and a node's also serverAuth",
+            InvalidPurpose => "needs the extended key usage clientAuth, and a node's also serverAuth",
+            Other(cause) => &format!("is not valid ({cause})"),
             other => &format!("is not valid ({other})"),
         };
         Err(TlsError(format!("the certificate {cause}")))

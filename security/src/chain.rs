@@ -1,14 +1,15 @@
-//! Finds the chain of a certificate among others, in any order. Nothing here verifies a signature or grants trust.
+//! Finds the chain of a certificate among others, in any order. A chain is not verified and grants no trust.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustls::pki_types::CertificateDer;
+use x509_parser::certificate::TbsCertificate;
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::time::ASN1Time;
-use x509_parser::x509::X509Name;
+use x509_parser::x509::{X509Name, X509Version};
 
 use crate::der::{self, CertificateParts};
-use crate::distinguished_name;
+use crate::{algorithms, distinguished_name};
 
 /// An X.509 certificate of any version.
 #[derive(Clone, Debug)]
@@ -18,7 +19,10 @@ pub(crate) struct Certificate {
     pub public_key: Vec<u8>,
     pub not_before: SystemTime,
     pub not_after: SystemTime,
+    /// It is marked `CA:TRUE`. Trust depends on [`Certificate::may_issue`].
     pub is_ca: bool,
+    may_sign_certificates: bool,
+    is_version_1: bool,
     /// Its extended key usage, if it has one, includes servers.
     pub may_serve: bool,
     /// In lower case and independent of the string type, as Java and OpenSSL compare names.
@@ -55,6 +59,8 @@ impl Certificate {
             not_before: time(parsed.validity().not_before),
             not_after: time(parsed.validity().not_after),
             is_ca: parsed.is_ca(),
+            may_sign_certificates: may_sign_certificates(&parsed),
+            is_version_1: parsed.version() == X509Version::V1,
             may_serve,
             subject: name(parsed.subject()),
             issuer: name(parsed.issuer()),
@@ -98,6 +104,18 @@ impl Certificate {
         self.issuer == ca.subject && self.issuer_key_id.as_ref().zip(ca.key_id.as_ref()).is_none_or(|(a, b)| a == b)
     }
 
+    /// Whether it can vouch for other certificates.
+    ///
+    /// Source: RFC 5280 sections 4.2.1.3 and 4.2.1.9, and OpenJDK's `PKIXValidator`. Java also lets every trusted certificate
+    /// of version 1 issue. Here only a root may, because `openssl x509 -req` gives ordinary clients that version.
+    pub fn may_issue(&self) -> bool {
+        if self.is_version_1 {
+            self.is_root() && !algorithms::is_signed_by_another_key(self)
+        } else {
+            self.is_ca && self.may_sign_certificates
+        }
+    }
+
     pub fn is_root(&self) -> bool {
         self.names_as_issuer(self)
     }
@@ -109,6 +127,11 @@ impl Certificate {
     fn is_renewal_of(&self, other: &Certificate) -> bool {
         self.has_same_holder(other) && self.issuer == other.issuer && self.issuer_key_id == other.issuer_key_id
     }
+}
+
+/// Its key usage, if it has one, includes `keyCertSign`.
+pub(crate) fn may_sign_certificates(certificate: &TbsCertificate<'_>) -> bool {
+    certificate.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
 }
 
 /// One expiry for each holder, in ascending order. A CA with several certificates lasts as long as its latest.

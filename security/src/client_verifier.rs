@@ -1,27 +1,20 @@
-//! Verifies the certificates of Kafka and HTTP clients.
+//! Verifies the certificates of Kafka clients, HTTP clients and nodes that connect.
+
+use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use crate::algorithms::supported;
-use crate::chain::Certificate;
 use crate::trust_store::{Normalized, Peer, TrustStore};
 
 #[derive(Debug)]
 pub(crate) struct ClientVerifier {
-    store: TrustStore,
-    hints: Vec<DistinguishedName>,
-    is_mandatory: bool,
-}
-
-impl ClientVerifier {
-    /// `roots` holds the certificates of `trusted`.
-    pub fn new(trusted: Vec<Certificate>, roots: RootCertStore, is_mandatory: bool) -> ClientVerifier {
-        ClientVerifier { hints: roots.subjects(), store: TrustStore { trusted, roots }, is_mandatory }
-    }
+    pub store: Arc<TrustStore>,
+    pub is_mandatory: bool,
 }
 
 impl ClientCertVerifier for ClientVerifier {
@@ -30,7 +23,7 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.hints
+        &self.store.subjects
     }
 
     fn verify_client_cert(

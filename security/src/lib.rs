@@ -5,6 +5,8 @@ pub mod authority;
 pub mod certified;
 mod chain;
 mod client_verifier;
+#[doc(hidden)]
+pub mod default_provider;
 mod der;
 pub mod distinguished_name;
 mod key_store;

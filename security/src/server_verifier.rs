@@ -1,28 +1,21 @@
-//! Verifies a server by Java's rules, against a trust store that the user gave. The system's CAs never come here.
+//! Verifies a server's certificate and its host name.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 use x509_parser::extensions::GeneralName;
 
 use crate::algorithms::supported;
-use crate::chain::Certificate;
-use crate::trust_store::{Normalized, Peer, TrustStore};
+use crate::trust_store::{Normalized, Peer, Rules, TrustStore};
 
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
-    store: TrustStore,
-    accepts_any_name: bool,
-}
-
-impl ServerVerifier {
-    /// `roots` holds the certificates of `trusted`.
-    pub fn new(trusted: Vec<Certificate>, roots: RootCertStore, accepts_any_name: bool) -> ServerVerifier {
-        ServerVerifier { store: TrustStore { trusted, roots }, accepts_any_name }
-    }
+    pub store: TrustStore,
+    /// Applies only with [`Rules::Java`].
+    pub accepts_any_name: bool,
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -34,6 +27,12 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if self.store.rules == Rules::Web {
+            self.store.verify(leaf, rest, Peer::Server { host: None }, now)?;
+            verify_server_name(&ParsedCertificate::try_from(leaf)?, name)?;
+            return Ok(ServerCertVerified::assertion());
+        }
+
         let strict = verify_server_name(&ParsedCertificate::try_from(&Normalized::of(leaf)?.der)?, name);
         let mismatch = strict.err().filter(|_| !self.accepts_any_name);
         let patterns = host_patterns(leaf).unwrap_or_default();
@@ -43,7 +42,7 @@ impl ServerCertVerifier for ServerVerifier {
         };
         let host = host.filter(|host| patterns.iter().any(|pattern| matches_host(pattern, host)));
         // Java takes a listed certificate for a trust anchor, and reads no dates of those.
-        if !self.store.trusted.iter().any(|one| one.der == *leaf && one.may_serve) {
+        if !self.store.listed(leaf).is_some_and(|one| one.may_serve) {
             self.store.verify(leaf, rest, Peer::Server { host }, now)?;
         }
         match mismatch.filter(|_| host.is_none()) {

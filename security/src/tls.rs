@@ -9,7 +9,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ServerConfig};
 use thiserror::Error;
 
 use crate::algorithms;
@@ -17,8 +17,10 @@ use crate::chain::{self, Certificate};
 use crate::client_verifier::ClientVerifier;
 use crate::key_store::{KeyEntry, KeyError};
 use crate::pem::Contents;
+use crate::server_verifier::ServerVerifier;
 use crate::stores::{ClientStores, Store};
 use crate::subject::now;
+use crate::trust_store::{Rules, TrustStore};
 
 /// A certificate with its issuers, in any order, and its unencrypted private key. Both may be in one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,9 +82,9 @@ impl ServerFiles {
             None => WebPkiClientVerifier::no_client_auth(),
             Some(path) => {
                 let trusted = parsed_certificates(path)?;
-                let roots = root_store(path, &trusted)?;
+                let store = Arc::new(trust_store(path, &trusted)?);
                 client_ca_expiries = chain::expiries(&trusted);
-                Arc::new(ClientVerifier::new(trusted, roots, self.requires_client_certificate))
+                Arc::new(ClientVerifier { store, is_mandatory: self.requires_client_certificate })
             }
         };
         let entry = self.identity.load()?;
@@ -158,11 +160,12 @@ pub fn client_config(ca: Option<&Path>, identity: Option<&Identity>) -> Result<A
     stores.config()
 }
 
-pub(crate) fn client_config_of(roots: RootCertStore) -> Arc<ClientConfig> {
+pub(crate) fn client_config_of(store: TrustStore) -> Arc<ClientConfig> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")
-        .with_root_certificates(roots);
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(ServerVerifier { store, accepts_any_name: false }));
     Arc::new(builder.with_no_client_auth())
 }
 
@@ -196,21 +199,16 @@ pub(crate) fn resolver(entry: &KeyEntry) -> Arc<SingleCertAndKey> {
     Arc::new(entry.certified_key().into())
 }
 
-pub(crate) fn root_store(path: &Path, certificates: &[Certificate]) -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates {
-        roots.add(certificate.der.clone()).map_err(|_| invalid(path, "a CA certificate in it is malformed"))?;
-    }
-    Ok(roots)
+pub(crate) fn trust_store(path: &Path, certificates: &[Certificate]) -> Result<TrustStore, TlsError> {
+    TrustStore::new(certificates, Rules::Java).ok_or_else(|| invalid(path, "a CA certificate in it is malformed"))
 }
 
-pub(crate) fn system_roots() -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if roots.is_empty() {
+pub(crate) fn system_store() -> Result<TrustStore, TlsError> {
+    let store = TrustStore::of_system();
+    if store.is_empty() {
         Err(TlsError("this system has no CA certificates; name a CA file".to_owned()))
     } else {
-        Ok(roots)
+        Ok(store)
     }
 }
 
@@ -219,7 +217,7 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
     Ok(chain::ders(&parsed_certificates(path)?))
 }
 
-fn parsed_certificates(path: &Path) -> Result<Vec<Certificate>, TlsError> {
+pub(crate) fn parsed_certificates(path: &Path) -> Result<Vec<Certificate>, TlsError> {
     let found = contents(path)?.certificates;
     if found.is_empty() {
         return Err(invalid(path, "no PEM certificate in it; convert a JKS, PKCS#12 or DER file to PEM"));

@@ -1,15 +1,16 @@
-//! Verifies a peer's certificate against a trust store that the user gave. webpki validates the path.
+//! Verifies a peer's certificate against a trust store. webpki validates the path.
 //!
-//! Java also accepts a peer's own certificate if it is of version 1, is marked `CA:TRUE`, has critical policies, or is itself in
-//! the trust store. webpki refuses those, so it gets a copy in the form that it accepts, and the issuer's signature is checked
-//! against the original bytes.
+//! A certificate that is no CA vouches only for itself. webpki lets every anchor issue, so only CAs become anchors.
+//!
+//! Java also accepts a peer's own certificate if it is of version 1, is marked `CA:TRUE` or has critical policies. webpki
+//! refuses those, so it gets a copy in the form that it accepts, and the issuer's signature is checked against the original bytes.
 
 use std::sync::Arc;
 
 use rustls::pki_types::{
-    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, UnixTime,
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, TrustAnchor, UnixTime,
 };
-use rustls::{CertificateError, Error, OtherError, RootCertStore};
+use rustls::{CertificateError, DistinguishedName, Error, OtherError};
 use webpki::{EndEntityCert, KeyUsage};
 
 use crate::algorithms::{self, Algorithm, RsaSha1, supported};
@@ -20,9 +21,19 @@ use crate::tls::TlsError;
 
 #[derive(Debug)]
 pub(crate) struct TrustStore {
-    pub trusted: Vec<Certificate>,
-    /// Invariant: holds the certificates of `trusted`.
-    pub roots: RootCertStore,
+    trusted: Vec<Certificate>,
+    /// Invariant: those of `trusted` that may issue.
+    anchors: Vec<TrustAnchor<'static>>,
+    /// Of all in `trusted`. A client chooses its certificate by them.
+    pub subjects: Vec<DistinguishedName>,
+    pub rules: Rules,
+}
+
+/// Which forms of a peer's certificate are accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rules {
+    Web,
+    Java,
 }
 
 #[derive(Clone, Copy)]
@@ -48,6 +59,38 @@ struct OverOriginal<'a> {
 }
 
 impl TrustStore {
+    /// `None` if a certificate is malformed.
+    pub fn new(certificates: &[Certificate], rules: Rules) -> Option<TrustStore> {
+        Some(TrustStore::of_usable(certificates, rules)).filter(|store| store.trusted.len() == certificates.len())
+    }
+
+    /// Leaves out the malformed ones.
+    pub fn of_usable(certificates: &[Certificate], rules: Rules) -> TrustStore {
+        let mut store = TrustStore { trusted: Vec::new(), anchors: Vec::new(), subjects: Vec::new(), rules };
+        for certificate in certificates {
+            let Ok(anchor) = webpki::anchor_from_trusted_cert(&certificate.der) else { continue };
+            store.trusted.push(certificate.clone());
+            store.subjects.push(DistinguishedName::in_sequence(&anchor.subject));
+            if certificate.may_issue() {
+                store.anchors.push(anchor.to_owned());
+            }
+        }
+        store
+    }
+
+    /// `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the system's certificates.
+    pub fn of_system() -> TrustStore {
+        TrustStore::of_usable(&Certificate::parse_all(&rustls_native_certs::load_native_certs().certs), Rules::Web)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.trusted.is_empty()
+    }
+
+    pub fn listed(&self, der: &[u8]) -> Option<&Certificate> {
+        self.trusted.iter().find(|one| one.der.as_ref() == der)
+    }
+
     pub fn verify(
         &self,
         leaf: &CertificateDer<'_>,
@@ -59,27 +102,35 @@ impl TrustStore {
         if let Some(error) = parsed.as_ref().and_then(unsupported_key) {
             return Err(error);
         }
+
+        let is_java = self.rules == Rules::Java;
         let (usage, host, legacy) = match peer {
             Peer::Client => (KeyUsage::client_auth(), None, None),
-            Peer::Server { host } => (KeyUsage::server_auth(), host, Some(&RsaSha1 as Algorithm)),
+            Peer::Server { host } => (KeyUsage::server_auth(), host, is_java.then_some(&RsaSha1 as Algorithm)),
         };
         let accepted = Vec::from_iter(supported().all.iter().copied().chain(legacy));
-        let leaf = Normalized::for_host(leaf, host)?;
-        let algorithms = Vec::from_iter(accepted.iter().map(|&algorithm| OverOriginal { algorithm, leaf: &leaf }));
+        let normalized = Normalized::for_host(leaf, host)?;
+        let algorithms =
+            Vec::from_iter(accepted.iter().map(|&algorithm| OverOriginal { algorithm, leaf: &normalized }));
         let algorithms = Vec::from_iter(algorithms.iter().map(|one| one as &dyn SignatureVerificationAlgorithm));
-        let outcome = EndEntityCert::try_from(&leaf.der).and_then(|entity| {
-            entity.verify_for_usage(&algorithms, &self.roots.roots, rest, now, usage, None, None).map(drop)
+
+        // A listed certificate needs no issuer. webpki checks the dates and the usage before it looks for one.
+        let is_listed = self.listed(leaf).is_some();
+        let (anchors, rest) = if is_listed { (&[][..], &[][..]) } else { (self.anchors.as_slice(), rest) };
+        // webpki reads no key usage of an intermediate.
+        let intermediates = Certificate::parse_all(rest).into_iter().filter(|one| one.is_ca && one.may_issue());
+        let intermediates = Vec::from_iter(intermediates.map(|one| one.der));
+        let outcome = EndEntityCert::try_from(if is_java { &normalized.der } else { leaf }).and_then(|entity| {
+            entity.verify_for_usage(&algorithms, anchors, &intermediates, now, usage, None, None).map(drop)
         });
-        let is_listed = || parsed.as_ref().is_some_and(|leaf| self.trusted.iter().any(|one| one.der == leaf.der));
+
         let cause = match outcome {
             Ok(()) => return Ok(()),
-            // webpki checks the dates and the usage before it looks for an issuer.
-            Err(webpki::Error::UnknownIssuer | webpki::Error::UnsupportedSignatureAlgorithmContext(_))
-                if is_listed() =>
-            {
-                return Ok(());
+            Err(webpki::Error::UnknownIssuer) if is_listed => return Ok(()),
+            Err(webpki::Error::UnknownIssuer) => {
+                let cause = parsed.and_then(|leaf| self.false_issuer(&leaf, rest));
+                return Err(cause.unwrap_or(CertificateError::UnknownIssuer.into()));
             }
-            Err(webpki::Error::UnknownIssuer) => return Err(CertificateError::UnknownIssuer.into()),
             Err(webpki::Error::CertExpired { time, not_after }) => {
                 return Err(CertificateError::ExpiredContext { time, not_after }.into());
             }
@@ -91,6 +142,17 @@ impl TrustStore {
             Err(other) => CertificateError::Other(OtherError(Arc::new(other))),
         };
         Err(parsed.and_then(|leaf| self.unsupported_in_chain(&leaf, rest, &accepted)).unwrap_or(cause.into()))
+    }
+
+    /// Names the first issuer in the peer's chain that is no CA.
+    fn false_issuer(&self, leaf: &Certificate, rest: &[CertificateDer<'_>]) -> Option<Error> {
+        let pool = [Certificate::parse_all(rest), self.trusted.clone()].concat();
+        let issuer = leaf.chain(&pool, crate::subject::now()).into_iter().skip(1).find(|one| !one.may_issue())?;
+        let name = logged_subject(&issuer);
+        // It begins as a `CertificateError` does, which could show a cause only as debug output.
+        let cause = format!("invalid peer certificate: the issuer {name} is not a CA: it lacks CA:TRUE or keyCertSign");
+        // A self-signed certificate only has the same name as the other one.
+        (!leaf.is_root()).then(|| Error::Other(OtherError(Arc::new(TlsError(cause)))))
     }
 
     /// Names the first algorithm in the peer's chain that cannot be verified.
@@ -168,12 +230,15 @@ fn unsupported_key(certificate: &Certificate) -> Option<Error> {
 }
 
 fn unsupported(certificate: &Certificate, what: &str) -> Error {
-    let subject = distinguished_name::subject(&certificate.der).unwrap_or_default();
-    let subject: String = subject.chars().take(LOGGED_CHARS_MAX).collect();
+    let subject = logged_subject(certificate);
     let cause = format!(
         "the certificate \"{subject}\" uses {what}, which is not supported; see docs/internals/details/security.md"
     );
     Error::Other(OtherError(Arc::new(TlsError(cause))))
+}
+
+fn logged_subject(certificate: &Certificate) -> String {
+    distinguished_name::subject(&certificate.der).unwrap_or_default().chars().take(LOGGED_CHARS_MAX).collect()
 }
 
 const VERSION_3: &[u8] = &[der::VERSION, 3, der::INTEGER, 1, 2];

@@ -1,11 +1,13 @@
 //! The HTTP client below `object_store`. It adapts two kinds of responses that the crate handles badly.
 
+use std::sync::OnceLock;
+
 use async_trait::async_trait;
-use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
 };
 use object_store::path::Path;
+use object_store::{ClientConfigKey, ClientOptions};
 use reqwest::StatusCode;
 
 use super::KEY_WRITE_INTERVAL;
@@ -16,8 +18,19 @@ pub(super) struct Connector;
 #[derive(Debug)]
 struct Transport(HttpClient);
 
+/// Has `observer` called whenever a new client reads its trusted certificates. Its argument is the PEM text of those that the
+/// client trusts besides the system's. A process has one observer.
+pub fn observe_trust(observer: fn(&str)) {
+    let _ = TRUST_OBSERVER.set(observer);
+}
+
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let proxy_ca = options.get_config_value(&ClientConfigKey::ProxyCaCertificate);
+        let skips_system = options.get_config_value(&ClientConfigKey::NoSystemCertificates).as_deref() == Some("true");
+        if let Some(observer) = TRUST_OBSERVER.get().filter(|_| proxy_ca.is_some() || !skips_system) {
+            observer(&proxy_ca.unwrap_or_default());
+        }
         Ok(HttpClient::new(Transport(ReqwestConnector::default().connect(options)?)))
     }
 }
@@ -70,6 +83,7 @@ fn is_path(escaped: &str, ending: &str) -> bool {
     })
 }
 
+static TRUST_OBSERVER: OnceLock<fn(&str)> = OnceLock::new();
 /// An entry's element, the element of its name, and the name's ending. The last two are Azure's.
 const ENTRIES: [(&str, &str, &str); 4] =
     [("Contents", "Key", ""), ("CommonPrefixes", "Prefix", "/"), ("Blob", "Name", ""), ("BlobPrefix", "Name", "/")];

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use http::{Method, Uri, header};
 use reqwest::{Client, Proxy, RequestBuilder, redirect};
-use rustls::RootCertStore;
 use thiserror::Error;
 use url::form_urlencoded;
 
 use super::proxy;
 use crate::tls;
+use crate::trust_store::{Rules, TrustStore};
 
 /// A `file:`, `http:` or `https:` URL.
 #[derive(Clone, Debug)]
@@ -100,14 +100,15 @@ impl Endpoint {
     }
 
     fn request(&self, method: Method, uri: &Uri, ca: Option<&Path>) -> Result<RequestBuilder, FetchError> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match ca {
-            Some(path) => tls::certificates(path).map_err(|error| self.error(error))?,
-            None if is_https(uri) => rustls_native_certs::load_native_certs().certs,
-            None => Vec::new(),
-        });
+        let store = match ca {
+            Some(path) => {
+                TrustStore::of_usable(&tls::parsed_certificates(path).map_err(|error| self.error(error))?, Rules::Web)
+            }
+            None if is_https(uri) => TrustStore::of_system(),
+            None => TrustStore::of_usable(&[], Rules::Web),
+        };
         let mut builder = Client::builder()
-            .tls_backend_preconfigured(Arc::unwrap_or_clone(tls::client_config_of(roots)))
+            .tls_backend_preconfigured(Arc::unwrap_or_clone(tls::client_config_of(store)))
             // Some firewalls refuse a request without it.
             .user_agent(concat!("thalweg/", env!("CARGO_PKG_VERSION")))
             .redirect(redirect::Policy::none())

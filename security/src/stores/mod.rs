@@ -106,15 +106,14 @@ impl ClientStores {
         }
         let builder = ClientConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions();
         let builder = builder.map_err(|error| TlsError(error.to_string()))?;
-        let builder = match &self.trust {
-            None => builder.with_root_certificates(tls::system_roots()?),
+        let store = match &self.trust {
+            None => tls::system_store()?,
             Some(store) => {
-                let trusted = self.open_certificates(store, Purpose::Trust)?.certificates;
-                let roots = tls::root_store(store.name(), &trusted)?;
-                let verifier = ServerVerifier::new(trusted, roots, self.accepts_any_name);
-                builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
+                tls::trust_store(store.name(), &self.open_certificates(store, Purpose::Trust)?.certificates)?
             }
         };
+        let verifier = ServerVerifier { store, accepts_any_name: self.accepts_any_name };
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         Ok(Arc::new(match self.entry()? {
             Some(entry) => builder.with_client_cert_resolver(tls::resolver(&entry)),
             None => builder.with_no_client_auth(),

@@ -50,7 +50,7 @@ impl Company {
         path
     }
 
-    fn trust(&self, names: &str) -> Trust {
+    pub fn trust(&self, names: &str) -> Trust {
         Trust::load(&self.file(self.cat(names))).unwrap()
     }
 

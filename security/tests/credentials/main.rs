@@ -2,6 +2,7 @@
 
 mod certificates;
 mod corpus;
+mod issuers;
 #[path = "../../../fuzz/src/security_targets.rs"]
 mod security_targets;
 mod servers;

@@ -7,12 +7,12 @@ use thalweg_tests::{Cli, until};
 use crate::authentication::fixture::{Files, Secured};
 
 /// Creates `NAME.pem` and `NAME.key`. `key` is an argument of `-newkey`, or a curve.
-fn create(files: &Files, name: &str, key: &str, flags: &str) {
+pub fn create(files: &Files, name: &str, key: &str, flags: &str) {
     let key = if key.starts_with("P-") { format!("ec -pkeyopt ec_paramgen_curve:{key}") } else { key.to_owned() };
     files.openssl(&format!("req -newkey {key} -nodes -keyout {name}.key -out {name}.pem {flags}"));
 }
 
-fn by(ca: &str) -> String {
+pub fn by(ca: &str) -> String {
     format!("-x509 -CA {ca}.pem -CAkey {ca}.key -addext basicConstraints=CA:FALSE")
 }
 
@@ -119,6 +119,31 @@ fn a_refused_client_certificate_is_logged_with_its_cause() {
         let chain = if name == "by-a-client" { " -cert_chain version-1.pem" } else { "" };
         let line = log_in(&secured, name, &format!("-tls1_2 -cipher DEFAULT@SECLEVEL=0{chain}"));
         assert!(line.contains("login_failed") && line.contains(cause), "{name}: {line}");
+    }
+}
+
+#[test]
+fn a_listed_client_cannot_sign_itself_another_name() {
+    let secured = Secured::start(&["ssl.client.auth=required"]);
+    let files = &secured.files;
+    create(files, "issued", "P-256", &format!("-subj /CN=issued {}", by("ca")));
+    create(
+        files,
+        "self-signed",
+        "P-256",
+        "-x509 -config /dev/null -subj /CN=self-signed -addext subjectKeyIdentifier=hash",
+    );
+    create_version_1(files, "version-1", "ca");
+    let listed = ["issued", "self-signed", "version-1"];
+    trust(&secured, &listed);
+
+    for name in listed {
+        let line = log_in(&secured, name, "-tls1_3");
+        assert!(line.contains(&format!(r#"event="login" principal="User:CN={name}""#)), "{line}");
+
+        create(files, "admin", "P-256", &format!("-config /dev/null -subj /CN=admin {}", by(name)));
+        let line = log_in(&secured, "admin", "-tls1_3");
+        assert!(line.contains("login_failed") && line.contains(&format!("CN={name} is not a CA")), "{line}");
     }
 }
 

@@ -8,4 +8,5 @@ mod image;
 mod oauth;
 mod quotas;
 mod sasl;
+mod system_store;
 mod tls;

@@ -89,7 +89,7 @@ impl Mock {
     }
 }
 
-fn node(url: &str) -> Secured {
+pub fn node(url: &str) -> Secured {
     node_with(Files::new(), url, &[])
 }
 

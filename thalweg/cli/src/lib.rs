@@ -139,6 +139,9 @@ enum Command {
 
 /// Parses the process's arguments and runs the command.
 pub fn main() -> ExitCode {
+    thalweg_security::default_provider::install();
+    thalweg_bucket::observe_trust(thalweg_security::default_provider::read_trusted);
+
     let words: Vec<OsString> = std::env::args_os().collect();
     let arguments = spellings::parse(environment::prepare(help::with_examples(Arguments::command())), &words)
         .and_then(|matches| Arguments::from_arg_matches(&matches))
