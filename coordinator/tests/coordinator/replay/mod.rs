@@ -706,13 +706,13 @@ fn the_level_9_recording_reaches_every_phase_of_a_transaction() {
     }
 }
 
-/// Makes a recording that begins a level below the present one and is raised to it on its way. Never run again for a level
-/// that was released.
+/// Makes a recording that begins a level below the present one and is raised to it on its way.
 #[test]
 #[ignore = "writes tests/golden"]
 fn record_commands() {
     use proptest::strategy::ValueTree;
     use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+    assert!(!RELEASED_LEVELS.contains(&features::LEVEL), "the recording of a released level never changes");
     let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
     let mut runner = TestRunner::new_with_rng(Config::default(), rng);
     let mut machine = Machine::default();
@@ -761,3 +761,4 @@ fn raise(state: &State) -> Kind {
 }
 
 const RAISED_AT: u64 = 150;
+const RELEASED_LEVELS: std::ops::RangeInclusive<u32> = 1..=13;
