@@ -7,7 +7,7 @@ use std::fmt;
 /// Names one row of docs/internals/invariants.md.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum InvariantId {
-    /// The high watermark never falls within one leader epoch.
+    /// The high watermark falls only when its log is truncated or replaced.
     Hw1,
     /// `log_start_offset <= high_watermark <= log_end_offset`.
     Log1,
@@ -19,7 +19,7 @@ pub enum InvariantId {
     Log4,
     /// Leader epochs and their start offsets grow together.
     Epoch1,
-    /// A group's generation never falls and is never reused.
+    /// While a group exists, its generation or epoch never falls, and no classic generation is reused.
     Group1,
     /// Commands are applied in index order, each once.
     Raft1,

@@ -5,7 +5,7 @@
 
 /// Whether the rule that guards against `$name` is switched off: the constant `false` outside of the simulator's own build.
 ///
-/// Stands where the rule stands. The names, and what each deletes, are listed in docs/internals/simulation.md.
+/// Stands where the rule stands. The names, and what each deletes, are listed in tests/sim/src/zoo.rs.
 #[macro_export]
 macro_rules! mutant {
     ($name:literal) => {

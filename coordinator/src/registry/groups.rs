@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_model::{ErrorCode, mutant};
+use thalweg_model::invariant::InvariantId;
+use thalweg_model::{ErrorCode, check, mutant};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{
@@ -41,6 +42,8 @@ pub(crate) fn save_group_generation(
         );
         return refused(ErrorCode::IllegalGeneration, message);
     }
+    check!(InvariantId::Group1, stored.is_none_or(|stored| wanted.generation_id > stored.generation_id));
+
     let mut group = wanted.clone();
     group.members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
     group.assigned = group.members.is_empty();

@@ -19,7 +19,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName};
+use thalweg_model::invariant::InvariantId;
+use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName, check};
 use thalweg_wire::Api;
 use thalweg_wire::fetch_response::{
     self, FetchAnswer, FetchAnswerPartition, FetchAnswerTopic, RecordSlice, encode_fetch_response,
@@ -308,6 +309,8 @@ fn answer(
 }
 
 fn partition(leaders: &mut Leaders<'_>, wanted: &Wanted, read: PartitionRead) -> FetchAnswerPartition<FileSlice> {
+    check!(InvariantId::Log4, read.visible.last_stable_offset <= read.visible.high_watermark, "{:?}", read.visible);
+
     let aborted = |aborted: Vec<thalweg_storage::AbortedTxn>| {
         let entries = aborted.into_iter().map(|aborted| AbortedTransaction {
             producer_id: aborted.producer_id.0,

@@ -243,7 +243,7 @@ impl Replica {
     /// Records below `log_start_offset` are gone; the watermark is never left among them.
     pub fn log_started(&mut self, log_start_offset: Offset) {
         check!(InvariantId::Log1, log_start_offset <= self.log_end_offset);
-        self.high_watermark = self.high_watermark.max(log_start_offset);
+        self.raise_high_watermark(self.high_watermark.max(log_start_offset));
     }
 
     /// Moves the high watermark up to the least counted offset of the maximal ISR.
@@ -257,8 +257,7 @@ impl Replica {
             return None;
         }
         check!(InvariantId::Log1, committed <= self.log_end_offset);
-        self.high_watermark = committed;
-        Some(committed)
+        self.raise_high_watermark(committed)
     }
 
     /// Below it, a new leader cannot yet say what is committed (L9): ListOffsets(latest) waits.
@@ -352,10 +351,9 @@ impl Replica {
         self.log_end_offset = log_end_offset;
         // A new leader may know less than we do; what was committed stays so.
         let high_watermark = leader_high_watermark.min(log_end_offset).max(self.high_watermark);
-        let moved = high_watermark > self.high_watermark;
-        self.high_watermark = high_watermark;
+        let moved = self.raise_high_watermark(high_watermark);
         self.report();
-        moved.then_some(high_watermark)
+        moved
     }
 
     /// The log was cut, or emptied and begun elsewhere.
@@ -402,6 +400,14 @@ impl Replica {
         if let Role::Leader(leader) = &mut self.role {
             leader.resumed(now, self.log_end_offset);
         }
+    }
+
+    /// Every change of the high watermark except [`Replica::truncated`]. Returns the new value if it moved.
+    fn raise_high_watermark(&mut self, to: Offset) -> Option<Offset> {
+        let from = self.high_watermark;
+        check!(InvariantId::Hw1, to >= from, "from {from} to {to}");
+        self.high_watermark = to;
+        (to > from).then_some(to)
     }
 
     /// Lets the standing fetch report what we count now.

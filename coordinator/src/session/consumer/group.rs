@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
-use thalweg_model::{ErrorCode, MonoTime, mutant};
+use thalweg_model::invariant::InvariantId;
+use thalweg_model::{ErrorCode, MonoTime, check, mutant};
 use thalweg_proto::v1::{
     ChangeConsumerGroup, ConsumerGroupRecord, ConsumerMemberRecord, ConsumerProfile, ConsumerSettings,
     ConsumerSubscription, DescribedConsumerGroup, GroupCommit, KafkaError,
@@ -363,6 +364,7 @@ impl Group {
 
     /// The command that stores everything changed since the last one.
     pub fn take_change(&mut self) -> ChangeConsumerGroup {
+        check!(InvariantId::Group1, self.epoch >= self.stored_epoch);
         self.is_dirty = false;
         self.header.version += 1;
         let members = std::mem::take(&mut self.changed_members).into_iter().map(|member_id| {

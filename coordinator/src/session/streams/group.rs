@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prost::Message;
-use thalweg_model::{ErrorCode, MonoTime, mutant};
+use thalweg_model::invariant::InvariantId;
+use thalweg_model::{ErrorCode, MonoTime, check, mutant};
 use thalweg_proto::v1::{
     ChangeStreamsGroup, KafkaError, StreamsCreationFailure, StreamsHeader, StreamsMemberChange, StreamsProfile,
     StreamsSettings, StreamsTopology,
@@ -243,6 +244,7 @@ impl Group {
 
     /// The command that stores everything changed since the last one.
     pub fn take_change(&mut self) -> ChangeStreamsGroup {
+        check!(InvariantId::Group1, self.epoch >= self.stored_epoch);
         self.is_dirty = false;
         self.header.version += 1;
         let members = std::mem::take(&mut self.changed_members).into_iter().map(|member_id| {

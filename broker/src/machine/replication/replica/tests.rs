@@ -299,6 +299,14 @@ fn a_checkpointed_watermark_is_put_within_the_log() {
 }
 
 #[test]
+#[should_panic(expected = "invariant Hw1 is broken")]
+fn a_watermark_that_falls_without_a_truncation_stops_the_replica() {
+    let mut node = leading(&[1, 2], 1, 5);
+    node.replica.log_started(Offset(4));
+    node.replica.raise_high_watermark(Offset(3));
+}
+
+#[test]
 fn a_log_start_above_the_watermark_takes_it_along() {
     let mut node = leading(&[1, 2], 1, 5);
     node.replica.log_started(Offset(4));
