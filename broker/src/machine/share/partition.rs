@@ -226,7 +226,8 @@ impl SharePartition {
 
     /// Locks available records of `scan` for `member`, and lowers `demand`. See [`SharePartition::delivery_barrier`].
     ///
-    /// A record's last attempt gets a response of its own, so that a record that crashes its consumer exhausts no other.
+    /// A record's last attempt gets a response of its own, so that a record that crashes its consumer does not exhaust the rest
+    /// of its batch. The consumer may still hold records from other responses.
     pub fn acquire(&mut self, now: MonoTime, member: &Arc<str>, scan: &Scan, demand: &mut Demand) -> Vec<Acquired> {
         let excess = if demand.is_strict { 0 } else { BATCH_EXCESS_MAX };
         let (known_end, room) = (self.end_offset, self.room());
