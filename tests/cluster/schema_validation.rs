@@ -49,6 +49,7 @@ fn a_batch_is_refused_with_its_first_bad_record_and_the_cause() {
         (Record::of("{}"), "the value has no schema id"),
         (Record::of(""), "the value has no schema id"),
         (Record::of("\0\0\0\0"), "the value has no schema id"),
+        (Record { value: Some(guid("t-value").into()), ..Record::of("") }, "the value has no schema id"),
         (framed(key_id), "not under the subject 't-value'"),
         (framed(999), "schema id 999,"),
         (Record { key: Some(prefix(id).into()), ..framed(id) }, "not under the subject 't-key'"),
@@ -63,7 +64,7 @@ fn a_batch_is_refused_with_its_first_bad_record_and_the_cause() {
             assert!(message.starts_with("record 5 ") && message.contains(cause), "{message:?}");
         }
     }
-    assert!(node.http_get("/metrics").contains("thalweg_schema_refused_batches_total 16"));
+    assert!(node.http_get("/metrics").contains("thalweg_schema_refused_batches_total 18"));
     until_served(&url, "DELETE /subjects/t-value", "");
     assert_eq!(produce(conn, "t", Batch::of(good).codec(Codec::Zstd).encode()).base_offset, 5);
     until_served(&url, "DELETE /subjects/t-value?permanent=true", "");

@@ -134,6 +134,8 @@ struct Side {
 
 impl Side {
     /// As in deserializers, the header takes precedence over the prefix.
+    ///
+    /// A GUID counts only in the header. Confluent's serializers write it nowhere else, and our decoders read it nowhere else.
     #[inline(always)]
     fn check(&mut self, record: &RecordFields<'_>, bytes: &[u8], lookup: Lookup<'_>) -> Result<(), Fault> {
         let id = match record.last_header(self.header) {
