@@ -1,25 +1,26 @@
 //! Runs seeds; tells the story of one.
 
-use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
 use clap::Parser;
+use thalweg_sim::mutation::{self, Finding};
 use thalweg_sim::run::{self, Report, Scenario};
 use thalweg_sim::zoo::{self, Mutant, ZOO};
 
 /// Simulates whole clusters, one a seed, and checks every invariant of replication at every step.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// How many seeds to run.
-    #[arg(long, default_value_t = 1_000)]
+    /// How many seeds to run. With --mutants: how many to search for each mutant, by default 20000.
+    #[arg(long, default_value_t = 1_000, default_value_if("mutants", "true", "20000"))]
     seeds: u64,
     /// The first seed; without it the kept seeds run first, then those from 1 on.
     #[arg(long)]
     from: Option<u64>,
-    /// Runs only this scenario of each seed.
-    #[arg(long, conflicts_with = "mutants")]
+    /// Runs only this scenario of each seed, or only its mutants.
+    #[arg(long)]
     only: Option<Scenario>,
     /// Threads.
     #[arg(long, default_value_t = 2)]
@@ -30,10 +31,16 @@ struct Arguments {
     /// Of the story, only the last so many lines.
     #[arg(long)]
     tail: Option<usize>,
-    /// Runs every mutant of the bug zoo over the seeds, and says how many of them notice.
-    #[arg(long)]
+    /// Checks that every mutant is detected by a seed or a script, or covered by a second rule.
+    #[arg(long, conflicts_with = "replay")]
     mutants: bool,
-    /// Runs with this mutant.
+    /// The file with the seed to try first for each mutant.
+    #[arg(long, value_name = "FILE", default_value = "tests/sim/seeds/mutants.txt")]
+    mutant_seeds: PathBuf,
+    /// Saves the detecting seeds in that file.
+    #[arg(long, requires = "mutants")]
+    record: bool,
+    /// Runs with this mutant. With --mutants: checks only this one.
     #[arg(long)]
     mutant: Option<String>,
     /// Stops after so many failures.
@@ -47,7 +54,7 @@ fn main() -> Result<ExitCode> {
     // A panic in a machine is reported with its seed, below.
     std::panic::set_hook(Box::new(|_| {}));
     let chosen = arguments.mutant.as_deref().map(chosen).transpose()?;
-    let begin = || choose(chosen);
+    let begin = || mutation::choose(chosen);
     begin();
     if let Some(seed) = arguments.replay {
         let (story, result) = run::tell_selected(seed, arguments.only);
@@ -62,7 +69,7 @@ fn main() -> Result<ExitCode> {
     let end = first.checked_add(arguments.seeds).context("there are not so many seeds")?;
     seeds.extend(first..end);
     if arguments.mutants {
-        return Ok(verdict(visit_zoo(&seeds, arguments.jobs)?));
+        return Ok(verdict(run_mutants(&arguments, chosen, &seeds)?));
     }
     let started = Instant::now();
     let report = run::run_selected(&seeds, arguments.only, arguments.jobs, arguments.failures, begin);
@@ -70,42 +77,51 @@ fn main() -> Result<ExitCode> {
     Ok(verdict(report.failures.is_empty()))
 }
 
-/// Prints a row for each mutant; returns whether every one was noticed.
+/// Prints a line for each selected mutant; returns whether all are detected or covered.
 #[expect(clippy::print_stdout, reason = "a command's output")]
-fn visit_zoo(seeds: &[u64], jobs: usize) -> Result<bool> {
+fn run_mutants(arguments: &Arguments, chosen: Option<&Mutant>, seeds: &[u64]) -> Result<bool> {
     anyhow::ensure!(cfg!(feature = "mutants"), "{NO_MUTANTS}");
-    println!("| mutant | deleted rule | hits | of seeds | rate | found by invariant |");
-    println!("|---|---|---|---|---|---|");
-    let mut survivors = 0;
-    for mutant in ZOO {
-        let report = run::run_seeds(seeds, jobs, usize::MAX, || choose(Some(mutant)));
-        let mut by: BTreeMap<u8, usize> = BTreeMap::new();
-        for failure in &report.failures {
-            *by.entry(failure.violation.invariant).or_default() += 1;
+    let mut recorded = mutation::read_seeds(&arguments.mutant_seeds)?;
+    let mut mutants = chosen.map_or(ZOO, std::slice::from_ref).to_vec();
+    mutants.retain(|mutant| arguments.only.is_none() || mutant.scenario() == arguments.only);
+    anyhow::ensure!(!mutants.is_empty(), "no selected mutant runs in this scenario");
+
+    let (mut failed, mut covered_count, mut searched_count) = (Vec::new(), 0, 0);
+    for mutant in &mutants {
+        let name = mutant.name();
+        let seeds: Vec<u64> = recorded.get(&name).into_iter().chain(seeds).copied().collect();
+        let finding = mutation::judge(mutant, &seeds, arguments.jobs);
+        println!("{name:<48} {finding}");
+
+        covered_count += usize::from(matches!(finding, Finding::Covered(_)));
+        if finding.is_failure() {
+            failed.push(mutant);
+        } else if let Finding::BySeed(found) = finding
+            && recorded.insert(name, found.seed) != Some(found.seed)
+        {
+            searched_count += 1;
+            // An interrupted search keeps what it has found.
+            if arguments.record {
+                mutation::write_seeds(&arguments.mutant_seeds, &recorded)?;
+            }
         }
-        let hits = report.failures.len();
-        survivors += usize::from(hits == 0);
-        let rate = hits as f64 * 100.0 / report.seeds as f64;
-        let by: Vec<String> = by.iter().map(|(invariant, count)| format!("{invariant}: {count}")).collect();
-        let by = if by.is_empty() { "**survives**".to_owned() } else { by.join(", ") };
-        println!("| `{}` | {} | {hits} | {} | {rate:.2} % | {by} |", mutant.name(), mutant.deletes, report.seeds);
     }
-    println!("{} mutants, {survivors} not noticed", ZOO.len());
-    Ok(survivors == 0)
+
+    let detected_count = mutants.len() - covered_count - failed.len();
+    println!("{} mutants: {detected_count} detected, {covered_count} covered, {} failed", mutants.len(), failed.len());
+    for mutant in &failed {
+        println!("    {}: {}", mutant.name(), mutant.deletes);
+    }
+    if searched_count > 0 && !arguments.record {
+        println!("{searched_count} needed a search; --record saves their seeds");
+    }
+    Ok(failed.is_empty())
 }
 
 fn chosen(name: &str) -> Result<&'static Mutant> {
     anyhow::ensure!(cfg!(feature = "mutants"), "{NO_MUTANTS}");
     zoo::find(name).with_context(|| format!("there is no mutant '{name}'"))
 }
-
-#[cfg(feature = "mutants")]
-fn choose(mutant: Option<&'static Mutant>) {
-    thalweg_model::mutant::choose(mutant.map_or(&[], |mutant| mutant.switches));
-}
-
-#[cfg(not(feature = "mutants"))]
-fn choose(_: Option<&'static Mutant>) {}
 
 #[expect(clippy::print_stdout, reason = "a command's output")]
 fn print_report(report: &Report, seconds: f64) {
@@ -142,4 +158,4 @@ fn verdict(is_good: bool) -> ExitCode {
     if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-const NO_MUTANTS: &str = "this build has no mutants; build it with --features mutants";
+const NO_MUTANTS: &str = "this build has no mutants; build it with `make sim-build` or --features mutants";

@@ -133,7 +133,7 @@ fn run_scenarios(seed: u64, only: Option<Scenario>, world: &mut World) -> Result
     })
 }
 
-fn panicked(panic: &(dyn std::any::Any + Send)) -> Violation {
+pub(crate) fn panicked(panic: &(dyn std::any::Any + Send)) -> Violation {
     let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
     Violation { invariant: 0, message: format!("panic: {}", text.unwrap_or("without words")) }
 }

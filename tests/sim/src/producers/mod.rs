@@ -4,7 +4,7 @@
 //! The logs are the production ones, with their producer state, snapshots and cleaner. Every batch reaches all replicas at once,
 //! because [`crate::world`] covers replication. After each step every replica is asked what it would answer as the leader.
 
-mod replica;
+pub(crate) mod replica;
 
 use anyhow::Result;
 use thalweg_model::{LeaderEpoch, MonoTime, Offset, ProducerEpoch, ProducerId, Timestamp};

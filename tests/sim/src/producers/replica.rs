@@ -14,7 +14,7 @@ use thalweg_world::disk::SimDisk;
 
 use super::EXPIRATION_MS;
 
-pub(super) struct Replica {
+pub(crate) struct Replica {
     pub log: PartitionLog,
     dir: LogDir,
     disk: SimDisk,

@@ -15,16 +15,3 @@ fn no_wrong_clock_expires_anything_early() {
     };
     assert!((0..seed_count).map(checked).sum::<usize>() as u64 > 50 * seed_count);
 }
-
-#[cfg(feature = "mutants")]
-#[test]
-fn each_deleted_rule_of_clocks_is_detected() {
-    for mutant in thalweg_sim::zoo::ZOO.iter().filter(|mutant| mutant.name().starts_with("clock")) {
-        thalweg_model::mutant::choose(mutant.switches);
-        let found = (0..1_000).find_map(|seed| Some((seed, run(seed, None).err()?)));
-        let (seed, violation) = found.unwrap_or_else(|| panic!("{} survives", mutant.name()));
-        println!("{}, seed {seed}: {violation}", mutant.name());
-        thalweg_model::mutant::choose(&[]);
-        assert!(run(seed, None).is_ok(), "seed {seed} also fails without the mutant");
-    }
-}

@@ -39,12 +39,6 @@ fn a_copy_is_exact_or_fails_because_its_source_lost_records() {
     assert!(failed_counts[2..].iter().all(|count| expected.contains(count)), "{failed_counts:?}");
 }
 
-#[cfg(feature = "mutants")]
-#[test]
-fn each_deleted_rule_of_links_is_detected() {
-    crate::mutants::assert_detected(thalweg_sim::run::Scenario::Links, |name| name.starts_with("link-"));
-}
-
 #[test]
 fn a_source_that_ends_one_record_earlier_fails_and_one_that_has_not_committed_it_does_not() {
     let mut world = copied(None);

@@ -11,11 +11,3 @@ fn a_healthy_core_takes_writes_while_faults_last() {
     }
     assert!(counts.elections > seed_count && counts.acked > 50 * seed_count, "{counts:?}");
 }
-
-#[cfg(feature = "mutants")]
-#[test]
-fn each_deleted_rule_of_liveness_is_detected() {
-    for wanted in ["fresh-evidence", "cut-off-leader", "stuck-disk", "voters-by-rack", "replicas-by-rack"] {
-        crate::mutants::assert_detected(thalweg_sim::run::Scenario::Liveness, |name| name == wanted);
-    }
-}

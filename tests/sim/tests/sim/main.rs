@@ -5,7 +5,6 @@ mod clocks;
 mod compacted;
 mod links;
 mod liveness;
-#[cfg(feature = "mutants")]
 mod mutants;
 mod producers;
 mod retention;

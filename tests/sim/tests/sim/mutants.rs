@@ -1,61 +1,42 @@
-//! The simulator detects each of these mutants. docs/internals/simulation.md names those that it does not detect.
+//! The parts of the mutation tests that need no switches. `thalweg-sim --mutants` runs the mutants themselves.
 
-use thalweg_sim::run::{Scenario, run_selected};
-use thalweg_sim::zoo;
+use std::path::Path;
 
-/// Goal: a checker that cannot fail proves nothing. Method: mutants that a few hundred seeds are known to find, each by an
-/// invariant that is about the rule.
+use thalweg_sim::mutation::{self, Finding};
+use thalweg_sim::run::Scenario;
+use thalweg_sim::zoo::{Detector, Mutant, ZOO};
+
 #[test]
-fn deleted_rules_are_noticed() {
-    let seeds: Vec<u64> = (2_100_000..2_100_300).collect();
-    for (name, invariants) in NOTICED {
-        let mutant = zoo::find(name).unwrap_or_else(|| panic!("{name} is not in the zoo"));
-        let report =
-            run_selected(&seeds, Some(Scenario::Replication), 2, 1, || thalweg_model::mutant::choose(mutant.switches));
-        let found = report.failures.first().unwrap_or_else(|| panic!("{name} survives {} seeds", report.seeds));
-        assert!(invariants.contains(&found.violation.invariant), "{name}: {}", found.violation);
+fn every_script_passes_without_its_mutant() {
+    for mutant in ZOO {
+        if let Detector::Script(script) = mutant.detector {
+            script();
+        }
     }
 }
 
-/// Each mutant with a selected name fails a seed of the scenario that passes without it.
-pub fn assert_detected(scenario: Scenario, is_selected: impl Fn(&str) -> bool) {
-    let seeds = Vec::from_iter(0..crate::seed_count(3_000));
-    let mutants = Vec::from_iter(zoo::ZOO.iter().filter(|mutant| is_selected(&mutant.name())));
-    assert!(!mutants.is_empty());
-    for mutant in mutants {
-        let report = run_selected(&seeds, Some(scenario), 1, 1, || thalweg_model::mutant::choose(mutant.switches));
-        let found = report.failures.first().unwrap_or_else(|| panic!("{} survives", mutant.name()));
-        println!("{}, seed {}: {}", mutant.name(), found.seed, found.violation);
-        assert_eq!(run_selected(&[found.seed], Some(scenario), 1, 1, || {}).failures, []);
-    }
+#[test]
+fn each_mutant_has_a_recorded_seed_a_script_or_a_pair_with_its_second_rule() {
+    let recorded = mutation::read_seeds(&Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds/mutants.txt")).unwrap();
+    let is_settled = |mutant: &&Mutant| match mutant.detector {
+        Detector::Seed(_) => recorded.contains_key(&mutant.name()),
+        Detector::Script(_) => true,
+        Detector::SecondRule(_, rule) => {
+            let name = mutant.name();
+            recorded.contains_key(&format!("{name}+{rule}")) || recorded.contains_key(&format!("{rule}+{name}"))
+        }
+    };
+    let unsettled: Vec<String> = ZOO.iter().filter(|mutant| !is_settled(mutant)).map(Mutant::name).collect();
+    assert!(unsettled.is_empty(), "run `thalweg-sim --mutants --record` for {unsettled:?}");
 }
 
-const NOTICED: &[(&str, &[u8])] = &[
-    ("maximal-isr", &[2, 3]),
-    ("epoch-start-at-join+fresh-evidence", &[2]),
-    ("watermark-at-join", &[2]),
-    ("strict-min-isr", &[2, 9]),
-    ("truncation-by-epoch", &[1, 2]),
-    ("partition-epoch-cas", &[2, 3]),
-    ("partition-epoch-on-refusal", &[2, 3]),
-    ("wiped-check", &[11]),
-    ("lives-per-storage", &[21]),
-    ("lossy-check", &[11]),
-    ("doubtful-excluded", &[11]),
-    ("synced-since-change", &[2]),
-    ("synced-before-said", &[2]),
-    ("incarnation-order", &[6]),
-    ("elect-the-unfenced", &[7, 10]),
-    ("elect-the-eligible", &[2, 4]),
-    ("elr-kept", &[21]),
-    ("flush-gate", &[2, 12]),
-    ("recovery-sync", &[2]),
-    ("write-anew", &[2]),
-    ("fetch-matches", &[2, 7, 15]),
-    ("own-registration-first", &[2, 4]),
-    ("move-awaits-all", &[10]),
-    ("move-keeps-min-isr", &[10]),
-    ("topic-id-on-disk", &[1, 2]),
-    ("commit-generation+session-generation", &[18]),
-    ("acks-all-waits", &[12]),
-];
+/// Goal: only a difference counts as a detection. Method: a mutant that switches nothing off.
+#[test]
+fn a_test_that_never_or_always_fails_detects_nothing() {
+    let judge =
+        |detector| mutation::judge(&Mutant { switches: &[], deletes: "", detector, invariants: &[] }, &[1, 2], 1);
+
+    assert_eq!(judge(Detector::Seed(Scenario::Clocks)), Finding::Survived);
+    assert_eq!(judge(Detector::Script(|| {})), Finding::Survived);
+    assert_eq!(judge(Detector::Script(|| panic!("always"))), Finding::Broken("panic: always".to_owned()));
+}

@@ -9,9 +9,3 @@ fn only_records_without_their_schema_are_refused_and_the_others_keep_their_order
         (0..seed_count).map(|seed| run(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")));
     assert!(counts.sum::<usize>() as u64 > 20 * seed_count);
 }
-
-#[cfg(feature = "mutants")]
-#[test]
-fn each_deleted_rule_of_schema_validation_is_detected() {
-    crate::mutants::assert_detected(thalweg_sim::run::Scenario::Schemas, |name| name.starts_with("schema-"));
-}

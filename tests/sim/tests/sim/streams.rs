@@ -10,9 +10,3 @@ fn no_task_is_ever_active_twice_and_the_group_settles() {
     let move_count: i64 = moves.sum();
     assert!(move_count.unsigned_abs() > 15 * seed_count, "{move_count}");
 }
-
-#[cfg(feature = "mutants")]
-#[test]
-fn each_deleted_rule_of_streams_groups_is_detected() {
-    crate::mutants::assert_detected(thalweg_sim::run::Scenario::Streams, |name| name.starts_with("streams-"));
-}

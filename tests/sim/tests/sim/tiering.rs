@@ -41,23 +41,3 @@ fn regression_seeds_pass() {
         assert_eq!(run(seed, None).map(drop).map_err(|violation| violation.to_string()), Ok(()), "seed {seed}");
     }
 }
-
-#[cfg(feature = "mutants")]
-#[test]
-fn each_deleted_rule_of_tiered_storage_is_detected() {
-    let mut survivors = Vec::new();
-    for mutant in thalweg_sim::zoo::ZOO.iter().filter(|mutant| mutant.deletes.contains("(S")) {
-        let is_detected = |seed: &u64| {
-            thalweg_model::mutant::choose(mutant.switches);
-            let has_failed = run(*seed, None).is_err();
-            thalweg_model::mutant::choose(&[]);
-            has_failed && run(*seed, None).is_ok()
-        };
-        let first = number("THALWEG_SIM_FROM", 0);
-        match (first..first + number("THALWEG_SIM_SEEDS", 3_000)).find(is_detected) {
-            Some(seed) => println!("{}: seed {seed}", mutant.name()),
-            None => survivors.push(mutant.name()),
-        }
-    }
-    assert!(survivors.is_empty(), "{survivors:?} survive");
-}

@@ -15,21 +15,3 @@ fn transactions_are_atomic_and_none_stays_open() {
     println!("{seed_count} seeds, {commit_count} commits");
     assert!(commit_count > 10 * seed_count);
 }
-
-#[cfg(feature = "mutants")]
-#[test]
-fn each_deleted_rule_of_transactions_is_detected() {
-    let mut survivors = Vec::new();
-    for mutant in thalweg_sim::zoo::ZOO.iter().filter(|mutant| mutant.name().starts_with("txn")) {
-        thalweg_model::mutant::choose(mutant.switches);
-        match (0..seed_count(2_000)).find_map(|seed| Some((seed, run(seed, None).err()?))) {
-            Some((seed, violation)) => {
-                println!("{}, seed {seed}: {violation}", mutant.name());
-                thalweg_model::mutant::choose(&[]);
-                assert!(run(seed, None).is_ok(), "seed {seed} also fails without the mutant");
-            }
-            None => survivors.push(mutant.name()),
-        }
-    }
-    assert!(survivors.is_empty(), "{survivors:?}");
-}
