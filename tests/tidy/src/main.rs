@@ -6,6 +6,7 @@ mod compat;
 mod debug_output;
 mod layers;
 mod names;
+mod rules;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,20 +21,19 @@ fn main() -> Result<ExitCode> {
     check_arrows(&root, &mut breaches)?;
     let mut sources = Vec::new();
     for (krate, _) in ARROWS {
-        let crate_name = crate_name(&root.join(krate))?;
-        let mut files = Vec::new();
-        rust_files(&root.join(krate).join("src"), &mut files)?;
-        files.sort();
-        for path in &files {
-            let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
-            let name = path.strip_prefix(&root).unwrap_or(path).display().to_string();
-            check_file(&name, &text, &mut breaches);
-            layers::check(&name, &text, &mut breaches);
-            debug_output::check(&name, &text, &mut breaches);
-            sources.push(compat::Source { crate_name: crate_name.clone(), name, text });
-        }
+        sources.extend(read_crate(&root, krate)?);
+    }
+    for compat::Source { name, text, .. } in &sources {
+        check_file(name, text, &mut breaches);
+        layers::check(name, text, &mut breaches);
+        debug_output::check(name, text, &mut breaches);
     }
     compat::check(&sources, &mut breaches);
+    rules::check_invariants(&sources, &mut breaches);
+
+    sources.extend(read_crate(&root, "tests/sim")?);
+    rules::check_mutants(&sources, &mut breaches);
+
     for breach in &breaches {
         #[expect(clippy::print_stdout, reason = "a command's output")]
         {
@@ -177,6 +177,20 @@ fn check_file(name: &str, text: &str, breaches: &mut Vec<String>) {
 
 fn is_test(name: &str) -> bool {
     name.ends_with("tests.rs") || name.ends_with("_test.rs") || name.contains("/tests/")
+}
+
+fn read_crate(root: &Path, krate: &str) -> Result<Vec<compat::Source>> {
+    let crate_name = crate_name(&root.join(krate))?;
+    let mut files = Vec::new();
+    rust_files(&root.join(krate).join("src"), &mut files)?;
+    files.sort();
+
+    let read = |path: &PathBuf| {
+        let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
+        let name = path.strip_prefix(root).unwrap_or(path).display().to_string();
+        Ok(compat::Source { crate_name: crate_name.clone(), name, text })
+    };
+    files.iter().map(read).collect()
 }
 
 fn crate_name(folder: &Path) -> Result<String> {
