@@ -3,7 +3,7 @@
 //! - Who says that it is a broker is one only if the cluster's image has it in the life that it names (KIP-903); there is no
 //!   other proof of identity yet, so the listener must not be open to strangers.
 //! - What a request names goes to the owner of the log, which checks and notes it (REPLICATION L3); the rest of the session is
-//!   looked at only when something happened to it.
+//!   looked at only when something happened to it. Every response considers all of those, and its byte limit holds back only records.
 //! - The answer names a partition only if there is something to say: records, an error, where the logs diverge, or a higher
 //!   watermark or log start. Those marks alone wait a moment for records to go with.
 //! - For a compacted log, `snapshot_id` carries the removal mark (REPLICATION C3). Kafka uses that field only for its metadata log.
@@ -127,6 +127,8 @@ pub async fn handle(
     let verdicts = connection.note(services, follower, &begun.named).await;
     let mut until = deadline;
     let found = loop {
+        // Behind a backlog the fetch never waits, so the wait below cannot be the only place that learns of changes.
+        connection.parked.take_told().into_iter().for_each(|slot| connection.session.told(Slot(slot)));
         let mut found = disk::without_waiting(|| connection.look(&verdicts, bytes_max));
         if !found.cold.is_empty() {
             let cold = found.cold;
@@ -229,12 +231,11 @@ impl FollowerConnection {
         for slot in self.session.to_look_at() {
             let (Some(asked), Some(place)) = (self.session.asked(slot), self.places.get(&slot)) else { continue };
             let look = match verdicts.get(&slot) {
-                Some(Err(error)) => Look::News(Share::Error(*error)),
-                Some(Ok(FetchVerdict::Diverging(end))) => Look::News(Share::Diverging(*end)),
                 // What the owners say stands for this request alone: it is answered however full the answer is. Else: 1. records of
                 // others fill it; 2. the next request does not name this partition, whose log has parted from ours; 3. it is sent
                 // records, and appends them behind what only it has.
-                Some(Ok(FetchVerdict::Accepted)) | None if any && left == 0 => Look::NoRoom,
+                Some(Err(error)) => Look::News(Share::Error(*error)),
+                Some(Ok(FetchVerdict::Diverging(end))) => Look::News(Share::Diverging(*end)),
                 Some(Ok(FetchVerdict::Accepted)) | None => place.look(asked, left, !any),
             };
             let share = match look {
@@ -308,6 +309,9 @@ impl Place {
             return error(code);
         }
         if position.fetch_offset < partition.view().log_end_offset() {
+            if bytes_left == 0 && !at_least_one {
+                return Look::NoRoom;
+            }
             let bytes_max = usize::try_from(asked.bytes_max).unwrap_or(0).min(bytes_left);
             return match reader::slices(partition, position.fetch_offset, Offset::MAX, bytes_max, at_least_one) {
                 Ok(slices) if slices.is_empty() => Look::NoRoom,

@@ -10,6 +10,9 @@
 //!                              +--records, an error, an end of an epoch--> answered --named again--> to be looked at
 //! ```
 //! An answered partition is not looked at before it is named again: its position is an old one.
+//!
+//! The partition that was answered longest ago comes first. One that finds no room in a response keeps its turn, so no other
+//! partition takes that room twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,8 +32,8 @@ pub struct FollowerSession {
     slot_of: BTreeMap<(TopicId, PartitionIndex), Slot>,
     look: BTreeSet<Slot>,
     next_slot: usize,
-    /// The slot that comes first in the next answer, so that a hot partition cannot starve the others.
-    first: Slot,
+    /// The highest turn that a partition has got.
+    last_turn: u64,
 }
 
 /// Names a partition within a session; never used again in it.
@@ -45,6 +48,8 @@ pub struct Asked {
     pub position: FetchPosition,
     pub bytes_max: i32,
     is_answered: bool,
+    /// The lowest comes first in a response.
+    turn: u64,
 }
 
 /// One request.
@@ -108,7 +113,9 @@ impl FollowerSession {
                 self.next_slot += 1;
                 Slot(self.next_slot)
             });
-            self.slots.insert(slot, Asked { topic_id, partition, position, bytes_max, is_answered: false });
+            // A new partition goes last, because a paced move leaves the session and returns all the time.
+            let turn = self.slots.get(&slot).map_or(self.last_turn, |asked| asked.turn);
+            self.slots.insert(slot, Asked { topic_id, partition, position, bytes_max, is_answered: false, turn });
             self.look.insert(slot);
             begun.named.push(slot);
         }
@@ -142,7 +149,9 @@ impl FollowerSession {
 
     /// What there is to look at, in the order in which it is answered.
     pub fn to_look_at(&self) -> Vec<Slot> {
-        self.look.range(self.first..).chain(self.look.range(..self.first)).copied().collect()
+        let mut slots = Vec::from_iter(self.look.iter().copied());
+        slots.sort_by_cached_key(|slot| self.slots.get(slot).map(|asked| asked.turn));
+        slots
     }
 
     /// Takes note of a look; whoever is not looked at stays on the list.
@@ -157,7 +166,8 @@ impl FollowerSession {
             }
             Looked::Answered => {
                 asked.is_answered = true;
-                self.first = Slot(slot.0 + 1);
+                self.last_turn += 1;
+                asked.turn = self.last_turn;
             }
         }
     }
@@ -240,6 +250,16 @@ mod tests {
         session.looked(named[0], Looked::Answered);
         session.begin(request(1, &[(0, 6)], &[])).unwrap();
         assert_eq!(partitions(&session), [1, 2, 0]);
+    }
+
+    #[test]
+    fn a_partition_that_found_no_room_comes_before_answered_and_new_ones() {
+        let mut session = FollowerSession::default();
+        let named = session.begin(request(0, &[(0, 5), (1, 5), (2, 5)], &[])).unwrap().named;
+        session.looked(named[0], Looked::Answered);
+        session.looked(named[2], Looked::Answered);
+        session.begin(request(1, &[(3, 5), (0, 6), (1, 5), (2, 6)], &[])).unwrap();
+        assert_eq!(partitions(&session), [1, 0, 2, 3]);
     }
 
     #[test]
