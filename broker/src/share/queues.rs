@@ -73,6 +73,10 @@ impl Queues {
         sessions.advance(member, epoch, connection).map(update)
     }
 
+    pub fn served(&self, member: &Member, id: PartitionId) {
+        lock(&self.sessions).served(member, id);
+    }
+
     /// Also releases the member's records.
     pub fn end_session(&self, member: &Member) {
         self.remove_session(&mut lock(&self.sessions), member);

@@ -59,6 +59,32 @@ fn acknowledgements_and_delivery_counts_survive_a_crash() {
     assert_eq!(Member::join(node.conn()).fetch(), [(0, 1), (2, 2)]);
 }
 
+/// Goal: a backlog gets no extra turns from idle partitions. Method: two of eight partitions have records, and a response
+/// has room for one batch.
+#[test]
+fn partitions_with_records_take_turns() {
+    let node = Node::start(&[]);
+    create_topic(&mut node.conn(), "t", 8, &[]);
+    configure(node.addr(), &["share.auto.offset.reset=earliest"]);
+    let write = |partition| {
+        let request = calls::produce_request(-1, "t", &[(partition, Some(Batch::values(&["v"; 100]).encode()))]);
+        assert_eq!(node.conn().call(9, &request).responses[0].partition_responses[0].error_code, 0);
+    };
+    let mut member = Member::join(node.conn());
+    for partition in 0..8 {
+        write(partition);
+        member.partition = partition;
+        member.fetch();
+    }
+
+    [0, 1].repeat(4).into_iter().for_each(write);
+    let mut next_served = || {
+        let partitions = member.fetch_once(1).responses.remove(0).partitions;
+        partitions.iter().find(|data| !data.acquired_records.is_empty()).map(|data| data.partition_index)
+    };
+    assert_eq!([(); 6].map(|()| until_some("records", &mut next_served)), [0, 1, 0, 1, 0, 1]);
+}
+
 #[test]
 fn a_disconnect_and_a_lock_timeout_release_records() {
     let limits = ["group.share.min.record.lock.duration.ms=1000", "group.share.max.record.lock.duration.ms=600000"];

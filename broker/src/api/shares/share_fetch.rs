@@ -168,6 +168,9 @@ async fn poll(
 /// Adds the records of the queues that this broker still owns to the response. Returns whether there are any.
 async fn deliver(exchange: &mut Exchange<'_>, deliveries: Vec<(PartitionId, Arc<Queue>, Delivery)>) -> bool {
     let (metrics, deadline) = (&exchange.services.metrics, Instant::now() + WRITE_TIMEOUT);
+    if let Some((id, ..)) = deliveries.first() {
+        exchange.services.queues.served(&exchange.member, *id);
+    }
     let mut has_records = false;
     for (id, queue, delivery) in deliveries {
         if queue.wait_durable(delivery.barrier, deadline).await {

@@ -22,7 +22,8 @@ pub type PartitionId = (TopicId, PartitionIndex);
 pub struct Session<C> {
     pub partitions: BTreeSet<PartitionId>,
     next_epoch: i32,
-    fetch_count: usize,
+    /// The first partition that gave records to the last response with any.
+    served: Option<PartitionId>,
     /// The one that opened the session. Others may use the session, but it ends with this one, as in Kafka.
     connection: C,
 }
@@ -46,7 +47,7 @@ impl<C> ShareSessions<C> {
             if self.sessions.remove(member).is_none() && self.sessions.len() >= self.count_max {
                 return Err(ErrorCode::ShareSessionLimitReached);
             }
-            let session = Session { partitions: BTreeSet::new(), next_epoch: 1, fetch_count: 0, connection };
+            let session = Session { partitions: BTreeSet::new(), next_epoch: 1, served: None, connection };
             return Ok(self.sessions.entry(member.clone()).or_insert(session));
         }
         let session = self.sessions.get_mut(member).ok_or(ErrorCode::ShareSessionNotFound)?;
@@ -55,6 +56,13 @@ impl<C> ShareSessions<C> {
         }
         session.next_epoch = session.next_epoch.checked_add(1).unwrap_or(1);
         Ok(session)
+    }
+
+    /// Notes the first partition that gave records to a response.
+    pub(crate) fn served(&mut self, member: &Member, id: PartitionId) {
+        if let Some(session) = self.sessions.get_mut(member) {
+            session.served = Some(id);
+        }
     }
 
     pub fn remove(&mut self, member: &Member) {
@@ -68,11 +76,11 @@ impl<C> ShareSessions<C> {
 }
 
 impl<C> Session<C> {
-    /// Each call starts with the next partition, so that a long backlog starves no other partition.
-    pub fn fetch_order(&mut self) -> Vec<PartitionId> {
+    /// The partitions with records take turns at the front, so a backlog gets no extra turns from idle partitions.
+    pub fn fetch_order(&self) -> Vec<PartitionId> {
         let mut order = Vec::from_iter(self.partitions.iter().copied());
-        order.rotate_left(self.fetch_count % self.partitions.len().max(1));
-        self.fetch_count = self.fetch_count.wrapping_add(1);
+        let first = order.partition_point(|id| Some(*id) <= self.served);
+        order.rotate_left(first);
         order
     }
 }
