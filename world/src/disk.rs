@@ -77,6 +77,18 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     /// `WouldBlock` within [`without_waiting`] only.
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
 
+    /// Fills all of `buffer`, for bytes that are known to be there.
+    ///
+    /// # Errors
+    /// `UnexpectedEof` if the file was shortened, and those of [`DiskFile::read_at`].
+    #[doc(hidden)]
+    fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
+        if self.read_at(buffer, position)? < buffer.len() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        Ok(())
+    }
+
     /// Makes the file's bytes and length durable.
     fn sync_data(&self) -> io::Result<()>;
 

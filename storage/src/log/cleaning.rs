@@ -16,6 +16,7 @@ use crate::cleaner::status::Horizons;
 use crate::cleaner::{CleanError, CleanerInput, Progress};
 use crate::error::LogError;
 use crate::partition_dir::{CLEAN_MARKER, GAPS};
+use crate::segment::batch_walk::Step;
 use crate::segment::gaps::Gaps;
 use crate::segment::swap::Swap;
 use crate::segment::{Segment, SegmentEnd};
@@ -206,7 +207,7 @@ impl PartitionLog {
         for pair in self.segments.windows(2).rev().filter(|pair| gaps.may_end_before(pair[1].base_offset)) {
             // A temporary handle, so that the files are closed afterwards.
             let segment = Segment::new(&self.partition_dir, pair[0].base_offset, pair[0].end());
-            if segment.find(pair[1].base_offset.plus(-1), segment.end())?.is_none() {
+            if matches!(segment.search(pair[1].base_offset.plus(-1), segment.end())?, Step::End) {
                 return Ok(pair[1].base_offset);
             }
         }

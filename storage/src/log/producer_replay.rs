@@ -84,7 +84,10 @@ impl ProducerSource {
         if segment.base_offset < self.offset {
             let file = &**segment.log()?;
             let mut walk = BatchWalk::new(file, 0, u64::from(segment.end().size));
-            while let Some(found) = walk.next_batch()?.filter(|found| found.header.last_offset() < self.offset) {
+            let damaged = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+            while let Some(found) = walk.next()?.intact(segment.base_offset).map_err(damaged)?
+                && found.header.last_offset() < self.offset
+            {
                 state.note_placeholder(&found.header);
                 state.apply(&produced(&found.header, marker_of(file, &found)?), &self.config);
                 state.completed.clear();

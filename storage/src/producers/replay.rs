@@ -80,7 +80,10 @@ pub(crate) fn replay(segments: &[Arc<Segment>], config: &LogConfig, loaded: Opti
     for segment in &segments[begin..] {
         let mut aborted = segment.txn_index.entries()?;
         aborted.retain(|entry| entry.last_offset < offset);
-        apply_segment(segment, offset, config, &mut replayed.state, &mut aborted)?;
+        if !apply_segment(segment, offset, config, &mut replayed.state, &mut aborted)? {
+            replayed.damaged = Some(segment.base_offset);
+            break;
+        }
         unverified.push(segment);
         replayed.damaged = unverified.damage_behind(segment, &aborted)?;
         if replayed.damaged.is_some() {
@@ -146,7 +149,11 @@ pub(crate) fn apply_segment(
     aborted: &mut Vec<AbortedTxn>,
 ) -> io::Result<bool> {
     let end = segment.end();
-    let Some(first) = segment.find(from, end)? else { return Ok(end.size == 0 || from > segment.base_offset) };
+    let first = match segment.search(from, end)? {
+        Step::Batch(first) => first,
+        Step::End => return Ok(end.size == 0 || from > segment.base_offset),
+        Step::Invalid => return Ok(from >= end.next_offset),
+    };
     let file = &**segment.log()?;
     let mut walk = BatchWalk::new(file, first.position, u64::from(end.size));
     loop {
@@ -181,8 +188,8 @@ pub(crate) fn marker_of(file: &dyn DiskFile, found: &FoundBatch) -> io::Result<O
         return Ok(None);
     }
     let mut bytes = vec![0; found.header.size_bytes()];
-    let count = file.read_at(&mut bytes, found.position)?;
-    Ok(if count == bytes.len() { parse_marker(&bytes) } else { None })
+    file.read_exact_at(&mut bytes, found.position)?;
+    Ok(parse_marker(&bytes))
 }
 
 /// The transaction's end that a control batch tells of; `None` for other control batches.

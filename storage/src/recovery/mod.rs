@@ -347,7 +347,7 @@ impl Recovery<'_> {
         let loaded = loaded.or_else(|| replay::after_trimmed(segments, &snapshots, log_start_offset));
         let replayed = replay::replay(segments, self.config, loaded).map_err(|error| self.io(error))?;
         if let Some(base_offset) = replayed.damaged {
-            return Err(self.corrupt(base_offset, 0, base_offset, "a transaction index cannot be rebuilt"));
+            return Err(self.corrupt(base_offset, 0, base_offset, "the producer state cannot be rebuilt"));
         }
         self.report.rebuilt_count += replayed.txn_indexes_changed;
         Ok((replayed.state, snapshots))

@@ -134,7 +134,7 @@ impl<'a> Salvage<'a> {
             let end = position + header.size_bytes() as u64;
             if !is_epoch_valid {
                 let mut bytes = [0; BATCH_HEADER_BYTES];
-                file.read_at(&mut bytes, position)?;
+                file.read_exact_at(&mut bytes, position)?;
                 pieces.push(Piece::Header(batch::stamped(
                     &bytes,
                     header.base_offset,

@@ -66,9 +66,7 @@ pub(crate) fn copy(
     let mut buffer = Vec::new();
     for at in range.clone().step_by(BUFFER_BYTES as usize) {
         buffer.resize((range.end - at).min(BUFFER_BYTES) as usize, 0);
-        if from.read_at(&mut buffer, at)? < buffer.len() {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
+        from.read_exact_at(&mut buffer, at)?;
         to.write_at(&buffer, position + (at - range.start))?;
     }
     Ok(())

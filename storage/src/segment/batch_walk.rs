@@ -6,6 +6,8 @@ use thalweg_model::Offset;
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader};
 use thalweg_world::disk::DiskFile;
 
+use crate::error::ReadError;
+
 /// Reads headers only, in chunks that fit how large the batches are.
 pub(crate) struct BatchWalk<'a> {
     file: &'a dyn DiskFile,
@@ -22,7 +24,7 @@ pub(crate) enum Step {
     /// A header that makes sense and whose batch ends within the file.
     Batch(FoundBatch),
     End,
-    /// Bytes that are no batch.
+    /// Bytes that are no batch, or a file that was shortened. Records may be missing here.
     Invalid,
 }
 
@@ -31,6 +33,28 @@ pub(crate) enum Step {
 pub(crate) struct FoundBatch {
     pub position: u64,
     pub header: BatchHeader,
+}
+
+impl Step {
+    /// For a caller that treats damage and the end alike.
+    pub fn batch(self) -> Option<FoundBatch> {
+        match self {
+            Step::Batch(found) => Some(found),
+            Step::End | Step::Invalid => None,
+        }
+    }
+
+    /// For a caller that must miss no batch: `None` only at the end.
+    ///
+    /// # Errors
+    /// [`ReadError::Corrupt`] with `offset`.
+    pub fn intact(self, offset: Offset) -> Result<Option<FoundBatch>, ReadError> {
+        match self {
+            Step::Batch(found) => Ok(Some(found)),
+            Step::End => Ok(None),
+            Step::Invalid => Err(ReadError::Corrupt { offset }),
+        }
+    }
 }
 
 impl FoundBatch {
@@ -74,10 +98,7 @@ impl<'a> BatchWalk<'a> {
 
     /// The next batch; `None` at the end and at bytes that are no batch.
     pub fn next_batch(&mut self) -> io::Result<Option<FoundBatch>> {
-        Ok(match self.next()? {
-            Step::Batch(found) => Some(found),
-            Step::End | Step::Invalid => None,
-        })
+        Ok(self.next()?.batch())
     }
 
     fn header_bytes(&mut self) -> io::Result<Option<&[u8]>> {

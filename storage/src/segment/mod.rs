@@ -21,7 +21,7 @@ use crate::index::time_index::TimeIndex;
 use crate::index::txn_index::TxnIndex;
 use crate::partition_dir::segment_file::SegmentFile;
 use crate::partition_dir::{LOG, PartitionDir};
-use crate::segment::batch_walk::{BatchWalk, FoundBatch};
+use crate::segment::batch_walk::{BatchWalk, FoundBatch, Step};
 
 /// The writer alone changes files; readers lock only the transaction index.
 #[derive(Debug)]
@@ -132,25 +132,31 @@ impl Segment {
         relative(self.base_offset, offset)
     }
 
-    /// The first batch whose last offset is at least `offset`, within `end`.
+    /// As [`Segment::search`]. `None` may be damage, so it is no reason to go on in the next segment.
     pub fn find(&self, offset: Offset, end: SegmentEnd) -> io::Result<Option<FoundBatch>> {
+        Ok(self.search(offset, end)?.batch())
+    }
+
+    /// The first batch whose last offset is at least `offset`, within `end`.
+    pub fn search(&self, offset: Offset, end: SegmentEnd) -> io::Result<Step> {
         let file = &**self.log()?;
-        if let Some(position) = self.recent_end(offset, end) {
-            let found = BatchWalk::one(file, position, u64::from(end.size))?;
-            if found.is_some_and(|found| found.header.base_offset == offset) {
-                return Ok(found);
-            }
+        if let Some(position) = self.recent_end(offset, end)
+            && let Some(found) = BatchWalk::one(file, position, u64::from(end.size))?
+            && found.header.base_offset == offset
+        {
+            return Ok(Step::Batch(found));
         }
+
         let indexed = self.indexed_before(offset, end)?;
         let mut walk = BatchWalk::new(file, indexed.map_or(0, |found| found.position), u64::from(end.size));
-        while let Some(found) = walk.next_batch()? {
-            let last_offset = found.header.last_offset();
-            if last_offset >= offset {
+        loop {
+            match walk.next()? {
+                Step::Batch(found) if found.header.last_offset() < offset => {}
                 // Beyond the segment's end no batch can reach: a changed bit would send a reader there.
-                return Ok((last_offset < end.next_offset).then_some(found));
+                Step::Batch(found) if found.header.last_offset() >= end.next_offset => return Ok(Step::Invalid),
+                step => return Ok(step),
             }
         }
-        Ok(None)
     }
 
     /// The position and the offset after the last batch that lies wholly below `offset`.
@@ -209,7 +215,9 @@ impl Segment {
     ) -> Result<Option<Timestamp>, ReadError> {
         let (mut largest, file) = (None, &**self.log()?);
         let mut walk = BatchWalk::new(file, 0, u64::from(end.size));
-        while let Some(found) = walk.next_batch()?.filter(|found| found.header.base_offset < offsets.end) {
+        while let Some(found) = walk.next()?.intact(self.base_offset)?
+            && found.header.base_offset < offsets.end
+        {
             let header = &found.header;
             if header.last_offset() < offsets.start || header.record_count == 0 || header.is_control() {
                 continue;

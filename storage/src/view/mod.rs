@@ -69,9 +69,7 @@ impl LogSlice {
     /// `UnexpectedEof` if the log was truncated meanwhile.
     pub fn read(&self) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; self.len];
-        if self.file.read_at(&mut bytes, self.position)? < self.len {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
+        self.file.read_exact_at(&mut bytes, self.position)?;
         Ok(bytes)
     }
 }
@@ -164,18 +162,27 @@ impl ReadView {
         while from < upper_bound && index < segments.len() {
             let segment = &segments[index];
             let end = segment.end();
-            match self.lost_race(from, segment.find(from, end))? {
-                Some(first) if first.header.last_offset() >= upper_bound => break,
-                Some(first) => return slice(segment, end, &first, upper_bound, max_bytes, at_least_one),
-                // Kafka's cleaner may have emptied the rest of a segment; nothing else may.
-                None if self.gaps().may_end_before(end.next_offset) => index += 1,
+            match self.lost_race(from, self.search(segment, from, end))? {
+                Step::Batch(first) if first.header.last_offset() >= upper_bound => break,
+                Step::Batch(first) => return slice(segment, end, &first, upper_bound, max_bytes, at_least_one),
+                Step::End => index += 1,
                 // A truncation under way has cut the file already; its segments are not these any more.
-                None if !Arc::ptr_eq(&segments, &self.segments.load()) => break,
-                None => return Err(ReadError::Corrupt { offset: from }),
+                Step::Invalid if !Arc::ptr_eq(&segments, &self.segments.load()) => break,
+                Step::Invalid => return Err(ReadError::Corrupt { offset: from }),
             }
         }
         let file = active(&segments).pinned_log()?;
         Ok(LogSlice { file, position: 0, len: 0, first_offset: from, next_offset: from, to_segment_end: false })
+    }
+
+    /// As [`Segment::search`]; [`Step::End`] only if a reader misses nothing by going on in the next segment.
+    fn search(&self, segment: &Segment, from: Offset, end: SegmentEnd) -> io::Result<Step> {
+        // Kafka's cleaner may have emptied the rest of a segment; nothing else may.
+        let may_end = || from >= end.next_offset || self.gaps().may_end_before(end.next_offset);
+        Ok(match segment.search(from, end)? {
+            Step::End if !may_end() => Step::Invalid,
+            step => step,
+        })
     }
 
     /// The first record below `bound` whose timestamp is at least `timestamp`, with its own time and epoch.
@@ -206,10 +213,10 @@ impl ReadView {
             }
             let older_to = segment.time_index.lookup_below(timestamp)?.map_or(0, |entry| entry.relative_offset);
             let from = segment.base_offset.plus(i64::from(older_to)).max(log_start_offset);
-            let Some(first) = segment.find(from, end)? else { continue };
+            let Some(first) = self.search(segment, from, end)?.intact(from)? else { continue };
             let file = &**segment.log()?;
             let mut walk = BatchWalk::new(file, first.position, u64::from(end.size));
-            while let Some(found) = walk.next_batch()? {
+            while let Some(found) = walk.next()?.intact(from)? {
                 if found.header.base_offset >= bound {
                     return Ok(None);
                 }

@@ -96,6 +96,19 @@ fn any_segment_that_was_removed_or_shortened_is_found_open_and_closed() {
 }
 
 #[test]
+fn no_producer_state_is_built_from_part_of_a_segment() {
+    let (disk, dir, log) = filled();
+    disk.corrupt(&segments(&disk)[0], |bytes| bytes[batch(0, 2).len()..].fill(0)).unwrap();
+    assert!(log.producer_source(Offset(6)).start(None).is_err());
+
+    drop(log);
+    for path in disk.dump().keys().filter(|path| path.extension().is_some_and(|suffix| suffix == "snapshot")) {
+        disk.remove_file(path).unwrap();
+    }
+    assert!(matches!(open_log(&dir, small_config()), Err(OpenError::Corrupt { .. })));
+}
+
+#[test]
 fn a_removed_directory_fails_its_log_only_and_its_offsets_are_not_used_again() {
     let (disk, dir, mut log) = filled();
     let before = records(&log);

@@ -110,7 +110,7 @@ fn header_at(view: &ReadView, offset: Offset) -> Result<Option<BatchHeader>, Rea
         return Ok(None);
     }
     let mut bytes = [0; BATCH_HEADER_BYTES];
-    slice.file.read_at(&mut bytes, slice.position)?;
+    slice.file.read_exact_at(&mut bytes, slice.position)?;
     BatchHeader::read_partial(&bytes).map(Some).map_err(|_| ReadError::Corrupt { offset })
 }
 

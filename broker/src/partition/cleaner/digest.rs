@@ -109,8 +109,7 @@ pub(crate) fn scan(
         if slice.is_empty() {
             break;
         }
-        let mut bytes = vec![0; slice.len];
-        without_tail_buffer(|| slice.file.read_at(&mut bytes, slice.position))?;
+        let bytes = without_tail_buffer(|| slice.read())?;
         let (bytes, aborted) = (Bytes::from(bytes), view.aborted_transactions(from, slice.next_offset)?);
         for batch in Batches::new(&bytes) {
             let (header, batch) = batch?;

@@ -92,6 +92,23 @@ fn a_segment_that_kafka_shortened_stays_valid_after_cleaning() {
     replica.scrub();
 }
 
+/// Method: the log was never cleaned here, so its segments may end early. The second of three batches becomes unreadable.
+#[test]
+fn a_short_read_or_a_damaged_header_is_no_gap() {
+    let changes: [fn(&mut Vec<u8>, usize); 2] = [|bytes, at| bytes.truncate(at), |bytes, at| bytes[at..].fill(0)];
+    for change in changes {
+        let replica = Replica::with(&["a b c", "d"]);
+        let second = replica.disk.contents(&file(0, ".log")).unwrap().len() / 3;
+        replica.disk.corrupt(&file(0, ".log"), |bytes| change(bytes, second)).unwrap();
+
+        let view = replica.log.view();
+        let read = view.read(Offset(1), Offset::MAX, 1, true).map(|slice| slice.first_offset);
+        assert!(matches!(read, Err(ReadError::Corrupt { .. })), "{read:?}");
+        let found = view.offset_for_timestamp(Timestamp(1001), Offset::MAX);
+        assert!(matches!(found, Err(ReadError::Corrupt { .. })), "{found:?}");
+    }
+}
+
 #[test]
 fn a_scrub_step_stays_short_among_gaps() {
     let mut replica = Replica::with(&["z z a z b z c z d z"]);
