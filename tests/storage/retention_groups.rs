@@ -1,5 +1,6 @@
 //! `retention.groups` on disk: what it keeps, what deletes in spite of it, and what operators see.
 
+use std::fs;
 use std::os::unix::fs::symlink;
 
 use serde_json::Value;
@@ -95,6 +96,42 @@ fn a_followers_full_disk_takes_only_the_oldest_records() {
     until("the follower takes records again", || cli.run_with("topic produce t", b"x\n").code == 0);
     let start = kept(&cli, "t")["log_start_offset"].as_i64().unwrap();
     assert!((1..5).contains(&start), "{start}");
+}
+
+/// Method: hard links keep the blocks, and the disk is 1.5 MiB short of its margin. Only that shortage starts checks of retention.
+#[test]
+fn a_full_disk_takes_no_more_records_while_deleting_them_frees_nothing() {
+    let Some(small) = small_disk(40) else { return };
+    let (data, snapshot) = (tempfile::tempdir().unwrap(), small.join("snapshot"));
+    fs::create_dir(small.join("logs")).unwrap();
+    symlink(small.join("logs"), data.path().join("logs")).unwrap();
+    let mut node =
+        Node::try_start_in(data.path(), &["log.dir.reserve.bytes=16777216", "log.journal.enable=false"]).unwrap();
+    let cli = Cli::at(node.addr());
+    cli.ok(&format!("{CREATE} -c retention.groups=billing"));
+    write(&mut node.conn(), 10);
+    let start = || kept(&cli, "t")["log_start_offset"].clone();
+
+    fs::create_dir(&snapshot).unwrap();
+    for file in fs::read_dir(small.join("logs/t-0")).unwrap().map(Result::unwrap) {
+        fs::hard_link(file.path(), snapshot.join(file.file_name())).unwrap();
+    }
+    node.kill();
+    fs::write(small.join("room"), vec![1; 33 << 19]).unwrap();
+    fill(&small);
+    fs::remove_file(small.join("room")).unwrap();
+    node.restart();
+    pass_a_check(&cli);
+    assert_eq!(start(), 2);
+    assert!(node.log().contains("has freed no space"));
+
+    node.kill();
+    node.restart();
+    pass_a_check(&cli);
+    assert_eq!(start(), 2);
+
+    fs::remove_dir_all(&snapshot).unwrap();
+    until("the rest of the margin is freed", || start() == 3);
 }
 
 #[test]

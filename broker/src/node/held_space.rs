@@ -1,7 +1,10 @@
 //! Frees a nearly full disk of the expired records that `retention.groups` keeps. Only leaders delete, so each replica asks its own.
+//! [`SpaceRelease`] decides how much.
+
+mod marker;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,21 +14,30 @@ use thalweg_storage::retention::SegmentAge;
 use thalweg_wire::Question;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
-use tracing::debug;
+use tracing::{debug, info, warn};
 
 use crate::cluster::peers::PeerPool;
 use crate::config::keys;
 use crate::machine::partition::hold;
+use crate::machine::partition::space_release::{SpaceRelease, Usage};
 use crate::partition::disk::log_dirs::LogDirs;
+use crate::partition::disk::resources::NOTHING_FREED;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 use crate::partition::retention::{self, WantedSpace};
 use crate::tier::space;
 
+/// Of one log directory.
 struct Relief {
     manager: Arc<ReplicaManager>,
     dirs: Arc<LogDirs>,
     peers: PeerPool,
+    dir: PathBuf,
+    release: SpaceRelease,
+    /// The step that the leaders were asked for and that has not been measured: each replica with its new start.
+    asked: Vec<(Overdue, Offset)>,
+    /// What the [`marker`] says.
+    stored_bytes: Option<u64>,
 }
 
 /// A replica with segments that have passed their retention.
@@ -37,51 +49,150 @@ struct Overdue {
 
 /// Runs until it is dropped.
 pub(super) async fn run(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) {
-    let relief = Relief { manager, dirs, peers: PeerPool::new("thalweg-retention") };
+    let mut reliefs = Vec::new();
+    for dir in dirs.all() {
+        let mut relief = Relief {
+            manager: Arc::clone(&manager),
+            dirs: Arc::clone(&dirs),
+            peers: PeerPool::new("thalweg-retention"),
+            dir: dir.path().to_owned(),
+            release: SpaceRelease::default(),
+            asked: Vec::new(),
+            stored_bytes: None,
+        };
+        relief.stored_bytes = relief.on_disk(|dirs, dir| marker::read(dirs.disk(), dir).ok()?).await;
+        relief.release = SpaceRelease::resume(relief.stored_bytes);
+        reliefs.push(relief);
+    }
+
     loop {
         sleep(INTERVAL).await;
-        for dir in relief.dirs.all().iter().filter(|dir| !dir.is_offline()) {
-            if relief.missing_bytes(dir.path()).await > 0 {
-                relief.relieve(dir.path()).await;
-            }
+        for relief in &mut reliefs {
+            relief.relieve().await;
+            relief.store().await;
+            relief.report();
         }
     }
 }
 
 impl Relief {
-    /// What the next regular check would delete goes first.
-    async fn relieve(&self, dir: &Path) {
-        if self.overdue(dir, true).await.is_empty() {
+    async fn relieve(&mut self) {
+        if self.deleted_bytes() > 0 {
+            self.finish_step().await;
+        }
+        if self.missing_bytes().await == 0 || self.overdue(true).await.is_empty() {
+            self.asked.clear();
             return;
         }
-        let all = self.overdue(dir, false).await;
-        self.delete(dir, all.iter().map(|one| (one, Offset::ZERO)).collect()).await;
-        let held = self.overdue(dir, true).await;
-        let missing_bytes = self.missing_bytes(dir).await;
-        let starts = hold::releases(&Vec::from_iter(held.iter().map(|one| one.segments.as_slice())), missing_bytes);
-        self.delete(dir, starts.into_iter().map(|(at, start)| (&held[at], start)).collect()).await;
+
+        // What the next regular check would delete goes first.
+        let all = self.overdue(false).await;
+        self.delete(all.iter().map(|one| (one, Offset::ZERO)).collect()).await;
+        self.finish_step().await;
+
+        let held = self.overdue(true).await;
+        let Some(usage) = self.usage().await else { return };
+        self.release.observe(usage);
+        let segments = Vec::from_iter(held.iter().map(|one| one.segments.as_slice()));
+        let starts = hold::releases(&segments, self.release.allowed_bytes(usage));
+        // A leader may have carried out the last step just now.
+        if starts.is_empty() || self.deleted_bytes() > 0 {
+            return;
+        }
+
+        self.release.begin(usage);
+        self.asked = held.into_iter().enumerate().filter_map(|(at, one)| Some((one, *starts.get(&at)?))).collect();
+        self.delete(self.asked.iter().map(|(one, start)| (one, *start)).collect()).await;
+        self.finish_step().await;
     }
 
-    /// 0 for a directory without such topics. Uploaded bytes count as free.
-    async fn missing_bytes(&self, dir: &Path) -> u64 {
-        let (manager, dirs, dir) = (Arc::clone(&self.manager), Arc::clone(&self.dirs), dir.to_owned());
-        let measured = spawn_blocking(move || {
+    /// How much of the step that was asked for has left the logs.
+    fn deleted_bytes(&self) -> u64 {
+        self.asked.iter().map(|(one, _)| one.bytes_below(one.partition.view().first_base_offset())).sum()
+    }
+
+    /// Removes the files of deleted segments. If held ones are among them, measures what that frees.
+    async fn finish_step(&mut self) {
+        let step_bytes = self.deleted_bytes();
+        if step_bytes == 0 {
+            return self.remove_files().await;
+        }
+
+        let Some(before) = self.usage().await else { return };
+        self.release.deleted(before, step_bytes);
+        self.remove_files().await;
+        if let Some(after) = self.usage().await {
+            self.release.settled(after);
+        }
+        self.asked.clear();
+    }
+
+    async fn missing_bytes(&mut self) -> u64 {
+        let Some(usage) = self.usage().await else { return 0 };
+        self.release.observe(usage);
+        usage.missing_bytes()
+    }
+
+    /// Looks at the logs only if a decision depends on them.
+    async fn usage(&self) -> Option<Usage> {
+        let manager = Arc::clone(&self.manager);
+        let has_step = !self.asked.is_empty() || self.release.awaited_bytes().is_some();
+        self.on_disk(move |dirs, dir| {
             let reserve_bytes = manager.config.properties.read(keys::LOG_DIR_RESERVE_BYTES);
-            let wanted = hold::free_bytes_min(dirs.total_bytes(&dir)?, reserve_bytes);
-            let missing = wanted.checked_sub(dirs.free_bytes(&dir)?)?;
-            manager.partitions.all().iter().find(|one| one.dir == dir && one.holds.has_groups())?;
-            let uploaded = space::measure(&manager).uploaded_bytes.get(&dir.display().to_string()).copied();
-            missing.checked_sub(uploaded.unwrap_or(0))
-        });
-        measured.await.ok().flatten().unwrap_or(0)
+            let free_bytes_min = hold::free_bytes_min(dirs.total_bytes(dir)?, reserve_bytes);
+            let mut usage =
+                Usage { free_bytes: dirs.free_bytes(dir)?, free_bytes_min, log_bytes: 0, uploaded_bytes: 0 };
+            if usage.missing_bytes() == 0 && !has_step {
+                return Some(usage);
+            }
+
+            let all = manager.partitions.all();
+            let here = || all.iter().filter(|one| one.dir == dir);
+            usage.log_bytes = here().map(|one| one.view().size_bytes()).sum();
+            if usage.missing_bytes() > 0 && here().any(|one| one.holds.has_groups()) {
+                let uploaded = space::measure(&manager).uploaded_bytes;
+                usage.uploaded_bytes = uploaded.get(&dir.display().to_string()).copied().unwrap_or(0);
+            }
+            Some(usage)
+        })
+        .await
+    }
+
+    /// A disk may be too full even for the marker. Deleting is its only remedy, so that goes on, and a restart costs one more step.
+    async fn store(&mut self) {
+        let awaited_bytes = self.release.awaited_bytes();
+        if awaited_bytes != self.stored_bytes
+            && self.on_disk(move |dirs, dir| marker::write(dirs.disk(), dir, awaited_bytes).ok()).await.is_some()
+        {
+            self.stored_bytes = awaited_bytes;
+        }
+    }
+
+    fn report(&self) {
+        let (is_waiting, dir) = (self.release.awaited_bytes().is_some(), self.dir.display());
+        match (self.manager.resources.set_awaits_space(&self.dir, is_waiting), is_waiting) {
+            (false, true) => warn!(%dir, "{NOTHING_FREED}"),
+            (true, false) => info!(%dir, "space has returned; a nearly full disk may take held records again"),
+            (false, false) | (true, true) => {}
+        }
+    }
+
+    /// `None` for an offline directory.
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&LogDirs, &Path) -> Option<T> + Send + 'static,
+    ) -> Option<T> {
+        self.dirs.at(&self.dir).filter(|dir| !dir.is_offline())?;
+        let (dirs, dir) = (Arc::clone(&self.dirs), self.dir.clone());
+        spawn_blocking(move || work(&dirs, &dir)).await.ok()?
     }
 
     /// A replica that is moving here or away costs no records: the move can be cancelled, or will free its space.
-    async fn overdue(&self, dir: &Path, only_held: bool) -> Vec<Overdue> {
+    async fn overdue(&self, only_held: bool) -> Vec<Overdue> {
         let (manager, mut found) = (&self.manager, Vec::new());
         let node = manager.node_id();
         for partition in manager.partitions.all() {
-            if partition.dir != dir || (only_held && !partition.holds.has_groups()) {
+            if partition.dir != self.dir || (only_held && !partition.holds.has_groups()) {
                 continue;
             }
             let leader = manager
@@ -98,8 +209,8 @@ impl Relief {
         found
     }
 
-    /// Each replica comes with the offset below which no group holds it. Returns when the free space has stopped growing.
-    async fn delete(&self, dir: &Path, replicas: Vec<(&Overdue, Offset)>) {
+    /// Each replica comes with the offset below which no group holds it.
+    async fn delete(&self, replicas: Vec<(&Overdue, Offset)>) {
         let mut by_leader: BTreeMap<NodeId, Vec<WantedSpace>> = BTreeMap::new();
         for (Overdue { partition, leader, .. }, end) in &replicas {
             by_leader.entry(*leader).or_default().push((partition.topic_id.to_base64(), partition.index.0, end.0));
@@ -111,11 +222,15 @@ impl Relief {
         for (one, _) in replicas {
             retention::check(&self.manager, &one.partition, began, Offset::ZERO).await;
         }
-        self.dirs.finish_removals(dir.to_owned()).await;
+    }
+
+    /// Returns when the free space has stopped growing.
+    async fn remove_files(&mut self) {
+        self.dirs.finish_removals(self.dir.clone()).await;
         // Some file systems free the space of a removed file later.
         let mut before = u64::MAX;
         loop {
-            let missing_bytes = self.missing_bytes(dir).await;
+            let missing_bytes = self.missing_bytes().await;
             if missing_bytes == 0 || missing_bytes >= std::mem::replace(&mut before, missing_bytes) {
                 return;
             }
@@ -134,6 +249,12 @@ impl Relief {
                 return;
             }
         }
+    }
+}
+
+impl Overdue {
+    fn bytes_below(&self, end: Offset) -> u64 {
+        self.segments.iter().filter(|one| one.next_offset <= end).map(|one| one.size_bytes).sum()
     }
 }
 

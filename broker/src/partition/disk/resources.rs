@@ -2,7 +2,7 @@
 //! has found out about the volumes and the bucket.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -33,6 +33,8 @@ struct State {
     deferred: BTreeSet<(TopicName, PartitionIndex)>,
     /// By log directory. Empty unless the cluster may write to a bucket.
     volumes: BTreeMap<PathBuf, Volume>,
+    /// The log directories in which the last deletion of held records has freed nothing.
+    awaiting_space: BTreeSet<PathBuf>,
     /// Why the last check could not read the bucket.
     bucket_error: Option<BucketError>,
 }
@@ -56,6 +58,14 @@ impl Resources {
         let mut state = self.state();
         state.deferred.retain(|(topic, index)| is_wanted(topic, *index));
         state.deferred.iter().cloned().collect()
+    }
+
+    /// Returns the previous value.
+    pub fn set_awaits_space(&self, dir: &Path, is_waiting: bool) -> bool {
+        match is_waiting {
+            true => !self.state().awaiting_space.insert(dir.to_owned()),
+            false => self.state().awaiting_space.remove(dir),
+        }
     }
 
     pub fn volumes(&self) -> BTreeMap<PathBuf, Volume> {
@@ -148,8 +158,7 @@ pub(crate) async fn watch(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) {
 }
 
 fn update(manager: &ReplicaManager, dirs: &LogDirs) {
-    let deferred_count = manager.resources.state().deferred.len();
-    let found = find_shortage(dirs, deferred_count);
+    let found = find_shortage(dirs, &manager.resources);
     manager.metrics.resource_shortage.set(i64::from(found.is_some()));
     let before = std::mem::replace(&mut manager.resources.state().shortage, found.clone());
     match (before, found) {
@@ -162,15 +171,17 @@ fn update(manager: &ReplicaManager, dirs: &LogDirs) {
     }
 }
 
-fn find_shortage(dirs: &LogDirs, deferred_count: usize) -> Option<String> {
+fn find_shortage(dirs: &LogDirs, resources: &Resources) -> Option<String> {
     let working = dirs.all().iter().filter(|dir| !dir.is_offline());
     let short: Vec<_> = working.filter_map(|dir| Some((dir.path(), dir.poll_shortage()?))).collect();
     if let Some((path, _)) = short.iter().find(|(_, shortage)| *shortage == Shortage::Space) {
+        let is_waiting = resources.state().awaiting_space.contains(*path);
+        let remedy = if is_waiting { NOTHING_FREED } else { "free or add space, lower retention, or delete topics" };
         let (free_bytes, path) = (dirs.free_bytes(path).unwrap_or(0), path.display());
-        return Some(format!(
-            "the disk or quota of {path} is full ({free_bytes} bytes free); free or add space, lower retention, or delete topics"
-        ));
+        return Some(format!("the disk or quota of {path} is full ({free_bytes} bytes free); {remedy}"));
     }
+
+    let deferred_count = resources.state().deferred.len();
     let budget = Budget::current();
     // Kafka connections alone never reach the ceiling of gRPC, so a flood of them moves no leadership.
     (!short.is_empty() || deferred_count > 0 || !budget.has_room(Purpose::Grpc)).then(|| {
@@ -202,4 +213,7 @@ pub(crate) fn retry<T>(
     }
 }
 
+pub(crate) const NOTHING_FREED: &str = "deleting records that retention.groups holds has freed no space so far, so the rest are \
+     kept; remove snapshots or hard links of the directory, stop other programs that fill the disk, or add space; \
+     if the wait goes on after that, remove the file thalweg.awaited-space.* there and restart the broker";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
