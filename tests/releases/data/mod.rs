@@ -14,6 +14,7 @@ use thalweg_tests::{Conn, registry, until_value};
 const FIRST: Release = Release { commit: "a486749", level: 7 };
 const SECOND: Release = Release { commit: "147c77e", level: 11 };
 const THIRD: Release = Release { commit: "40f7143", level: 12 };
+const FOURTH: Release = Release { commit: "935f664", level: 13 };
 
 #[test]
 fn one_stopped_node_of_a486749_opens() {
@@ -81,6 +82,43 @@ fn the_bucket_of_40f7143_alone_restores_its_topics_and_schemas() {
     cluster.restore();
     cluster.start();
     cluster.check_restored();
+}
+
+#[test]
+fn one_stopped_node_of_935f664_opens() {
+    opens_whole(FOURTH, "one-node-stopped");
+}
+
+#[test]
+fn one_killed_node_of_935f664_opens() {
+    opens_whole(FOURTH, "one-node-killed");
+}
+
+#[test]
+fn three_stopped_nodes_of_935f664_open() {
+    opens_whole(FOURTH, "three-nodes-stopped");
+}
+
+#[test]
+fn three_killed_nodes_of_935f664_open() {
+    opens_whole(FOURTH, "three-nodes-killed");
+}
+
+#[test]
+fn the_bucket_of_935f664_alone_restores_its_topics_and_schemas() {
+    let mut cluster = Released::unpack(FOURTH, "one-node-killed");
+    cluster.restore();
+    cluster.start();
+    cluster.check_restored();
+}
+
+/// Method: removes the delay, because what is left of it depends on the date.
+#[test]
+fn the_delayed_job_of_935f664_is_delivered() {
+    let mut cluster = Released::unpack(FOURTH, "one-node-killed");
+    cluster.start();
+    cluster.until_ok("group alter workers --unset share.retry.delay.ms");
+    assert_eq!(cluster.until_ok("topic consume jobs -G workers --share -e"), "delayed\n");
 }
 
 #[test]
