@@ -89,6 +89,7 @@ const BANNED_IN_PURE: &[(&str, &str)] = &[
     ("SystemTime", "take the time as an argument"),
     ("thread_rng", "take a seed as an argument"),
     ("rand::rng", "take a seed as an argument"),
+    ("rand::rngs", "take a seed as an argument"),
     ("HashMap", "BTreeMap: its order is the same everywhere"),
     ("HashSet", "BTreeSet: its order is the same everywhere"),
     ("std::fs", "I/O belongs to a shell"),
@@ -154,7 +155,7 @@ fn check_file(name: &str, text: &str, breaches: &mut Vec<String>) {
         code_lines += 1;
         if PURE.iter().any(|folder| name.starts_with(folder)) {
             for (word, instead) in BANNED_IN_PURE {
-                if line.contains(word) {
+                if has_word(line, word) {
                     breaches.push(format!("{name}:{}: {word} in pure code: {instead}", number + 1));
                 }
             }
@@ -173,6 +174,11 @@ fn check_file(name: &str, text: &str, breaches: &mut Vec<String>) {
     if code_lines > LINES_MAX {
         breaches.push(format!("{name}: {code_lines} lines of code; what two things is it?"));
     }
+}
+
+/// Whether `line` has `word` other than as the start of a longer name.
+fn has_word(line: &str, word: &str) -> bool {
+    line.split(word).skip(1).any(|rest| !rest.starts_with(|next: char| next.is_ascii_lowercase() || next == '_'))
 }
 
 fn is_test(name: &str) -> bool {
@@ -226,6 +232,12 @@ mod tests {
         let found = breaches("broker/src/machine/isr.rs", "fn f() {\n    let t = SystemTime::now();\n}\n");
         assert_eq!(found.len(), 2, "{found:?}");
         assert!(found[0].starts_with("broker/src/machine/isr.rs:2: SystemTime in pure code"));
+    }
+
+    #[test]
+    fn a_field_that_begins_like_await_is_no_breach() {
+        assert_eq!(breaches("model/src/a.rs", "self.awaited_bytes\n"), [""; 0]);
+        assert_eq!(breaches("model/src/a.rs", "self.awaited().await\n").len(), 1);
     }
 
     #[test]
