@@ -36,9 +36,8 @@ enum Curve {
     P521,
 }
 
-impl SignatureVerificationAlgorithm for Ecdsa {
-    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        let digest = digest::digest(self.digest, message);
+impl Curve {
+    fn verify(&self, key: &[u8], digest: &digest::Digest, signature: &[u8]) -> Result<(), InvalidSignature> {
         macro_rules! verify {
             ($curve:ident) => {
                 $curve::ecdsa::VerifyingKey::from_sec1_bytes(key).and_then(|key| {
@@ -46,12 +45,18 @@ impl SignatureVerificationAlgorithm for Ecdsa {
                 })
             };
         }
-        let outcome = match self.curve {
+        let outcome = match self {
             Curve::P256 => verify!(p256),
             Curve::P384 => verify!(p384),
             Curve::P521 => verify!(p521),
         };
         outcome.map_err(|_| InvalidSignature)
+    }
+}
+
+impl SignatureVerificationAlgorithm for Ecdsa {
+    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        self.curve.verify(key, &digest::digest(self.digest, message), signature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {
@@ -114,14 +119,10 @@ pub(crate) fn public_point(algorithm: &[u8], secret: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// False also if the algorithm is unknown, as the MD5 of an old root is.
-pub(crate) fn is_signed_by_another_key(certificate: &Certificate) -> bool {
-    let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&certificate.der) else { return true };
-    let Some(parts) = CertificateParts::of(&certificate.der) else { return true };
-    let (key, signature) = (&parsed.public_key().subject_public_key.data, &parsed.signature_value.data);
-    let known = supported().all.iter().copied().chain([&RsaSha1 as Algorithm]);
-    let fitting = Vec::from_iter(known.filter(|one| one.signature_alg_id().as_ref() == parts.signature_algorithm));
-    !fitting.is_empty() && fitting.iter().all(|one| one.verify_signature(key, parts.signed, signature).is_err())
+/// Only for a root's signature on itself.
+pub(crate) fn is_ecdsa_sha1(key: &[u8], message: &[u8], signature: &[u8]) -> bool {
+    let digest = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, message);
+    [Curve::P256, Curve::P384, Curve::P521].iter().any(|curve| curve.verify(key, &digest, signature).is_ok())
 }
 
 /// The name of the algorithm that signed `certificate`, if it cannot be verified.

@@ -89,9 +89,6 @@ impl Authority {
         if !ca.is_ca {
             return Err(error("the first certificate in ca.pem is not marked CA:TRUE"));
         }
-        if !ca.may_issue() {
-            return Err(error("the key usage of the first certificate in ca.pem lacks keyCertSign"));
-        }
         let intermediates = Vec::from_iter(trust.issuer_chain().into_iter().filter(|ca| !ca.is_root()));
         let intermediates_pem = chain_pem(&chain::ders(&intermediates));
         let issuer = Issuer::from_ca_cert_der(trust.issuer(), key).map_err(failed)?;
@@ -101,6 +98,12 @@ impl Authority {
             error("this CA cannot issue node certificates; use one without name constraints or repeated subject fields")
         })?;
         Ok(authority)
+    }
+
+    /// Whether the CA has a key usage without `keyCertSign`. Nodes accept such a CA, but Java and OpenSSL do not.
+    #[doc(hidden)]
+    pub fn lacks_key_cert_sign(&self) -> bool {
+        !self.trust.issuer_chain()[0].may_sign_certificates
     }
 
     pub fn trust(&self) -> &Trust {
@@ -181,6 +184,12 @@ impl NewKey {
 /// Whether a certificate can list `host`: an IP address, or a DNS name that may start with `*.`.
 pub fn is_host(host: &str) -> bool {
     ServerName::try_from(host.strip_prefix("*.").unwrap_or(host)).is_ok()
+}
+
+/// Whether a trust store that lists this certificate also accepts those that it signs.
+#[doc(hidden)]
+pub fn may_issue(der: &[u8]) -> bool {
+    chain::Certificate::parse(der.to_vec().into()).is_some_and(|certificate| certificate.may_issue())
 }
 
 /// The expiry of the first certificate in a PEM file.

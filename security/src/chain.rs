@@ -9,7 +9,8 @@ use x509_parser::time::ASN1Time;
 use x509_parser::x509::{X509Name, X509Version};
 
 use crate::der::{self, CertificateParts};
-use crate::{algorithms, distinguished_name};
+use crate::distinguished_name;
+use crate::self_signature::is_self_signed;
 
 /// An X.509 certificate of any version.
 #[derive(Clone, Debug)]
@@ -21,7 +22,7 @@ pub(crate) struct Certificate {
     pub not_after: SystemTime,
     /// It is marked `CA:TRUE`. Trust depends on [`Certificate::may_issue`].
     pub is_ca: bool,
-    may_sign_certificates: bool,
+    pub may_sign_certificates: bool,
     is_version_1: bool,
     /// Its extended key usage, if it has one, includes servers.
     pub may_serve: bool,
@@ -104,16 +105,18 @@ impl Certificate {
         self.issuer == ca.subject && self.issuer_key_id.as_ref().zip(ca.key_id.as_ref()).is_none_or(|(a, b)| a == b)
     }
 
-    /// Whether it can vouch for other certificates.
+    /// Whether it vouches for other certificates when a trust store lists it.
     ///
-    /// Source: RFC 5280 sections 4.2.1.3 and 4.2.1.9, and OpenJDK's `PKIXValidator`. Java also lets every trusted certificate
-    /// of version 1 issue. Here only a root may, because `openssl x509 -req` gives ordinary clients that version.
+    /// Source: RFC 5280 section 4.2.1.9, and OpenJDK's `PKIXValidator`. Java lets every trusted certificate of version 1 issue.
+    /// Here only a root may, because `openssl x509 -req` gives ordinary clients that version. Java also wants `keyCertSign`,
+    /// which the CA of a running cluster may lack.
     pub fn may_issue(&self) -> bool {
-        if self.is_version_1 {
-            self.is_root() && !algorithms::is_signed_by_another_key(self)
-        } else {
-            self.is_ca && self.may_sign_certificates
-        }
+        if self.is_version_1 { self.is_root() && is_self_signed(&self.der) } else { self.is_ca }
+    }
+
+    /// Whether it vouches for other certificates when only the peer presents it (RFC 5280 section 6.1.4).
+    pub fn may_be_intermediate(&self) -> bool {
+        !self.is_version_1 && self.is_ca && self.may_sign_certificates
     }
 
     pub fn is_root(&self) -> bool {

@@ -16,6 +16,7 @@ pub mod principal_rules;
 pub mod sasl;
 pub mod scram;
 mod secret;
+mod self_signature;
 mod server_verifier;
 #[doc(hidden)]
 pub mod stores;

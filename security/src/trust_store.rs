@@ -118,7 +118,7 @@ impl TrustStore {
         let is_listed = self.listed(leaf).is_some();
         let (anchors, rest) = if is_listed { (&[][..], &[][..]) } else { (self.anchors.as_slice(), rest) };
         // webpki reads no key usage of an intermediate.
-        let intermediates = Certificate::parse_all(rest).into_iter().filter(|one| one.is_ca && one.may_issue());
+        let intermediates = Certificate::parse_all(rest).into_iter().filter(Certificate::may_be_intermediate);
         let intermediates = Vec::from_iter(intermediates.map(|one| one.der));
         let outcome = EndEntityCert::try_from(if is_java { &normalized.der } else { leaf }).and_then(|entity| {
             entity.verify_for_usage(&algorithms, anchors, &intermediates, now, usage, None, None).map(drop)
@@ -147,7 +147,10 @@ impl TrustStore {
     /// Names the first issuer in the peer's chain that is no CA.
     fn false_issuer(&self, leaf: &Certificate, rest: &[CertificateDer<'_>]) -> Option<Error> {
         let pool = [Certificate::parse_all(rest), self.trusted.clone()].concat();
-        let issuer = leaf.chain(&pool, crate::subject::now()).into_iter().skip(1).find(|one| !one.may_issue())?;
+        let is_ca = |one: &Certificate| {
+            if one.is_root() || self.listed(&one.der).is_some() { one.may_issue() } else { one.may_be_intermediate() }
+        };
+        let issuer = leaf.chain(&pool, crate::subject::now()).into_iter().skip(1).find(|one| !is_ca(one))?;
         let name = logged_subject(&issuer);
         // It begins as a `CertificateError` does, which could show a cause only as debug output.
         let cause = format!("invalid peer certificate: the issuer {name} is not a CA: it lacks CA:TRUE or keyCertSign");

@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
+use thalweg_security::Secret;
 use thalweg_security::principal_rules::PrincipalRules;
 use thalweg_security::sasl::{SaslMechanism, ServerExchange, ServerStep};
 use thalweg_security::tls::{ServerFiles, TlsError};
-use thalweg_security::{Secret, distinguished_name};
 use thalweg_world::Clock;
 use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
 use super::authenticator::Users;
+use super::client_certificate;
 use super::password_cache::PasswordCache;
 use crate::api::caller::Caller;
 use crate::api::services::Services;
@@ -139,7 +140,7 @@ impl HttpGate {
         let (outcome, user) = match login {
             HttpLogin::Password { user, password } => (self.check_password(&user, &password).await, Some(user)),
             HttpLogin::Certificate(certificate) => {
-                (Ok(()), distinguished_name::subject(&certificate).and_then(|name| self.principal_rules.user(&name)))
+                (Ok(()), client_certificate::subject(&certificate).and_then(|name| self.principal_rules.user(&name)))
             }
         };
         let principal = user.filter(|user| user != Caller::ANONYMOUS).map(|user| format!("User:{user}"));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use thalweg_model::ErrorCode;
 use thalweg_security::oauth::TokenError;
 use thalweg_security::sasl::{SaslError, SaslMechanism, ServerExchange, ServerStep};
-use thalweg_security::{Secret, distinguished_name, scram};
+use thalweg_security::{Secret, scram};
 use thalweg_wire::Api;
 use thalweg_wire::header::{self, HeaderError};
 use thalweg_wire::messages::{
@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info, warn};
 
 use super::authenticator::{Authenticator, Users};
+use super::client_certificate;
 use crate::api::caller::Caller;
 use crate::api::request::{CloseReason, ConnectionInfo, Reply, RequestContext};
 use crate::api::services::Services;
@@ -139,7 +140,7 @@ impl<'a> Login<'a> {
             let certificate = tls.peer_certificate().filter(|_| !has_sasl);
             self.socket.encrypt(tls);
             if let Some(certificate) = certificate {
-                let subject = distinguished_name::subject(&certificate);
+                let subject = client_certificate::subject(&certificate);
                 self.map_subject(subject.ok_or(LoginError::Refused("the certificate's subject is malformed"))?)?;
             }
         }

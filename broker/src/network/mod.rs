@@ -3,6 +3,7 @@
 mod admission;
 pub mod advertised;
 mod authenticator;
+mod client_certificate;
 mod client_gate;
 pub mod connection;
 pub mod http_gate;

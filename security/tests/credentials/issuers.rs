@@ -22,13 +22,17 @@ fn verdicts(company: &Company, trusted: &str) -> [bool; 3] {
     ]
 }
 
+/// From OpenSSL 3.2 on, version 1 needs a flag.
+fn version_1() -> &'static str {
+    let help = std::process::Command::new("openssl").args(["req", "-help"]).output().unwrap();
+    let has_flag = String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains("-x509v1");
+    if has_flag { "-x509v1" } else { "-x509" }
+}
+
 #[test]
 fn only_a_ca_vouches_for_others() {
     let company = Company::new();
-    // From OpenSSL 3.2 on, version 1 needs a flag.
-    let help = std::process::Command::new("openssl").args(["req", "-help"]).output().unwrap();
-    let has_flag = String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains("-x509v1");
-    let version_1 = if has_flag { "-x509v1" } else { "-x509" };
+    let version_1 = version_1();
     for (flags, is_ca) in [
         ("-addext basicConstraints=CA:TRUE".to_owned(), true),
         (format!("{BY_ROOT} -addext basicConstraints=CA:TRUE -addext keyUsage=keyCertSign"), true),
@@ -36,7 +40,7 @@ fn only_a_ca_vouches_for_others() {
         (NO_CA.to_owned(), false),
         (format!("{BY_ROOT} {NO_CA}"), false),
         ("-addext keyUsage=keyCertSign".to_owned(), false),
-        (format!("{BY_ROOT} -addext basicConstraints=CA:TRUE -addext keyUsage=digitalSignature"), false),
+        (format!("{BY_ROOT} -addext basicConstraints=CA:TRUE -addext keyUsage=digitalSignature"), true),
         (format!("{BY_ROOT} {version_1}"), false),
         (format!("{BY_ROOT} {version_1} -subj /CN=root"), false),
     ] {
@@ -46,6 +50,42 @@ fn only_a_ca_vouches_for_others() {
 
         std::fs::write(company.0.path().join("server.pem"), company.cat("server.pem listed.pem")).unwrap();
         assert_eq!(verdicts(&company, "root.pem listed.pem"), [is_ca; 3], "as an intermediate: {flags}");
+    }
+}
+
+#[test]
+fn an_intermediate_that_is_not_listed_needs_key_cert_sign() {
+    let company = Company::new();
+    for (usage, is_ca) in [("keyCertSign", true), ("digitalSignature", false)] {
+        company.issue("middle", &format!("{BY_ROOT} -addext keyUsage={usage}"));
+        create(&company, "server", "leaf", &format!("-subj /CN=a -CA middle.pem -CAkey middle.key {NO_CA}"));
+        std::fs::write(company.0.path().join("server.pem"), company.cat("server.pem middle.pem")).unwrap();
+        assert_eq!(verdicts(&company, "root.pem"), [is_ca; 3], "{usage}");
+    }
+}
+
+/// Method: `old` signs itself and `namesake`, which has the same subject and the same kind of key.
+#[test]
+fn version_1_issues_only_if_its_own_key_signed_it() {
+    let (company, version_1) = (Company::new(), version_1());
+    let pss = ["-sigopt rsa_padding_mode:pss", "-sha512 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:20"];
+    for (key, signatures) in [
+        ("RSA", &["-md5", "-sha1", "-sha256", pss[0], pss[1]][..]),
+        ("EC -pkeyopt ec_paramgen_curve:P-256", &["-sha1", "-sha224", "-sha512"]),
+        ("EC -pkeyopt ec_paramgen_curve:P-384", &["-sha1"]),
+    ] {
+        for name in ["old", "namesake"] {
+            company.openssl(&format!("genpkey -algorithm {key} -out {name}.key"));
+        }
+        for signature in signatures {
+            let flags = format!("-subj /CN=old {version_1} {signature}");
+            create(&company, "old", "old", &flags);
+            create(&company, "namesake", "namesake", &format!("{flags} -CA old.pem -CAkey old.key"));
+            for (name, is_ca) in [("old", *signature != "-sha224"), ("namesake", false)] {
+                create(&company, "server", "leaf", &format!("-subj /CN=a -CA {name}.pem -CAkey {name}.key {NO_CA}"));
+                assert_eq!(verdicts(&company, &format!("{name}.pem")), [is_ca; 3], "{name}: {key} {signature}");
+            }
+        }
     }
 }
 

@@ -148,6 +148,21 @@ fn a_listed_client_cannot_sign_itself_another_name() {
 }
 
 #[test]
+fn the_first_login_with_a_certificate_that_can_issue_is_a_warning() {
+    let secured = Secured::start(&["ssl.client.auth=required"]);
+    for (name, mark) in [("plain", "FALSE"), ("issuer", "TRUE")] {
+        let flags = format!("-x509 -config /dev/null -subj /CN={name} -addext basicConstraints=critical,CA:{mark}");
+        create(&secured.files, name, "P-256", &flags);
+    }
+    trust(&secured, &["plain", "issuer"]);
+
+    for (name, warning_count) in [("plain", 0), ("issuer", 1), ("issuer", 1)] {
+        assert!(log_in(&secured, name, "-tls1_3").contains(r#"event="login""#));
+        assert_eq!(secured.node.log().matches("can sign others").count(), warning_count, "{name}");
+    }
+}
+
+#[test]
 fn monitoring_describes_the_certificate_in_use_and_reports_a_rejected_file() {
     let secured = Secured::start(&[]);
     let files = &secured.files;

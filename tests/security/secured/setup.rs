@@ -52,6 +52,34 @@ fn a_cluster_of_several_machines_requires_two_replicas_in_sync() {
     assert!(log.contains("run: thalweg cluster config set min.insync.replicas 3"), "{log}");
 }
 
+/// Goal: a cluster that an earlier release set up with such a CA keeps running. Method: the CA is replaced after `init`.
+#[test]
+fn only_a_new_cluster_refuses_a_ca_without_key_cert_sign() {
+    let cli = Cli::nowhere();
+    let dir = cli.home().display();
+    let openssl = |line: &str| {
+        let ran = Command::new("openssl").current_dir(cli.home()).args(line.split(' ')).output().unwrap();
+        assert!(ran.status.success(), "{line}: {ran:?}");
+    };
+    let create_ca =
+        |usage: &str| openssl(&format!("req -x509 -key ca.key -subj /CN=ca -out ca.pem -addext keyUsage={usage}"));
+    let init = format!("security init --dir {dir} --port {}", free_addr().rsplit(':').next().unwrap());
+    openssl("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out ca.key");
+    create_ca("digitalSignature");
+    let refused = cli.run(&init);
+    assert!(refused.code != 0 && refused.err.contains("keyUsage=keyCertSign"), "{refused:?}");
+    create_ca("keyCertSign");
+    cli.ok(&init);
+
+    create_ca("digitalSignature");
+    cli.ok(&init);
+    let ports = format!("--coordinator-listen {} --http {}", free_addr(), free_addr());
+    let node = ready(cli.start(&format!("start --config {dir}/thalweg.toml --data-dir {dir}/1 {ports}")));
+    cli.ok_with("topic produce t", b"a\n");
+    cli.ok("cluster upgrade status");
+    stop(node);
+}
+
 #[test]
 fn the_printed_commands_work_when_pasted() {
     let dev = Dev::start(Cli::nowhere(), "");

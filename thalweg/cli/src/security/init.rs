@@ -32,7 +32,16 @@ impl Init {
         let dir = SecurityDir::at(&self.location.dir)?;
         let needs_profile = !self.no_profile && !self.has_profile(&dir)?;
         let had_authority = dir.has("ca.pem");
+        let is_new_own_ca = had_authority && dir.has("ca.key") && !dir.has("admin.password") && !dir.has("admin.pem");
+        if is_new_own_ca && dir.authority()?.lacks_key_cert_sign() {
+            bail!(
+                "the key usage of the CA in {} lacks keyCertSign, so Kafka clients would refuse its certificates; create \
+                 it again with keyUsage=keyCertSign, or remove ca.pem and ca.key to get a new CA",
+                dir.word("ca.pem")
+            );
+        }
         dir.create_secrets()?;
+
         let brokers = format!("{}:{}", self.host(), self.port);
         let mut files = vec![("thalweg.toml", self.config(true, dir.properties()))];
         files.push(("join.toml", self.config(false, SecurityDir::common_properties())));
