@@ -8,7 +8,7 @@ use crate::history::{POSITION, SEQUENCE_NUMBER, SNAPSHOT_ID};
 use crate::manifest::{self, DataFile, Manifest, ManifestWriter};
 use crate::metadata::{MAIN, Metadata};
 use crate::properties::Properties;
-use crate::{Error, Expiry, Files};
+use crate::{Error, Expiry, Files, Table};
 
 #[derive(Debug)]
 pub struct Append {
@@ -32,7 +32,9 @@ pub struct NextSchema {
 
 impl Append {
     /// Writes the snapshot's metadata files. Returns a request that the catalog accepts only on this state of the table.
-    pub(crate) async fn prepare(&self, table: &Metadata, files: &Files, now_ms: i64) -> Result<Value, Error> {
+    pub(crate) async fn prepare(&self, table: &Table, now_ms: i64) -> Result<Value, Error> {
+        let expiry = Expiry::of(table, self.with_upkeep, now_ms).await;
+        let (files, table) = (&Files::open(table)?, &table.metadata);
         let mut manifests = inherited(table, files).await?;
         let schema = self.schema(table);
         let new_manifest = || ManifestWriter::new(table, &schema, self.snapshot_id).map_err(Error::Unusable);
@@ -67,7 +69,11 @@ impl Append {
         ];
         let list = files.metadata_path(&format!("snap-{}-1-{}.avro", self.snapshot_id, Uuid::new_v4()));
         files.write(&list, manifest::write_list(&manifests, &header).map_err(Error::Unusable)?).await?;
-        Ok(json!({ "requirements": requirements(table), "updates": self.updates(table, &schema, &list, now_ms) }))
+
+        let mut updates = self.updates(table, &schema, &list, now_ms);
+        // Older catalogs take one id in each update.
+        updates.extend(expiry.expired.iter().map(|id| json!({ "action": "remove-snapshots", "snapshot-ids": [id] })));
+        Ok(json!({ "requirements": requirements(table), "updates": updates }))
     }
 
     /// The table's schema after the commit, with the id that the catalog will give it.
@@ -119,9 +125,6 @@ impl Append {
         properties.insert(SEQUENCE_NUMBER.to_owned(), sequence_number.to_string());
         properties.insert(SNAPSHOT_ID.to_owned(), self.snapshot_id.to_string());
         updates.push(json!({ "action": "set-properties", "updates": properties }));
-        // Older catalogs take one id in each update.
-        let removal = |id: i64| json!({ "action": "remove-snapshots", "snapshot-ids": [id] });
-        updates.extend(Expiry::plan(table, self.with_upkeep, now_ms).expired.into_iter().map(removal));
         updates
     }
 

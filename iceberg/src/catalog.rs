@@ -10,7 +10,7 @@ use url::Url;
 use crate::manifest::DAY;
 use crate::properties::{CREDENTIALS, Properties};
 use crate::transport::{Login, Transport};
-use crate::{Append, Error, Files, Metadata};
+use crate::{Append, Error, Metadata};
 
 pub struct Catalog {
     transport: Transport,
@@ -104,7 +104,7 @@ impl Catalog {
 
     /// Makes one attempt. Whatever it returns, only the next [`Catalog::load`] shows whether the commit took effect.
     pub async fn commit(&self, table: &Table, append: &Append, now_ms: i64) -> Result<(), Error> {
-        let mut request = append.prepare(&table.metadata, &Files::open(table)?, now_ms).await?;
+        let mut request = append.prepare(table, now_ms).await?;
         request["identifier"] = json!({ "namespace": self.name.namespace, "name": self.name.name });
         self.transport.send(self.table_url(), Some(&request)).await?.accepted("commit").map(drop)
     }

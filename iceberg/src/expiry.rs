@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::history::{POSITION, number};
 use crate::metadata::{Metadata, Snapshot};
+use crate::{Table, published};
 
 /// What the next commit does with a table's snapshots, by their ids. A snapshot is *detached* if it lies before a gap.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -22,8 +23,17 @@ pub struct Expiry {
 }
 
 impl Expiry {
-    /// A count decides, so a wrong clock cannot expire all snapshots.
-    pub fn plan(table: &Metadata, with_upkeep: bool, now_ms: i64) -> Expiry {
+    /// Reads manifests only if a detached snapshot seems to be a staged write.
+    pub async fn of(table: &Table, with_upkeep: bool, now_ms: i64) -> Expiry {
+        let plan = |published: &BTreeSet<i64>| Expiry::plan(&table.metadata, published, with_upkeep, now_ms);
+        let expiry = plan(&BTreeSet::new());
+        let mut doubtful = staged(&table.metadata);
+        doubtful.retain(|one| with_upkeep && expiry.detached.contains(&one.snapshot_id));
+        published::among(table, doubtful).await.as_ref().map_or(expiry, plan)
+    }
+
+    /// A count decides, so a wrong clock cannot expire all snapshots. No count keeps a detached one, which endangers rows.
+    fn plan(table: &Metadata, published: &BTreeSet<i64>, with_upkeep: bool, now_ms: i64) -> Expiry {
         let Some(root) = table.main().last() else { return Expiry::default() };
         // A root without a parent replaced the table's content, so no earlier snapshot is its ancestor.
         let is_detached =
@@ -39,7 +49,7 @@ impl Expiry {
         let recent = retention.kept(attached.iter().rev().copied());
         let mut kept_from = recent.map(|snapshot| snapshot.sequence_number).min().unwrap_or(0);
         let (mut needed, mut held_by) = (BTreeSet::new(), None);
-        for (head, retention) in heads(table, retention) {
+        for (head, retention) in heads(table, published, retention) {
             for snapshot in retention.kept(table.ancestry(Some(head))) {
                 needed.insert(snapshot.snapshot_id);
                 if !is_detached(snapshot) && snapshot.sequence_number < kept_from {
@@ -60,7 +70,7 @@ impl Expiry {
 }
 
 /// The snapshots that stay with some of their ancestors. The current one comes first.
-fn heads(table: &Metadata, default: Retention) -> Vec<(i64, Retention)> {
+fn heads(table: &Metadata, published: &BTreeSet<i64>, default: Retention) -> Vec<(i64, Retention)> {
     // The nearest position stays, in case the table returns to the snapshot.
     let nearest = Retention { count: 1, ..default };
     let mut heads = Vec::from_iter(table.current_snapshot_id.map(|id| (id, default)));
@@ -70,13 +80,20 @@ fn heads(table: &Metadata, default: Retention) -> Vec<(i64, Retention)> {
         heads.push((reference.snapshot_id, if reference.kind == "tag" { nearest } else { of_branch }));
     }
 
-    // A staged write (write-audit-publish) has no reference, and its rows are in no other snapshot until it is published.
+    heads.extend(ids(&staged(table)).into_iter().filter(|id| !published.contains(id)).map(|id| (id, nearest)));
+    heads
+}
+
+/// The staged writes (write-audit-publish) that the metadata does not show as published. No other snapshot may have their rows.
+fn staged(table: &Metadata) -> Vec<&Snapshot> {
     let source = |snapshot: &Snapshot| snapshot.summary.get("source-snapshot-id")?.parse::<i64>().ok();
     let mut published = BTreeSet::from_iter(table.snapshots.iter().filter_map(source));
     published.extend(table.main().map(|snapshot| snapshot.snapshot_id));
+    // The export commits only to `main`.
+    let own = table.snapshots.iter().filter(|snapshot| snapshot.summary.contains_key(POSITION));
+    published.extend(own.filter_map(|snapshot| snapshot.parent_snapshot_id));
     let is_staged = |one: &&Snapshot| one.summary.contains_key("wap.id") && !published.contains(&one.snapshot_id);
-    heads.extend(table.snapshots.iter().filter(is_staged).map(|snapshot| (snapshot.snapshot_id, nearest)));
-    heads
+    table.snapshots.iter().filter(is_staged).collect()
 }
 
 #[derive(Clone, Copy)]
@@ -137,12 +154,12 @@ mod tests {
     }
 
     fn plan(table: &Metadata) -> Expiry {
-        Expiry::plan(table, true, 8)
+        Expiry::plan(table, &BTreeSet::new(), true, 8)
     }
 
     #[test]
     fn the_oldest_snapshots_expire_that_no_setting_or_reference_needs() {
-        assert_eq!(Expiry::plan(&table(&"e".repeat(302), 302), true, i64::MAX).expired, [1, 2]);
+        assert_eq!(Expiry::plan(&table(&"e".repeat(302), 302), &BTreeSet::new(), true, i64::MAX).expired, [1, 2]);
         assert_eq!(plan(&keeping_two(&"e".repeat(302))).expired, Vec::from_iter(1..=100));
         let table = || keeping_two("eeoeeee");
         for (table, expired, held_by) in [
@@ -177,7 +194,10 @@ mod tests {
     fn detached_snapshots_expire_at_once_or_are_reported() {
         let table = keeping_two("oEoEeee");
         assert_eq!(plan(&table), Expiry { expired: vec![1, 3, 5], mends_gap: true, ..Expiry::default() });
-        assert_eq!(Expiry::plan(&table, false, 8), Expiry { detached: vec![1, 3], ..Expiry::default() });
+        assert_eq!(
+            Expiry::plan(&table, &BTreeSet::new(), false, 8),
+            Expiry { detached: vec![1, 3], ..Expiry::default() }
+        );
         let tagged = plan(&referring(table, "tag", 3));
         assert_eq!(tagged, Expiry { expired: vec![1, 5], mends_gap: true, detached: vec![3], held_by: None });
         assert_eq!(plan(&keeping_two(&("oE".repeat(150) + "e"))).expired.len(), 150);
@@ -192,6 +212,17 @@ mod tests {
         assert_eq!(plan(&table), Expiry { expired: vec![1], held_by: Some(3), ..Expiry::default() });
         table.snapshots[4].summary.insert("source-snapshot-id".to_owned(), "3".to_owned());
         assert_eq!(plan(&table).expired, [1, 2, 3, 4, 5]);
+    }
+
+    #[test]
+    fn a_detached_write_expires_only_if_a_child_or_a_manifest_shows_that_it_was_published() {
+        for (history, published, detached) in
+            [("oEee", None, vec![1]), ("oEee", Some(1), vec![]), ("oeEe", None, vec![])]
+        {
+            let mut table = keeping_two(history);
+            table.snapshots[0].summary.insert("wap.id".to_owned(), "audit".to_owned());
+            assert_eq!(Expiry::plan(&table, &BTreeSet::from_iter(published), true, 8).detached, detached, "{history}");
+        }
     }
 
     /// Goal: the owner can still undo a replacement of the table.

@@ -14,6 +14,7 @@ pub mod history;
 pub mod manifest;
 mod metadata;
 pub mod properties;
+mod published;
 mod transport;
 
 pub use append::{Append, NextSchema};

@@ -37,10 +37,10 @@ pub struct Manifest {
     #[serde(default)]
     content: i32,
     #[serde(default)]
-    sequence_number: i64,
+    pub(crate) sequence_number: i64,
     #[serde(default)]
-    min_sequence_number: i64,
-    added_snapshot_id: i64,
+    pub(crate) min_sequence_number: i64,
+    pub(crate) added_snapshot_id: i64,
     #[serde(alias = "added_data_files_count")]
     added_files_count: i32,
     #[serde(alias = "existing_data_files_count")]

@@ -160,6 +160,32 @@ def test_a_gap_is_mended_without_new_records(scene):
     scene.step()
 
 
+def test_a_staged_write_before_a_gap_expires_only_if_it_was_published(scene):
+    """A write with a `wap.id` on `main` is what a fast-forward leaves. A merge then replaces its manifest."""
+    scene.step()
+    rows = scene.table().scan().to_arrow()
+    scene.table().delete()
+    scene.table().append(rows, snapshot_properties={"wap.id": "published"})
+    published = scene.table().current_snapshot().snapshot_id
+    scene.table().append(rows, snapshot_properties={"wap.id": "waiting"}, branch=None)
+    [waiting] = detached(scene)
+
+    scene.step()
+    child = scene.table().current_snapshot().snapshot_id
+    scene.table().transaction().set_properties({"commit.manifest-merge.enabled": "true", "commit.manifest.min-count-to-merge": "2"}).commit_transaction()
+    scene.table().append(rows.slice(0, 0))
+    scene.step()
+    table = scene.table()
+    assert published not in [manifest.added_snapshot_id for manifest in table.current_snapshot().manifests(table.io)]
+    table.maintenance.expire_snapshots().by_id(child).commit()
+    assert f"gap after snapshot {waiting}" in scene.step()
+    assert waiting in detached(scene)
+
+    scene.table().maintenance.expire_snapshots().by_id(waiting).commit()
+    scene.step()
+    assert not detached(scene)
+
+
 def detached(scene):
     """The ids of the snapshots that are not ancestors of the current one."""
     table = scene.table()

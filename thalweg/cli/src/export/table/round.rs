@@ -52,7 +52,7 @@ impl Rounds<'_> {
         let table = self.table().await?;
         check_record_columns(table.metadata.schema())?;
         let with_upkeep = !self.export.table.no_upkeep;
-        let expiry = Expiry::plan(&table.metadata, with_upkeep, time::now().0);
+        let expiry = Expiry::of(&table, with_upkeep, time::now().0).await;
         let noted = std::mem::replace(&mut self.remarks, remarks(&expiry));
         self.remarks.iter().filter(|remark| !noted.contains(remark)).for_each(|remark| note(remark));
 
@@ -193,7 +193,8 @@ fn remarks(expiry: &Expiry) -> Vec<String> {
     if let Some(id) = expiry.detached.last() {
         remarks.push(format!(
             "the table's history has a gap after snapshot {id}, and the export may not expire that snapshot; Iceberg \
-             Java before 1.10 can delete live files when it does, see docs/develop/tables.md#gaps-in-the-history"
+             Java before 1.10 can delete live files when it does, and publishing it can duplicate rows; see \
+             docs/develop/tables.md#gaps-in-the-history"
         ));
     }
     if let Some(id) = expiry.held_by {
