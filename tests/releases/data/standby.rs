@@ -32,3 +32,22 @@ fn what_awaits_finalize_is_a_warning_until_it_is_copied() {
     until_value("no missing item", health, |report| !report.contains("item(s)"));
     assert_eq!(standby.cli.json("link promote old")["complete"], true);
 }
+
+#[test]
+fn an_item_that_will_fail_the_health_check_is_named_before_finalize() {
+    let mut standby = Released::unpack(THIRD, "one-node-stopped");
+    standby.start();
+    let source = Cli::at(string(&standby.expected["topics"]["linked"]["source"]));
+    standby.until_ok("cluster health");
+    assert!(!standby.cli.ok("cluster upgrade finalize --dry-run").err.contains("link"));
+
+    standby.cli.ok("topic create taken");
+    source.run_until("topic create taken", |ran| ran.code == 0);
+    standby.cli.ok("link update old --topics linked,taken");
+    standby.cli.run_until("cluster health", |ran| ran.code == 0 && ran.out.contains("topic taken"));
+    for verb in ["status", "finalize --dry-run", "finalize"] {
+        let notice = standby.cli.ok(&format!("cluster upgrade {verb}")).err;
+        assert!(notice.contains("link old lacks") && notice.contains("topic taken"), "{verb}: {notice}");
+    }
+    standby.cli.run_until("cluster health", |ran| ran.code == 1 && ran.out.contains("topic taken"));
+}

@@ -5,7 +5,7 @@ use thalweg_admin::failure::Failure;
 use thalweg_proto::v1::RaiseLevelRequest;
 use thalweg_proto::v1::admin_client::AdminClient;
 
-use super::{describe, leader_max};
+use super::{describe, leader_max, links};
 use crate::shared::confirm::Confirm;
 use crate::shared::connection::coordinators::{Connect, check_error, with_timeout};
 use crate::shared::output::note;
@@ -38,6 +38,7 @@ impl Finalize {
             async move { AdminClient::new(channel).raise_level(with_timeout(request)).await }
         };
         let from = before.level;
+        links::warn(&self.connect, from..=level).await;
         if !self.dry_run && self.confirm.will_ask() {
             check_error(coordinators.call(|channel| raise(channel, true)).await?.error)?;
             self.confirm.ask_if_typed(&[format!(

@@ -1,6 +1,7 @@
 //! `thalweg cluster upgrade`: the cluster's feature level.
 
 mod finalize;
+mod links;
 mod status;
 
 use clap::Subcommand;

@@ -5,7 +5,7 @@ use serde_json::json;
 use thalweg_admin::failure::Failure;
 use thalweg_proto::v1::{DescribeLevelsResponse, NodeLevels};
 
-use super::{describe, leader_max};
+use super::{describe, leader_max, links};
 use crate::shared::connection::coordinators::Connect;
 use crate::shared::output::{Output, Table, print_line, print_value};
 use crate::shared::suggest;
@@ -32,7 +32,9 @@ impl Status {
         }
         table.print()?;
         print_line("")?;
-        print_line(&suggest::complete(&summary(&known)))
+        print_line(&suggest::complete(&summary(&known)))?;
+        links::warn(&self.connect, known.level..=leader_max(&known)).await;
+        Ok(())
     }
 }
 
