@@ -122,7 +122,7 @@ test-install: build
 # Programs that tests start.
 .PHONY: test-programs
 test-programs: test-packages build
-	cargo build --bin thalweg-compat-client --bin thalweg-sim \
+	cargo build --bin thalweg --bin thalweg-compat-client --bin thalweg-sim \
 	    $(patsubst client/examples/%.rs,--example %,$(wildcard client/examples/*.rs))
 
 test: test-programs
@@ -235,23 +235,23 @@ test-pipelines: all-packages build
 
 # Passes JOBS (1000000) jobs through a share group of 20 workers while workers and nodes are killed.
 test-jobs: build
-	cargo test --test groups share::jobs:: -- --ignored --nocapture
+	cargo test --test binary --test groups share::jobs:: -- --ignored --nocapture
 
 # `make test test-slow` runs each procedure of docs/operate/recovery.md on one kind of cluster; this runs it on all three.
 .PHONY: test-recovery
 test-recovery: build
-	cargo test --test cluster recovery::procedures:: -- --include-ignored --nocapture
+	cargo test --test binary --test cluster recovery::procedures:: -- --include-ignored --nocapture
 
 # `make test` runs a smaller form that compares only bytes written and threads.
 .PHONY: scale
 scale: build
-	cargo test --test limits scale:: -- --ignored --nocapture
+	cargo test --test binary --test limits scale:: -- --ignored --nocapture
 
 # Installs the server into the user's cache, once. BUCKET_SERVER=azurite runs Azure's emulator instead.
 .PHONY: test-bucket
 BUCKET_SERVER ?= minio
 test-bucket: build
-	tests/storage/with-bucket $(BUCKET_SERVER) cargo test --test storage a_real_server -- --ignored --nocapture $(OR_SKIP)
+	tests/storage/with-bucket $(BUCKET_SERVER) cargo test --test binary --test storage a_real_server -- --ignored --nocapture $(OR_SKIP)
 
 # These build the earlier releases from the git history, once.
 .PHONY: test-last-upgrade
