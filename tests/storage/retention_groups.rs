@@ -98,7 +98,8 @@ fn a_followers_full_disk_takes_only_the_oldest_records() {
     assert!((1..5).contains(&start), "{start}");
 }
 
-/// Method: hard links keep the blocks, and the disk is 1.5 MiB short of its margin. Only that shortage starts checks of retention.
+/// Method: hard links keep the blocks, and then open files, which the broker cannot detect, like a ZFS snapshot.
+/// The disk is 1.5 MiB short of its margin. Only that shortage starts checks of retention.
 #[test]
 fn a_full_disk_takes_no_more_records_while_deleting_them_frees_nothing() {
     let Some(small) = small_disk(40) else { return };
@@ -122,15 +123,22 @@ fn a_full_disk_takes_no_more_records_while_deleting_them_frees_nothing() {
     fs::remove_file(small.join("room")).unwrap();
     node.restart();
     pass_a_check(&cli);
+    until("the warning", || node.log().contains("frees no space"));
+    assert_eq!(start(), 0);
+
+    node.kill();
+    let open = Vec::from_iter(fs::read_dir(&snapshot).unwrap().map(|one| fs::File::open(one.unwrap().path()).unwrap()));
+    fs::remove_dir_all(&snapshot).unwrap();
+    node.restart();
+    pass_a_check(&cli);
     assert_eq!(start(), 2);
-    assert!(node.log().contains("has freed no space"));
 
     node.kill();
     node.restart();
     pass_a_check(&cli);
     assert_eq!(start(), 2);
 
-    fs::remove_dir_all(&snapshot).unwrap();
+    drop(open);
     until("the rest of the margin is freed", || start() == 3);
 }
 

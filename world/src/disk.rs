@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 use thalweg_model::Timestamp;
 
+#[doc(hidden)]
+pub mod blocks;
 mod real;
 mod recent_writes;
 mod sim;

@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use thalweg_model::{NodeId, Offset};
 use thalweg_storage::retention::SegmentAge;
 use thalweg_wire::Question;
+use thalweg_world::disk::blocks;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
@@ -38,12 +39,16 @@ struct Relief {
     asked: Vec<(Overdue, Offset)>,
     /// What the [`marker`] says.
     stored_bytes: Option<u64>,
+    /// Space is missing, and the oldest held segment of every replica shares its blocks.
+    is_all_shared: bool,
 }
 
 /// A replica with segments that have passed their retention.
 struct Overdue {
     partition: Arc<Partition>,
     leader: NodeId,
+    expired_end: Offset,
+    /// Set by [`Overdue::measure`].
     segments: Vec<SegmentAge>,
 }
 
@@ -59,6 +64,7 @@ pub(super) async fn run(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) {
             release: SpaceRelease::default(),
             asked: Vec::new(),
             stored_bytes: None,
+            is_all_shared: false,
         };
         relief.stored_bytes = relief.on_disk(|dirs, dir| marker::read(dirs.disk(), dir).ok()?).await;
         relief.release = SpaceRelease::resume(relief.stored_bytes);
@@ -82,6 +88,7 @@ impl Relief {
         }
         if self.missing_bytes().await == 0 || self.overdue(true).await.is_empty() {
             self.asked.clear();
+            self.is_all_shared = false;
             return;
         }
 
@@ -91,6 +98,11 @@ impl Relief {
         self.finish_step().await;
 
         let held = self.overdue(true).await;
+        let measure = move |_: &LogDirs, _: &Path| Some(Vec::from_iter(held.into_iter().map(Overdue::measure)));
+        let Some(held) = self.on_disk(measure).await else { return };
+        self.is_all_shared = held.iter().all(|one| one.segments.is_empty())
+            && held.iter().any(|one| one.partition.view().first_base_offset() < one.expired_end);
+
         let Some(usage) = self.usage().await else { return };
         self.release.observe(usage);
         let segments = Vec::from_iter(held.iter().map(|one| one.segments.as_slice()));
@@ -148,8 +160,13 @@ impl Relief {
 
             let all = manager.partitions.all();
             let here = || all.iter().filter(|one| one.dir == dir);
-            usage.log_bytes = here().map(|one| one.view().size_bytes()).sum();
-            if usage.missing_bytes() > 0 && here().any(|one| one.holds.has_groups()) {
+            if !has_step && !here().any(|one| one.holds.has_groups()) {
+                return Some(usage);
+            }
+
+            let segments = here().flat_map(|one| one.view().segment_files());
+            usage.log_bytes = segments.map(|one| with_allocated_size(one).size_bytes).sum();
+            if usage.missing_bytes() > 0 {
                 let uploaded = space::measure(&manager).uploaded_bytes;
                 usage.uploaded_bytes = uploaded.get(&dir.display().to_string()).copied().unwrap_or(0);
             }
@@ -169,7 +186,7 @@ impl Relief {
     }
 
     fn report(&self) {
-        let (is_waiting, dir) = (self.release.awaited_bytes().is_some(), self.dir.display());
+        let (is_waiting, dir) = (self.is_all_shared || self.release.is_waiting(), self.dir.display());
         match (self.manager.resources.set_awaits_space(&self.dir, is_waiting), is_waiting) {
             (false, true) => warn!(%dir, "{NOTHING_FREED}"),
             (true, false) => info!(%dir, "space has returned; a nearly full disk may take held records again"),
@@ -201,9 +218,7 @@ impl Relief {
                 .and_then(|one| one.leader.filter(|_| !one.adding.contains(&node) && !one.removing.contains(&node)));
             let Some(leader) = leader else { continue };
             if let Ok(Some(end)) = manager.workers().ask(&partition, |writer| writer.expired_end()).await {
-                let mut segments = partition.view().segment_extents();
-                segments.retain(|one| one.base_offset < end);
-                found.push(Overdue { partition, leader, segments });
+                found.push(Overdue { partition, leader, expired_end: end, segments: Vec::new() });
             }
         }
         found
@@ -253,9 +268,25 @@ impl Relief {
 }
 
 impl Overdue {
+    /// Lists the expired segments up to the first one whose deletion is known to free nothing.
+    fn measure(self) -> Overdue {
+        let files = self.partition.view().segment_files().into_iter();
+        let segments = files
+            .take_while(|(one, path)| one.base_offset < self.expired_end && !blocks::is_shared(path).unwrap_or(false))
+            .map(with_allocated_size)
+            .collect();
+        Overdue { segments, ..self }
+    }
+
     fn bytes_below(&self, end: Offset) -> u64 {
         self.segments.iter().filter(|one| one.next_offset <= end).map(|one| one.size_bytes).sum()
     }
+}
+
+fn with_allocated_size((segment, path): (SegmentAge, PathBuf)) -> SegmentAge {
+    // Some FUSE file systems report no blocks at all.
+    let allocated_bytes = blocks::allocated_bytes(&path).ok().filter(|bytes| *bytes > 0);
+    SegmentAge { size_bytes: allocated_bytes.unwrap_or(segment.size_bytes), ..segment }
 }
 
 const INTERVAL: Duration = Duration::from_secs(2);

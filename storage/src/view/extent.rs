@@ -1,11 +1,13 @@
 //! Measures a range of a log.
 
 use std::io;
+use std::path::PathBuf;
 
 use thalweg_model::Offset;
 
 use super::{ReadView, starting_at};
 use crate::error::ReadError;
+use crate::partition_dir::LOG;
 use crate::retention::SegmentAge;
 use crate::segment::{Segment, SegmentEnd};
 
@@ -14,6 +16,13 @@ impl ReadView {
     #[doc(hidden)]
     pub fn segment_extents(&self) -> Vec<SegmentAge> {
         self.segments.load().iter().map(|segment| extent_of(segment)).collect()
+    }
+
+    /// [`ReadView::segment_extents`], each with the path of its records.
+    #[doc(hidden)]
+    pub fn segment_files(&self) -> Vec<(SegmentAge, PathBuf)> {
+        let path = |segment: &Segment| segment.partition_dir.file_path(segment.base_offset, LOG);
+        self.segments.load().iter().map(|segment| (extent_of(segment), path(segment))).collect()
     }
 
     /// The bytes from the batch that holds `from` up to the batch that holds `to`. Reads at most two indexes.

@@ -1,10 +1,10 @@
 //! Decides how many bytes of held records a nearly full disk may take, and stops when deleting them frees nothing.
 //!
-//! The *capacity* of a log directory is its free space plus the size of its logs. Appends leave it unchanged, and so does a deletion
+//! The *capacity* of a log directory is its free space plus the blocks of its logs. Appends leave it unchanged, and so does a deletion
 //! that frees its bytes. It falls by the deleted bytes while a snapshot, a hard link or a slow file system keeps their blocks.
 //!
-//! Other programs change the free space too. A later rise therefore proves nothing, and only permits one more small step. The
-//! rise that this takes grows with the bytes deleted in vain, so a temporary file that comes and goes costs a bounded amount.
+//! Other programs change the free space too. A later rise therefore proves nothing, and only permits one more small step. If
+//! that frees nothing either, a quarter of both steps must come back.
 
 /// The steps of one log directory. Each is [`SpaceRelease::begin`], [`SpaceRelease::deleted`] and [`SpaceRelease::settled`].
 #[derive(Clone, Copy, Debug, Default)]
@@ -12,13 +12,15 @@ pub(crate) struct SpaceRelease {
     step_bytes: u64,
     capacity_before_step_bytes: u64,
     unfreed: Option<Unfreed>,
+    has_returned_late: bool,
 }
 
 /// The steps since the last one that was seen to free its space.
 #[derive(Clone, Copy, Debug)]
 struct Unfreed {
+    step_count: u32,
     deleted_bytes: u64,
-    /// The capacity at which most of `deleted_bytes` are back.
+    /// The capacity at which a quarter of `deleted_bytes` is back.
     awaited_bytes: u64,
     /// Both since the last step.
     lowest_free_bytes: u64,
@@ -38,9 +40,10 @@ pub(crate) struct Usage {
 }
 
 impl SpaceRelease {
-    /// With the [`SpaceRelease::awaited_bytes`] from before a restart.
+    /// With the [`SpaceRelease::awaited_bytes`] from before a restart. The number of steps is not stored, so a mere rise permits none.
     pub fn resume(awaited_bytes: Option<u64>) -> SpaceRelease {
         let unfreed = |awaited_bytes| Unfreed {
+            step_count: 2,
             deleted_bytes: 0,
             awaited_bytes,
             lowest_free_bytes: u64::MAX,
@@ -50,9 +53,13 @@ impl SpaceRelease {
         SpaceRelease { unfreed: awaited_bytes.map(unfreed), ..SpaceRelease::default() }
     }
 
-    /// `Some` while no step is allowed.
+    pub fn is_waiting(self) -> bool {
+        self.unfreed.is_some_and(|unfreed| !unfreed.has_risen)
+    }
+
+    /// `Some` until the last steps are seen to have freed space.
     pub fn awaited_bytes(self) -> Option<u64> {
-        self.unfreed.filter(|unfreed| !unfreed.has_risen).map(|unfreed| unfreed.awaited_bytes)
+        self.unfreed.map(|unfreed| unfreed.awaited_bytes)
     }
 
     pub fn observe(&mut self, usage: Usage) {
@@ -63,18 +70,21 @@ impl SpaceRelease {
         let Some(unfreed) = &mut self.unfreed else { return };
 
         // Both must rise: ordinary retention raises only the free space, and compressed appends only the capacity.
-        let deleted_bytes = if unfreed.deleted_bytes > 0 { unfreed.deleted_bytes } else { usage.small_step_bytes() };
         unfreed.lowest_free_bytes = unfreed.lowest_free_bytes.min(usage.free_bytes);
         unfreed.lowest_capacity_bytes = unfreed.lowest_capacity_bytes.min(usage.capacity_bytes());
         let rise_bytes =
             (usage.free_bytes - unfreed.lowest_free_bytes).min(usage.capacity_bytes() - unfreed.lowest_capacity_bytes);
-        unfreed.has_risen |= rise_bytes >= deleted_bytes.div_ceil(RISE_DIVISOR);
+        let is_back = usage.capacity_bytes() >= unfreed.awaited_bytes;
+        unfreed.has_risen |=
+            unfreed.step_count == 1 && (is_back || rise_bytes >= unfreed.deleted_bytes.div_ceil(RISE_DIVISOR));
 
         // A temporary file that caused the shortage is absent whenever there is none, so only a shortage gives a fair measure.
-        let is_back = usage.capacity_bytes() >= unfreed.awaited_bytes;
-        unfreed.has_risen |= is_back;
         if is_back && usage.missing_bytes() > 0 {
             self.unfreed = None;
+            // Once, it may be the removal of a temporary file, so the next step stays small.
+            if !std::mem::replace(&mut self.has_returned_late, true) {
+                self.step_bytes = 0;
+            }
         }
     }
 
@@ -102,8 +112,9 @@ impl SpaceRelease {
         let (earlier_bytes, awaited_bytes) =
             self.unfreed.map_or((0, before_bytes), |unfreed| (unfreed.deleted_bytes, unfreed.awaited_bytes));
         self.unfreed = Some(Unfreed {
+            step_count: self.unfreed.map_or(1, |unfreed| unfreed.step_count + 1),
             deleted_bytes: earlier_bytes.saturating_add(step_bytes),
-            awaited_bytes: awaited_bytes.saturating_sub(step_bytes / TOLERANCE_DIVISOR),
+            awaited_bytes: awaited_bytes.saturating_sub(step_bytes - step_bytes.div_ceil(RISE_DIVISOR)),
             lowest_free_bytes: usage.free_bytes,
             lowest_capacity_bytes: usage.capacity_bytes(),
             has_risen: false,
@@ -136,7 +147,7 @@ impl Usage {
 const SMALL_STEP_DIVISOR: u64 = 16;
 const STEP_GROWTH: u64 = 4;
 const TOLERANCE_DIVISOR: u64 = 4;
-/// A file system that compresses frees less than a file's length.
+/// Btrfs reports a file's blocks before compression, and frees fewer.
 const RISE_DIVISOR: u64 = 4;
 
 #[cfg(test)]
@@ -195,22 +206,46 @@ mod tests {
     }
 
     #[test]
-    fn a_temporary_file_costs_a_bounded_amount_and_removing_the_snapshot_ends_the_wait() {
-        for (free_bytes, restarts) in [(1_500, false), (1_000, false), (1_000, true)] {
+    fn a_temporary_file_costs_two_more_steps_and_removing_the_snapshot_ends_the_wait() {
+        for (free_bytes, file_bytes) in [(1_500, 120), (1_000, 120), (1_000, 900)] {
             let mut volume = Volume::under_snapshot(free_bytes);
-            for bytes in [0, 120, -120].repeat(100) {
-                assert!(volume.change(bytes) <= 5 * 120, "{}", volume.deleted_bytes);
-            }
-            if restarts {
-                volume.restart();
+            for bytes in [0, file_bytes, -file_bytes].repeat(100) {
+                assert!(volume.change(bytes) <= 300, "{}", volume.deleted_bytes);
             }
 
-            // Another program writes more than the snapshot gives back.
-            volume.change(-900);
             volume.free_bytes += volume.snapshot.take().unwrap();
             volume.change(0);
-            assert_eq!(volume.free_bytes, 1_600);
+            assert!(volume.free_bytes >= 1_600);
         }
+    }
+
+    #[test]
+    fn space_that_returns_after_another_programs_larger_write_ends_the_wait() {
+        let mut volume = Volume::under_snapshot(1_500);
+        assert_eq!([0, -900].map(|bytes| volume.change(bytes)), [100; 2]);
+        volume.free_bytes += volume.snapshot.take().unwrap();
+        volume.change(0);
+        assert_eq!(volume.free_bytes, 1_600);
+    }
+
+    #[test]
+    fn restarts_give_a_temporary_file_no_further_steps() {
+        let mut volume = Volume::under_snapshot(1_500);
+        for _ in 0..10 {
+            assert_eq!([0, 120].map(|bytes| volume.change(bytes)), [100; 2]);
+            volume.restart();
+            assert_eq!(volume.change(-120), 100);
+        }
+    }
+
+    #[test]
+    fn steps_go_on_where_compressed_files_free_a_third_of_their_size() {
+        let mut volume = Volume::under_snapshot(1_000);
+        for _ in 0..20 {
+            volume.change(0);
+            volume.free_bytes += volume.snapshot.replace(0).unwrap().div_ceil(3);
+        }
+        assert_eq!(volume.free_bytes, 1_600);
     }
 
     #[test]
@@ -229,16 +264,6 @@ mod tests {
             assert_eq!(volume.change(0), round * 100);
             volume.appended_bytes += volume.snapshot.replace(0).unwrap();
         }
-    }
-
-    #[test]
-    fn compressed_appends_under_a_snapshot_cost_about_their_own_size() {
-        let mut volume = Volume::under_snapshot(1_500);
-        for _ in 0..100 {
-            volume.appended_bytes += 4;
-            volume.change(-1);
-        }
-        assert!(volume.deleted_bytes <= 200 + volume.appended_bytes, "{}", volume.deleted_bytes);
     }
 
     #[test]

@@ -213,7 +213,8 @@ pub(crate) fn retry<T>(
     }
 }
 
-pub(crate) const NOTHING_FREED: &str = "deleting records that retention.groups holds has freed no space so far, so the rest are \
-     kept; remove snapshots or hard links of the directory, stop other programs that fill the disk, or add space; \
-     if the wait goes on after that, remove the file thalweg.awaited-space.* there and restart the broker";
+pub(crate) const NOTHING_FREED: &str = "deleting records that retention.groups holds frees no space now, so they are \
+     kept; remove snapshots, reflinks or hard links of the directory, stop other programs that fill the disk or keep \
+     its files open, add space, or trim the topics; \
+     if the wait goes on after that, remove any file thalweg.awaited-space.* there and restart the broker";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
