@@ -267,6 +267,12 @@ semver: test-packages
 	python3 tests/releases/test_rust_api.py
 	tests/releases/semver
 
+# Type-checks the client for macOS. Nothing is linked, so `true` stands in for the C compiler of its dependencies.
+.PHONY: check-macos
+check-macos: packages
+	rustup target add aarch64-apple-darwin
+	CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true cargo check -p thalweg-client --examples --target aarch64-apple-darwin
+
 # Both install their tool into the user's cache, once.
 .PHONY: semver-full deny
 semver-full: packages

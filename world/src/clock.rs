@@ -72,7 +72,11 @@ impl Clock {
     fn uptime_ms(&self) -> i64 {
         match &self.source {
             Source::Real { .. } => {
+                #[cfg(target_os = "linux")]
                 let uptime = clock_gettime(ClockId::Boottime);
+                // On macOS, this clock runs during sleep.
+                #[cfg(not(target_os = "linux"))]
+                let uptime = clock_gettime(ClockId::Monotonic);
                 uptime.tv_sec * 1_000 + uptime.tv_nsec / 1_000_000
             }
             Source::Manual(_) => i64::try_from(self.mono().0 / 1_000_000).unwrap_or(i64::MAX),

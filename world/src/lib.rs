@@ -1,15 +1,21 @@
 //! Access to the clock, randomness, disks and the network.
 //!
-//! Production code takes these as values, so that tests and the simulator can replace them.
+//! Production code takes these as values, so that tests and the simulator can replace them. The parts that the client uses also
+//! build on macOS.
 
 pub mod clock;
+#[cfg(target_os = "linux")]
 pub mod descriptors;
+#[cfg(target_os = "linux")]
 pub mod disk;
 #[doc(hidden)]
 pub mod names;
 pub mod net;
+#[cfg(target_os = "linux")]
 pub mod send;
+#[cfg(target_os = "linux")]
 mod shortage;
 
 pub use clock::Clock;
+#[cfg(target_os = "linux")]
 pub use shortage::Shortage;

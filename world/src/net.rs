@@ -17,6 +17,9 @@ pub fn end_after_silence(stream: &TcpStream, silence: Duration) -> io::Result<()
     let socket = SockRef::from(stream);
     // While nothing is under way the kernel asks whether the other one is there.
     let probes = TcpKeepalive::new().with_time(silence / 4).with_interval(silence / 4);
-    socket.set_tcp_keepalive(&probes)?;
-    socket.set_tcp_user_timeout(Some(silence))
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(silence))?;
+    #[cfg(not(target_os = "linux"))]
+    let probes = probes.with_retries(3);
+    socket.set_tcp_keepalive(&probes)
 }
