@@ -18,6 +18,7 @@ pub struct Obstacles {
     /// The unfenced brokers that it cannot fetch from.
     pub unreached: Vec<i32>,
     pub limits: Vec<ReachedLimit>,
+    pub saturated: Vec<Saturated>,
 }
 
 /// A directory whose file operations are slow or do not return.
@@ -40,4 +41,48 @@ pub struct ReachedLimit {
     pub subject: String,
     /// It also refuses clients that have used none of it.
     pub affects_all: bool,
+}
+
+/// A resource that work has waited for during most of the last seconds.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
+pub struct Saturated {
+    pub resource: Resource,
+    /// Such as a log directory or `broker 2`; empty if the broker has only one such resource.
+    pub subject: String,
+    /// The heaviest first.
+    pub clients: Vec<ClientShare>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Resource {
+    Disk,
+    Cpu,
+    Logins,
+    Replication,
+    /// Of a later version.
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+/// A client's part of the recent use of a resource.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
+pub struct ClientShare {
+    pub client: String,
+    pub percent: u8,
+}
+
+impl Resource {
+    pub fn name(self) -> &'static str {
+        match self {
+            Resource::Disk => "disk",
+            Resource::Cpu => "cpu",
+            Resource::Logins => "logins",
+            Resource::Replication => "replication",
+            Resource::Other => "other",
+        }
+    }
 }

@@ -45,4 +45,14 @@ impl RequestContext {
     pub(crate) fn caller(&self) -> Arc<Caller> {
         CALLER.try_with(Arc::clone).unwrap_or_else(|_| Arc::new(Caller::new(None, true)))
     }
+
+    /// How reports of saturation name the client. Call it in the connection's task.
+    pub(crate) fn client_name(&self) -> String {
+        let (caller, address) = (self.caller(), self.connection.peer.ip().to_canonical());
+        let id = if self.client_id().is_empty() { "a client" } else { self.client_id() };
+        match caller.principal.strip_prefix("User:") {
+            Some(Caller::ANONYMOUS) => format!("{id:.64} at {address}"),
+            Some(_) | None => format!("{id:.64} at {address} as {}", caller.principal),
+        }
+    }
 }

@@ -16,6 +16,7 @@ use super::catch_up::CatchUp;
 use super::coordinator_client::CoordinatorClient;
 use super::endpoints;
 use super::lease::LeaseCell;
+use super::saturation::Saturation;
 use super::tier::bucket::BucketAccess;
 use super::tier::head_client::HeadQueue;
 use crate::config::key::{Key, Value};
@@ -36,6 +37,7 @@ pub struct ClusterContext {
     pub local_coordinator: OnceLock<u64>,
     pub lease: Arc<LeaseCell>,
     pub suspects: Mutex<Suspects>,
+    pub(crate) saturation: Arc<Saturation>,
     pub(super) head_queue: HeadQueue,
     pub(crate) catch_up: CatchUp,
     pub(super) bucket_access: BucketAccess,
@@ -56,6 +58,7 @@ impl ClusterContext {
     pub(crate) fn new(config: BrokerConfig, clock: Clock, metrics: Arc<Metrics>) -> ClusterContext {
         ClusterContext {
             coordinators: Arc::new(CoordinatorClient::new(config.coordinators.clone())),
+            saturation: Arc::new(Saturation::new(clock.clone())),
             config,
             clock,
             metrics,

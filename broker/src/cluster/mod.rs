@@ -18,6 +18,7 @@ pub mod producer_ids;
 pub mod quorum_probe;
 pub(crate) mod read_offsets;
 pub mod rpc;
+pub(crate) mod saturation;
 pub mod schema_client;
 pub(crate) mod share_client;
 pub(crate) mod tier;

@@ -47,6 +47,7 @@ pub fn obstacles(services: &Services, cx: &RequestContext) -> Obstacles {
         unreached: services.reach().unreached().iter().map(|peer| peer.broker_id).collect(),
         coordinator_id: services.local_coordinator.get().copied(),
         limits: services.refusals.recent(services),
+        saturated: services.saturation.report(),
     }
 }
 

@@ -5,4 +5,5 @@ pub mod contacts;
 pub(crate) mod quorum_survey;
 #[doc(hidden)]
 pub mod reach;
+pub(crate) mod saturation;
 pub mod suspects;
