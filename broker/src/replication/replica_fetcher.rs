@@ -6,6 +6,7 @@
 
 mod entries;
 mod moves;
+mod sizing;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -30,6 +31,7 @@ use crate::config::keys;
 use crate::machine::partition::tombstones::RemovalMark;
 use crate::machine::replication::follower::{EpochEnd, FetchAnswer, FetchId, FetchPosition};
 use crate::machine::replication::move_pace::{AnswerTimes, MovePace};
+use crate::machine::replication::timed_size::{ResponseSize, ResponseTimes};
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 use crate::partition::partitions::Partition;
 use crate::partition::replication::fetch_link::{Event, Events};
@@ -61,6 +63,7 @@ struct ReplicaFetcher {
     /// For what replicas moved here copy from this leader.
     pace: MovePace,
     answer_times: AnswerTimes,
+    response_size: ResponseSize,
     /// The leader's producers wait longer than usual.
     is_leader_strained: bool,
     is_failing: bool,
@@ -137,6 +140,7 @@ impl ReplicaFetcher {
             hold: None,
             pace: MovePace::new(manager.clock.mono(), u64::MAX),
             answer_times: AnswerTimes::default(),
+            response_size: ResponseSize::default(),
             is_leader_strained: false,
             is_failing: false,
             backoff_max: manager.config.properties.read(keys::REPLICA_FETCH_BACKOFF_MS),
@@ -202,7 +206,8 @@ impl ReplicaFetcher {
                 biased;
                 () = self.events.arrived() => {}
                 frame = next_frame(&mut self.peer), if may_take => {
-                    self.take(frame?)?;
+                    let (frame, first_byte_at) = frame?;
+                    self.take(frame, first_byte_at)?;
                     *backoff = BACKOFF_FIRST;
                     self.is_failing = false;
                 }
@@ -298,7 +303,7 @@ impl ReplicaFetcher {
             replica_state: ReplicaState { replica_id: node.0, replica_epoch: life.0 },
             max_wait_ms: i32::try_from(properties.read(keys::REPLICA_FETCH_WAIT_MAX_MS.in_ms())).unwrap_or(i32::MAX),
             min_bytes: 1,
-            max_bytes: i32::try_from(properties.read(keys::REPLICA_FETCH_RESPONSE_MAX_BYTES)).unwrap_or(i32::MAX),
+            max_bytes: i32::try_from(self.response_bytes_max()).unwrap_or(i32::MAX),
             session_id: i32::from(!is_first),
             session_epoch: self.session_epoch,
             topics: topics.into_iter().map(topic).collect(),
@@ -308,8 +313,9 @@ impl ReplicaFetcher {
     }
 
     /// Hands the answers to the owners of the logs.
-    fn take(&mut self, frame: Bytes) -> Result<(), FetchError> {
+    fn take(&mut self, frame: Bytes, first_byte_at: Instant) -> Result<(), FetchError> {
         let Some(sent) = self.in_flight.pop_front() else { return Err(FetchError::OutOfOrder) };
+        let times = ResponseTimes { wait: first_byte_at - sent.sent_at, transfer: first_byte_at.elapsed() };
         let (correlation_id, body) = header::read_response_header(&frame, Api::Fetch, FETCH_VERSION)?;
         if correlation_id != sent.correlation_id {
             return Err(FetchError::OutOfOrder);
@@ -324,6 +330,7 @@ impl ReplicaFetcher {
         let bytes: usize = parts().map(|data| data.records.as_ref().map_or(0, Bytes::len)).sum();
         // Behind a full answer there is more at once.
         let is_full = bytes >= self.manager.config.properties.read(keys::REPLICA_FETCH_MAX_BYTES) / 2;
+        let is_link_busy = self.measure(&response, bytes, times);
         let mut tasks = Vec::with_capacity(parts().count());
         // Truncating a log or moving its start waits for the disk.
         let mut are_appends = true;
@@ -348,7 +355,7 @@ impl ReplicaFetcher {
         }
         self.manager.metrics.replicated_bytes.inc_by(bytes as u64);
         self.manager.workers().apply_fetched(tasks, are_appends && !is_full);
-        self.hold = (bytes > 0 && !is_full).then(|| Instant::now() + HOLD_MAX);
+        self.hold = (bytes > 0 && !is_full && !is_link_busy).then(|| Instant::now() + HOLD_MAX);
         Ok(())
     }
 
@@ -461,9 +468,9 @@ fn checked(records: &[u8], position: &FetchPosition, may_have_gaps: bool) -> Res
     Ok(taken)
 }
 
-async fn next_frame(peer: &mut Option<Peer>) -> Result<Bytes, PeerError> {
+async fn next_frame(peer: &mut Option<Peer>) -> Result<(Bytes, Instant), PeerError> {
     match peer {
-        Some(peer) => peer.next().await,
+        Some(peer) => peer.next_timed().await,
         None => Err(PeerError::Ended),
     }
 }

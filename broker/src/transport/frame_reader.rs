@@ -106,6 +106,15 @@ impl Input {
         }
     }
 
+    /// Waits for the first byte of the next frame, or the end of the input. Cancellation loses nothing.
+    pub(crate) async fn first_byte(&mut self, stream: &impl Source) -> io::Result<()> {
+        while self.buffer.is_empty() && !self.ended {
+            stream.wait_readable().await?;
+            self.read(stream, self.read_bytes)?;
+        }
+        Ok(())
+    }
+
     /// Waits for more to read; not for long within a request, which may hold a share of what others wait for.
     async fn more(&self, stream: &impl Source) -> Result<(), InputError> {
         if self.buffer.is_empty() {

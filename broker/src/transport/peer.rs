@@ -16,6 +16,7 @@ use thalweg_world::names;
 use thalweg_world::net::end_after_silence;
 use thalweg_world::send::Part;
 use thiserror::Error;
+use tokio::time::Instant;
 
 use super::frame_reader::{Input, InputError};
 use super::request_budget::ByteBudget;
@@ -28,6 +29,8 @@ pub struct Peer {
     stream: Socket,
     input: Input,
     next_id: i32,
+    /// Of the response that is being read.
+    first_byte_at: Option<Instant>,
 }
 
 /// Why a connection is of no use any more.
@@ -55,7 +58,7 @@ impl Peer {
         end_after_silence(&stream, SILENCE_MAX)?;
         // One batch may be larger than what was asked for (KIP-74), and is no larger than a request that brought it.
         let input = Input::new(2 * FRAME_BYTES_MAX, ByteBudget::new(2 * FRAME_BYTES_MAX));
-        Ok(Peer { stream: Socket::new(stream), input, next_id: 0 })
+        Ok(Peer { stream: Socket::new(stream), input, next_id: 0, first_byte_at: None })
     }
 
     /// As [`Peer::connect`]. With `tls`, both sides prove their ids, and the other must be `broker`.
@@ -110,6 +113,15 @@ impl Peer {
             Some(frame) => Ok(frame.bytes),
             None => Err(PeerError::Ended),
         }
+    }
+
+    /// As [`Peer::next`], with the time at which the response began to arrive.
+    pub(crate) async fn next_timed(&mut self) -> Result<(Bytes, Instant), PeerError> {
+        self.input.first_byte(&self.stream).await?;
+        let first_byte_at = *self.first_byte_at.get_or_insert_with(Instant::now);
+        let frame = self.next().await?;
+        self.first_byte_at = None;
+        Ok((frame, first_byte_at))
     }
 }
 

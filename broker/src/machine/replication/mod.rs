@@ -36,3 +36,4 @@ pub mod move_pace;
 pub(crate) mod read_replica;
 pub(crate) mod repair;
 pub mod replica;
+pub(crate) mod timed_size;
