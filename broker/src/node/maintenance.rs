@@ -82,7 +82,7 @@ pub async fn run(
             _ = latencies.tick() => {
                 let moved_before = std::mem::replace(&mut moved_bytes, services.metrics.moved_bytes.get());
                 let is_moving = moved_bytes > moved_before || services.metrics.partitions_moving.get() > 0;
-                services.produce_latency.end_period(&mut strain, is_moving);
+                services.produce_latency.end_period(services.clock.mono(), &mut strain, is_moving);
             }
             _ = gauges.tick() => {
                 measure(&services, &dirs);

@@ -30,6 +30,8 @@ pub struct ReplicaManager {
     cluster: ClusterContext,
     pub partitions: Partitions,
     pub warmer: Prefetcher,
+    /// Producers wait for followers, so their cold reads do not queue behind those of consumers.
+    pub(crate) follower_warmer: Prefetcher,
     pub flushers: Arc<Flushers>,
     pub worker_env: WorkerEnv,
     /// For all that replicas moved here copy.
@@ -73,6 +75,7 @@ impl ReplicaManager {
             )?,
             partitions: Partitions::default(),
             warmer: Prefetcher::new(COLD_READS_MAX),
+            follower_warmer: Prefetcher::new(COLD_READS_MAX),
             flushers,
             worker_env,
             move_pace: Mutex::new(MovePace::new(cluster.clock.mono(), MOVE_RATE_FIRST)),
@@ -135,5 +138,5 @@ impl Deref for ReplicaManager {
 /// Bytes per second, until it has been seen how the disks take it.
 const MOVE_RATE_FIRST: u64 = 10 << 20;
 
-/// Threads that may wait for a disk on behalf of consumers at a time.
+/// Threads that may wait for a disk on behalf of consumers at a time, and as many for followers.
 const COLD_READS_MAX: usize = 16;

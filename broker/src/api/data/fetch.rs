@@ -30,7 +30,7 @@ use thalweg_wire::messages::FetchRequest;
 use thalweg_wire::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchPartition, ForgottenTopic, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
-use thalweg_world::send::{FileSlice, Part};
+use thalweg_world::send::{self, FileSlice, Part};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -42,8 +42,9 @@ use crate::api::{offsets_topic, quotas};
 use crate::config::keys;
 use crate::machine::api::delayed_fetch::Delayed;
 use crate::machine::api::fetch_session::{Answered, FetchPlan, PartitionKey, SessionRequest, TopicKey, Wanted};
+use crate::machine::replication::catch_up_pace::{Backlog, BacklogReader};
 use crate::partition::fetch::delayed::DelayedFetch;
-use crate::partition::fetch::reader::{PartitionRead, ReadBounds, Reader};
+use crate::partition::fetch::reader::{PartitionRead, ReadBounds, Reader, local_topic};
 use crate::partition::tier::read::client_id;
 
 /// # Errors
@@ -84,6 +85,9 @@ pub async fn handle(
         Ok(read) => read,
         Err(error) => return encode(cx, refused(error)),
     };
+    if let Some(pause) = pause_for_producers(services, cx, &plan, &reads) {
+        tokio::time::sleep(pause).await;
+    }
     services.warmer.warm(reads.iter().flat_map(|read| &read.slices)).await;
     services.metrics.fetched_bytes.inc_by(reads.iter().map(PartitionRead::bytes).sum());
     let mut answer = answer(services, cx, &plan, reads);
@@ -91,6 +95,24 @@ pub async fn handle(
     let reply = encode(cx, answer);
     crate::metrics::observe(&services.metrics.fetch_seconds, started.elapsed());
     reply
+}
+
+/// Only a consumer that reads from the disk or the bucket pauses.
+fn pause_for_producers(
+    services: &Services,
+    cx: &RequestContext,
+    plan: &FetchPlan,
+    reads: &[PartitionRead],
+) -> Option<Duration> {
+    let piece = plan.wanted.iter().zip(reads).filter_map(|(wanted, read)| {
+        let last = read.slices.last()?;
+        let topic = local_topic(services, &wanted.key.topic)?;
+        let is_evicted = wanted.fetch_offset < topic.partition(wanted.key.partition)?.view().log_start_offset();
+        let record_count = read.visible.high_watermark.since(wanted.fetch_offset);
+        (is_evicted || send::ends_cold(last))
+            .then_some(Backlog { partition: (topic.id, wanted.key.partition), record_count })
+    });
+    services.produce_latency.pause(services.clock.mono(), BacklogReader::Consumer(client_id(cx.connection.peer)), piece)
 }
 
 #[derive(Clone, Copy)]

@@ -4,6 +4,8 @@
 //!   other proof of identity yet, so the listener must not be open to strangers.
 //! - What a request names goes to the owner of the log, which checks and notes it (REPLICATION L3); the rest of the session is
 //!   looked at only when something happened to it. Every response considers all of those, and its byte limit holds back only records.
+//! - Partitions that producers wait for come first. Those that catch up come first in every fourth response, and pause while producers
+//!   are delayed. A few small writes may exceed the byte limit, so that they do not wait for their turn among large ones.
 //! - The answer names a partition only if there is something to say: records, an error, where the logs diverge, or a higher
 //!   watermark or log start. Those marks alone wait a moment for records to go with.
 //! - For a compacted log, `snapshot_id` carries the removal mark (REPLICATION C3). Kafka uses that field only for its metadata log.
@@ -27,6 +29,7 @@ use super::fetch;
 use crate::api::request::{CloseReason, Reply, RequestContext};
 use crate::api::services::Services;
 use crate::config::keys;
+use crate::machine::replication::catch_up_pace::{Backlog, BacklogReader};
 use crate::machine::replication::follower::{EpochEnd, FetchPosition};
 use crate::machine::replication::follower_session::{Asked, FollowerRequest, FollowerSession, Looked, Slot};
 use crate::machine::replication::leader::{FetchVerdict, FollowerId};
@@ -42,6 +45,10 @@ pub struct FollowerConnection {
     session: FollowerSession,
     places: BTreeMap<Slot, Place>,
     parked: DelayedFetch,
+    /// Responses with records since the partitions that catch up last came first.
+    passed_count: u32,
+    /// Until then those partitions get no records.
+    paused_until: Option<Instant>,
 }
 
 /// A partition of the session, if it is here.
@@ -85,6 +92,18 @@ struct Found {
     /// Whether anything but marks is among them.
     is_urgent: bool,
     cold: Vec<ColdLook>,
+    /// Of the partitions that catch up and get records.
+    backlogs: Vec<Backlog>,
+}
+
+/// The bytes of records that one partition may add to a response.
+#[derive(Clone, Copy, Debug)]
+enum Room {
+    /// The first batch fits whatever its size (KIP-74).
+    First(usize),
+    Left(usize),
+    /// Only if the records reach the log's end.
+    Spare(usize),
 }
 
 /// The follower that a request says it is from; `None` for consumers.
@@ -125,14 +144,14 @@ pub async fn handle(
         connection.places.remove(slot);
     }
     let verdicts = connection.note(services, follower, &begun.named).await;
-    let mut until = deadline;
+    let mut until = connection.pause_end().map_or(deadline, |end| end.min(deadline));
     let found = loop {
         // Behind a backlog the fetch never waits, so the wait below cannot be the only place that learns of changes.
         connection.parked.take_told().into_iter().for_each(|slot| connection.session.told(Slot(slot)));
         let mut found = disk::without_waiting(|| connection.look(&verdicts, bytes_max));
         if !found.cold.is_empty() {
             let cold = found.cold;
-            services.warmer.run(move || cold.iter().for_each(ColdLook::warm)).await;
+            services.follower_warmer.run(move || cold.iter().for_each(ColdLook::warm)).await;
             found = connection.look(&verdicts, bytes_max);
         }
         if found.is_urgent || Instant::now() >= until {
@@ -150,11 +169,12 @@ pub async fn handle(
             () = tokio::time::sleep_until(until) => {}
         }
     };
+    connection.pace(services, follower.id, &found);
     let mut answer = connection.answer(found);
     answer.throttle_time_ms = i32::from(services.produce_latency.is_strained());
     let slices = answer.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.records);
     services.metrics.replica_bytes_sent.inc_by(slices.clone().map(|slice| u64::from(slice.bytes)).sum());
-    services.warmer.warm(slices.map(|slice| &slice.source)).await;
+    services.follower_warmer.warm(slices.map(|slice| &slice.source)).await;
     fetch::encode(cx, answer)
 }
 
@@ -228,16 +248,29 @@ impl FollowerConnection {
         let mut found = Found::default();
         let mut left = bytes_max;
         let mut any = false;
-        for slot in self.session.to_look_at() {
+        let mut spare = (bytes_max / 8).min(SPARE_BYTES_MAX);
+        let is_paused = self.pause_end().is_some();
+        for (slot, backlog) in self.in_order() {
             let (Some(asked), Some(place)) = (self.session.asked(slot), self.places.get(&slot)) else { continue };
-            let look = match verdicts.get(&slot) {
+            let mut look = match verdicts.get(&slot) {
                 // What the owners say stands for this request alone: it is answered however full the answer is. Else: 1. records of
                 // others fill it; 2. the next request does not name this partition, whose log has parted from ours; 3. it is sent
                 // records, and appends them behind what only it has.
                 Some(Err(error)) => Look::News(Share::Error(*error)),
                 Some(Ok(FetchVerdict::Diverging(end))) => Look::News(Share::Diverging(*end)),
-                Some(Ok(FetchVerdict::Accepted)) | None => place.look(asked, left, !any),
+                Some(Ok(FetchVerdict::Accepted)) | None if is_paused && backlog.is_some() => {
+                    place.look(asked, Room::Left(0))
+                }
+                Some(Ok(FetchVerdict::Accepted)) | None => {
+                    place.look(asked, if any { Room::Left(left) } else { Room::First(left) })
+                }
             };
+            let mut room = &mut left;
+            if matches!(look, Look::NoRoom) && backlog.is_none() && spare > *room {
+                look = place.look(asked, Room::Spare(spare));
+                room = &mut spare;
+            }
+
             let share = match look {
                 Look::News(share) => share,
                 Look::NoRoom => continue,
@@ -252,13 +285,45 @@ impl FollowerConnection {
             };
             if let Share::Records(slices) = &share {
                 let bytes: u64 = slices.iter().map(|slice| slice.length).sum();
-                left = left.saturating_sub(usize::try_from(bytes).unwrap_or(usize::MAX));
+                *room = room.saturating_sub(usize::try_from(bytes).unwrap_or(usize::MAX));
                 any = true;
+                found.backlogs.extend(backlog);
             }
             found.is_urgent |= !matches!(share, Share::Marks);
             found.shares.push((slot, share));
         }
         found
+    }
+
+    /// The partitions that may have news, each with its backlog if it catches up.
+    fn in_order(&self) -> Vec<(Slot, Option<Backlog>)> {
+        let backlog = |slot: Slot| self.places.get(&slot)?.backlog(self.session.asked(slot)?);
+        let mut slots = Vec::from_iter(self.session.to_look_at().into_iter().map(|slot| (slot, backlog(slot))));
+        slots.sort_by_key(|(_, backlog)| backlog.is_some() != self.are_backlogs_first());
+        slots
+    }
+
+    fn are_backlogs_first(&self) -> bool {
+        self.passed_count == PASSED_MAX
+    }
+
+    fn pause_end(&self) -> Option<Instant> {
+        self.paused_until.filter(|end| *end > Instant::now())
+    }
+
+    /// Decides from this response when the partitions that catch up are served again.
+    fn pace(&mut self, services: &Services, follower: NodeId, found: &Found) {
+        if self.are_backlogs_first() && !found.backlogs.is_empty() {
+            self.passed_count = 0;
+        } else if found.is_urgent {
+            self.passed_count = PASSED_MAX.min(self.passed_count + 1);
+        }
+
+        if !found.backlogs.is_empty() {
+            let (reader, piece) = (BacklogReader::Follower(follower), found.backlogs.iter().copied());
+            let pause = services.produce_latency.pause(services.clock.mono(), reader, piece);
+            self.paused_until = pause.map(|pause| Instant::now() + pause);
+        }
     }
 
     fn answer(&mut self, found: Found) -> FetchAnswer<FileSlice> {
@@ -295,7 +360,16 @@ impl ColdLook {
 }
 
 impl Place {
-    fn look(&self, asked: &Asked, bytes_left: usize, at_least_one: bool) -> Look {
+    /// `None` if producers may wait for the follower: it has all committed records, as every member of the ISR does, or the ISR is
+    /// too small without it.
+    fn backlog(&self, asked: &Asked) -> Option<Backlog> {
+        let partition = self.partition.as_ref().ok()?;
+        let record_count = partition.high_watermark().0.saturating_sub(asked.position.fetch_offset.0);
+        (record_count > 0 && partition.has_min_isr())
+            .then_some(Backlog { partition: (asked.topic_id, asked.partition), record_count })
+    }
+
+    fn look(&self, asked: &Asked, room: Room) -> Look {
         let error = |error| Look::News(Share::Error(error));
         let partition = match &self.partition {
             Ok(partition) => partition,
@@ -308,13 +382,19 @@ impl Place {
         if let Err(code) = partition.check_leader(position.leader_epoch) {
             return error(code);
         }
-        if position.fetch_offset < partition.view().log_end_offset() {
+        let log_end_offset = partition.view().log_end_offset();
+        if position.fetch_offset < log_end_offset {
+            let (bytes_left, at_least_one, must_reach) = match room {
+                Room::First(bytes) => (bytes, true, Offset::ZERO),
+                Room::Left(bytes) => (bytes, false, Offset::ZERO),
+                Room::Spare(bytes) => (bytes, false, log_end_offset),
+            };
             if bytes_left == 0 && !at_least_one {
                 return Look::NoRoom;
             }
             let bytes_max = usize::try_from(asked.bytes_max).unwrap_or(0).min(bytes_left);
             return match reader::slices(partition, position.fetch_offset, Offset::MAX, bytes_max, at_least_one) {
-                Ok(slices) if slices.is_empty() => Look::NoRoom,
+                Ok(slices) if slices.last().is_none_or(|last| last.next_offset < must_reach) => Look::NoRoom,
                 Ok(slices) => Look::News(Share::Records(slices.into_iter().map(reader::file_slice).collect())),
                 Err(cause) if cause.would_wait() => {
                     Look::Cold(ColdLook { partition: Arc::clone(partition), from: position.fetch_offset, bytes_max })
@@ -405,4 +485,6 @@ fn position(asked: &FetchPartition) -> FetchPosition {
 const SESSION_ID: i32 = 1;
 /// How long marks alone wait for records.
 const MARKS_LINGER: Duration = Duration::from_millis(5);
+const PASSED_MAX: u32 = 3;
+const SPARE_BYTES_MAX: usize = 64 << 10;
 const WAIT_MAX: Duration = Duration::from_secs(60);

@@ -16,6 +16,7 @@ use super::lock;
 use crate::link::Links;
 use crate::machine::link::copy::session::{SourceSession, TOPIC_ID_VERSION};
 use crate::machine::link::copy::{Answer, Read, SourceTopic};
+use crate::machine::replication::catch_up_pace::{Backlog, BacklogReader};
 
 pub(super) struct SourceReader {
     links: Arc<Links>,
@@ -51,7 +52,20 @@ impl SourceReader {
         };
         let answers = fetch(&broker, &mut session, &reads, if may_wait { FETCH_WAIT } else { Duration::ZERO }).await?;
         lock(&self.connections).insert(node, (broker, session));
+        if let Some(pause) = self.pause_for_producers(node, &reads, &answers) {
+            tokio::time::sleep(pause).await;
+        }
         Ok(answers)
+    }
+
+    fn pause_for_producers(&self, source: NodeId, reads: &[Read], answers: &[Option<Answer>]) -> Option<Duration> {
+        let piece = reads.iter().zip(answers).filter_map(|(read, answer)| {
+            let Some(Answer::Records { end, records, .. }) = answer else { return None };
+            let backlog = Backlog { partition: read.ticket.key, record_count: end.0.saturating_sub(read.offset.0) };
+            (records.len() >= BACKLOG_BYTES_MIN).then_some(backlog)
+        });
+        let (manager, name) = (&self.links.manager, self.link.name.clone());
+        manager.produce_latency.pause(manager.clock.mono(), BacklogReader::Link { name, source }, piece)
     }
 
     async fn source(&self) -> Result<&Source, String> {
@@ -141,5 +155,7 @@ fn failed(error: &ClientError) -> String {
 }
 
 const FETCH_WAIT: Duration = Duration::from_millis(400);
+/// A partition that yields less is read at its end.
+const BACKLOG_BYTES_MIN: usize = 1 << 20;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;

@@ -25,6 +25,7 @@
 //! [`Lease`]: super::node::lease::Lease
 //! [`ImageBuilder`]: super::image::ImageBuilder
 
+pub(crate) mod catch_up_pace;
 pub(crate) mod client_strain;
 pub mod follower;
 pub mod follower_session;

@@ -460,7 +460,7 @@ pub(crate) fn file_slice(slice: LogSlice) -> FileSlice {
     FileSlice { file: slice.file, position: slice.position, length: slice.len as u64 }
 }
 
-fn local_topic(manager: &ReplicaManager, key: &TopicKey) -> Option<Arc<LocalTopic>> {
+pub(crate) fn local_topic(manager: &ReplicaManager, key: &TopicKey) -> Option<Arc<LocalTopic>> {
     match key {
         TopicKey::Name(name) => manager.partitions.topic(name.as_str()),
         TopicKey::Id(id) => manager.partitions.topic_by_id(*id),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_bucket::object::{Attempt, Object, holds_records};
@@ -18,6 +19,7 @@ use super::source::{self, Content, Range, SourceError};
 use super::term::{Failure, Term};
 use crate::machine::image::{ConfigScope, Image};
 use crate::machine::partition::tombstones::RemovalMark;
+use crate::machine::replication::catch_up_pace::{Backlog, BacklogReader};
 use crate::machine::tier::upload::{self, Step};
 use crate::tier::secure::Securing;
 
@@ -59,6 +61,9 @@ pub(super) async fn upload(
         if is_done {
             break;
         }
+        if let Some(pause) = pause_for_producers(term, copy.attempt.end_offset()) {
+            tokio::time::sleep(pause).await;
+        }
     }
     drop((slot, hold));
     let is_wanted = |image: &Image| {
@@ -74,6 +79,13 @@ pub(super) async fn upload(
     term.remember_upload(&trailing.unwrap_or_default());
     debug!(tp = %term.partition.tp(), ?step, footer.commit, footer.end_offset, "upload committed");
     Ok(footer)
+}
+
+fn pause_for_producers(term: &Term, copied_end: Offset) -> Option<Duration> {
+    let (topic_id, index) = (term.partition.topic_id, term.partition.index);
+    let backlog =
+        Backlog { partition: (topic_id, index), record_count: term.partition.high_watermark().since(copied_end) };
+    term.manager.produce_latency.pause(term.manager.clock.mono(), BacklogReader::Upload(topic_id, index), [backlog])
 }
 
 /// An attempt between two of its objects.
