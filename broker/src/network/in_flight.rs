@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 use crate::api::data::produce::PendingProduce;
 use crate::api::request::{CloseReason, Reply};
 use crate::api::services::Services;
+use crate::machine::replication::timed_size::TimedSize;
 use crate::transport::request_budget::BudgetShare;
 
 /// In the order of arrival, which is that of the answers. All are of one kind at a time: a commit says what became of records,
@@ -20,11 +22,17 @@ use crate::transport::request_budget::BudgetShare;
 #[derive(Default)]
 pub struct Pending {
     requests: VecDeque<Request>,
+    produce_bytes: usize,
+    /// The limit of `produce_bytes`. Without it, a producer that outruns the followers gets its requests stored, times out on them, and
+    /// sends them again.
+    window: TimedSize<WINDOW_BYTES_MIN>,
 }
 
 struct Request {
     work: Work,
     started: Instant,
+    /// Of the produce requests that were in flight when it began, itself included.
+    queued_bytes: usize,
 }
 
 enum Work {
@@ -52,7 +60,7 @@ impl Pending {
 
     /// Whether one more may be begun before the first is answered.
     pub fn has_room(&self) -> bool {
-        self.requests.len() < REQUESTS_MAX
+        self.requests.len() < REQUESTS_MAX && self.produce_bytes < self.window.bytes()
     }
 
     /// Whether a request of this kind need not run alone and need not wait until what is under way is answered.
@@ -75,14 +83,15 @@ impl Pending {
     }
 
     pub fn push_produce(&mut self, produce: PendingProduce, started: Instant) {
-        self.requests.push_back(Request { work: Work::Produce(produce), started });
+        self.produce_bytes += produce.body_bytes;
+        self.requests.push_back(Request { work: Work::Produce(produce), started, queued_bytes: self.produce_bytes });
     }
 
     /// Begins to work on the answer: a commit or heartbeat has its place in the order once this returns.
     pub(crate) fn begin_call(&mut self, key: Api, answer: Answer, started: Instant, share: BudgetShare) {
         let mut call = Call { key, answer, reply: None, _share: share };
         call.try_finish();
-        self.requests.push_back(Request { work: Work::Call(call), started });
+        self.requests.push_back(Request { work: Work::Call(call), started, queued_bytes: 0 });
     }
 
     /// Resolves when the first request is done; never if there is none.
@@ -118,12 +127,15 @@ impl Pending {
         while let Some(front) = self.requests.front_mut()
             && front.work.is_done()
         {
-            let Some(Request { work, started, .. }) = self.requests.pop_front() else { break };
+            let Some(Request { work, started, queued_bytes }) = self.requests.pop_front() else { break };
             match work {
                 Work::Produce(produce) => {
+                    let took = started.elapsed();
+                    self.produce_bytes -= produce.body_bytes;
+                    self.window.observe(queued_bytes, took, WINDOW_TIME);
                     produce.write_answer(services, &mut out)?;
-                    crate::metrics::observe(&services.metrics.produce_seconds, started.elapsed());
-                    services.produce_latency.add(started.elapsed());
+                    crate::metrics::observe(&services.metrics.produce_seconds, took);
+                    services.produce_latency.add(took);
                 }
                 Work::Call(call) => call.finish(&mut out)?,
             }
@@ -175,3 +187,6 @@ impl Call {
 
 /// Under way at a time; clients keep 5 produce requests.
 const REQUESTS_MAX: usize = 64;
+const WINDOW_BYTES_MIN: usize = 512 << 10;
+/// Well below `replica.lag.time.max.ms` and the timeouts of clients.
+const WINDOW_TIME: Duration = Duration::from_secs(2);

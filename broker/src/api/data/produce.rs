@@ -62,6 +62,7 @@ pub struct PendingProduce {
     expired: bool,
     /// The end of the pause that a quota imposes for this request.
     pub(crate) muted_until: Option<Instant>,
+    pub(crate) body_bytes: usize,
 }
 
 /// What to answer under which name, in the request's order.
@@ -158,6 +159,7 @@ pub fn start(
         deadline: Instant::now() + timeout,
         expired: false,
         muted_until: None,
+        body_bytes: body.len(),
     })
 }
 
