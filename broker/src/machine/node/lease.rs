@@ -6,7 +6,7 @@
 //!      | stale epoch              +-- heartbeat says fenced, or 0.9 L since the send of the last granted heartbeat
 //!      +--------------------------+----------------------------------+
 //! ```
-//! Safety never relies on the lease; it bounds how long a cut-off broker goes on answering.
+//! Committed records never rely on the lease. It keeps a replaced leader from acknowledging `acks=1` and from naming old offsets.
 
 use thalweg_model::{BrokerEpoch, MonoTime};
 

@@ -28,6 +28,8 @@
 pub(crate) mod catch_up_pace;
 pub(crate) mod client_strain;
 pub mod follower;
+#[doc(hidden)]
+pub mod follower_lease;
 pub mod follower_session;
 pub mod isr;
 pub mod leader;
