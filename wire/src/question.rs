@@ -56,6 +56,9 @@ questions! {
     Obstacles = 36,
     /// The subject is a `ReplicaRequest`, which names its answer.
     Replicas = 40,
+    /// A leader has lost the coordinators. The subject is a list of `[TOPIC_ID, PARTITION, LEADER_EPOCH]`. Returns those that the
+    /// broker grants, or `null` if it reaches the coordinators.
+    FollowerLease = 45,
     /// The subject is a topic. Returns a `PartitionTier` for each of its tiered partitions that the broker leads.
     Tiers = 50,
     /// Returns a `BucketHealth`.

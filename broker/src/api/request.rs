@@ -102,7 +102,7 @@ fn string_bytes_max(key: Api, body: &[u8]) -> usize {
     }
     match question_of(body) {
         Some(Question::Order) => 64 << 20,
-        Some(Question::Compaction | Question::LinkOrder | Question::LoginOffer) => 4 << 20,
+        Some(Question::Compaction | Question::FollowerLease | Question::LinkOrder | Question::LoginOffer) => 4 << 20,
         Some(_) | None => STRING_BYTES_MAX,
     }
 }

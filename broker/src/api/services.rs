@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use thalweg_model::{ErrorCode, LeaderEpoch, PartitionIndex};
+use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, PartitionIndex};
 use thalweg_wire::clocks::ClockReport;
 use thalweg_wire::health::MetadataLag;
 use thalweg_wire::inspect::ClientReport;
@@ -176,6 +176,21 @@ impl Services {
         }
         partition.check_leader(epoch)?;
         Ok(partition)
+    }
+
+    /// As [`Services::led_partition`], for a read of offsets. Grants from after the request `arrived` replace the lease.
+    pub(super) fn confirmed_partition(
+        &self,
+        topic: &str,
+        index: i32,
+        epoch: LeaderEpoch,
+        arrived: MonoTime,
+    ) -> Result<Arc<Partition>, ErrorCode> {
+        self.led_partition(topic, index, epoch).or_else(|error| {
+            let partition = self.partitions.partition(topic, PartitionIndex(index));
+            let partition = partition.filter(|partition| self.is_confirmed(partition, arrived)).ok_or(error)?;
+            partition.check_leader(epoch).map(|_| partition)
+        })
     }
 
     /// Whether clients or other nodes refuse new connections with this broker because one of its certificates has expired.

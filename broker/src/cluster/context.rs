@@ -9,7 +9,7 @@ use arc_swap::{ArcSwap, Guard};
 use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicConfig, TopicPartition};
 use thalweg_node_tls::NodeTls;
 use thalweg_world::Clock;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tracing::warn;
 
 use super::catch_up::CatchUp;
@@ -36,6 +36,8 @@ pub struct ClusterContext {
     /// The id of the coordinator in this process; set by the node that runs both.
     pub local_coordinator: OnceLock<u64>,
     pub lease: Arc<LeaseCell>,
+    /// Asks for a round of claims to the followers (REPLICATION B10).
+    pub(crate) lease_rounds: Notify,
     pub suspects: Mutex<Suspects>,
     pub(crate) saturation: Arc<Saturation>,
     pub(super) head_queue: HeadQueue,
@@ -65,6 +67,7 @@ impl ClusterContext {
             own_addresses: endpoints::interfaces().into_iter().map(|interface| interface.address).collect(),
             local_coordinator: OnceLock::new(),
             lease: Arc::default(),
+            lease_rounds: Notify::new(),
             suspects: Mutex::default(),
             head_queue: HeadQueue::default(),
             catch_up: CatchUp::default(),
@@ -91,6 +94,12 @@ impl ClusterContext {
     /// Whether `node` is this broker, and the coordinators have been silent for so long that clients are better off elsewhere.
     pub fn is_cut_off(&self, node: NodeId) -> bool {
         node == self.node_id() && !self.may_lead()
+    }
+
+    /// Whether every live broker has lost the coordinators (REPLICATION B10).
+    pub(crate) fn are_all_cut_off(&self) -> bool {
+        let is_so = |node| self.lease.followers().are_all_cut_off(self.clock.mono(), node, &self.next_image());
+        self.registered_id().is_some_and(is_so)
     }
 
     /// This broker. Nothing is served before the coordinator has said who it is.

@@ -1,19 +1,30 @@
 //! The broker's lease, readable from any thread.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use thalweg_model::MonoTime;
 
+use crate::machine::replication::follower_lease::FollowerLease;
+
 /// Until when the broker may lead, for threads that only need to know that.
 #[derive(Debug, Default)]
-pub struct LeaseCell(AtomicU64);
+pub struct LeaseCell {
+    until: AtomicU64,
+    followers: Mutex<FollowerLease>,
+}
 
 impl LeaseCell {
     pub fn set(&self, until: MonoTime) {
-        self.0.store(until.0, Ordering::Release);
+        self.until.store(until.0, Ordering::Release);
     }
 
     pub fn may_lead(&self, now: MonoTime) -> bool {
-        now.0 < self.0.load(Ordering::Acquire)
+        now.0 < self.until.load(Ordering::Acquire)
+    }
+
+    /// What remains when the coordinators' lease has ended. Requests take this lock only then.
+    pub(crate) fn followers(&self) -> MutexGuard<'_, FollowerLease> {
+        self.followers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,6 +1,7 @@
 //! The broker's lifecycle: recovery, registration, the metadata feed, heartbeats and controlled shutdown.
 
 mod feed_watch;
+mod outage_watch;
 mod registration;
 
 use std::collections::BTreeMap;
@@ -38,7 +39,7 @@ use crate::partition::manager::HasReplicaManager;
 use crate::partition::replication::scrubber;
 use crate::replication::reconcile::Reconciler;
 use crate::replication::replica_fetcher::ReplicaFetcherManager;
-use crate::replication::{isr, probes};
+use crate::replication::{follower_lease, isr, probes};
 
 /// What a broker asks for with a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,6 +159,7 @@ impl BrokerLifecycle {
         self.tasks.spawn(catalog::keep(Arc::clone(&self.services), disk, self.stop.clone()));
         let services = Arc::clone(&self.services);
         self.until_stop(async move { catch_up::run(&services).await });
+        self.until_stop(follower_lease::run(self.services.replica_manager()));
         self.until_stop(probes::run(self.services.replica_manager()));
         self.until_stop(scrubber::run(self.services.replica_manager()));
         match bucket_settings::apply(self).await {
@@ -272,10 +274,12 @@ impl BrokerLifecycle {
             }
             let wants_fence = is_withdrawn || self.services.feed_lag.has_stopped();
             let intent = if wants_fence { HeartbeatIntent::Withdraw } else { HeartbeatIntent::Serve };
+            let sent = self.services.clock.mono();
             let answer = self.heartbeat(epoch, &dirs, intent).await;
             // After the heartbeat, so that the clients which this disconnects find the new leaders.
             self.services.disks.set_withdrawn(is_withdrawn);
             feed_watch::update(&self.services, answer.as_ref().ok().map(|answer| answer.feed_index));
+            outage_watch::update(&self.services, sent, &answer);
             let unfenced = match &answer {
                 Ok(answer) => !answer.fenced && self.broker_epoch() == Some(epoch),
                 Err(error) => {

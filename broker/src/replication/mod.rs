@@ -1,5 +1,6 @@
 //! Follower fetchers, ISR proposals, repair, transaction markers, and reconciling the local replicas with metadata.
 
+pub(crate) mod follower_lease;
 pub(crate) mod hanging_txns;
 pub mod isr;
 pub(crate) mod probes;

@@ -127,6 +127,7 @@ fn classify(request: &InspectRequest) -> Option<Need> {
             CompactionRequest::Compact { .. } => on_cluster("compact"),
         },
         Question::LedQueues
+        | Question::FollowerLease
         | Question::ReadsBucket
         | Question::WantedUploads
         | Question::WantedSpace

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use thalweg_model::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, Offset, Timestamp};
 use thalweg_proto::v1::BucketHead;
 use thalweg_storage::TimestampOffset;
 use thalweg_wire::messages::list_offsets::{
@@ -29,12 +29,21 @@ use crate::machine::api::offsets_topic::NAME;
 use crate::partition::partitions::Partition;
 use crate::partition::tier::read::{Goal, LOOKUP_TIMEOUT, TierReader, client_id};
 use crate::partition::tier::state::Tier;
+use crate::replication::follower_lease;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let is_current = match &request.topics[..] {
         [only] if only.name == NAME => offsets_topic::catch_up(services).await,
         _ => Ok(()),
     };
+    let confirmation = {
+        let topics = request.topics.iter();
+        let mut named =
+            topics.flat_map(|one| one.partitions.iter().map(move |asked| (one.name.as_str(), asked.partition_index)));
+        follower_lease::confirm(services, &mut named)
+    };
+    let arrived = confirmation.await;
+
     let repeated = mentions(&request.topics);
     let committed_only = request.isolation_level == READ_COMMITTED;
     let timeout = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
@@ -47,7 +56,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: ListOffse
             let found = if twice {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                is_current.and_then(|()| find(services, cx.version(), &topic.name, partition, committed_only))
+                is_current.and_then(|()| find(services, cx.version(), &topic.name, partition, committed_only, arrived))
             };
             let found = found.map(|found| match found {
                 Found::Offset(found) => found,
@@ -100,8 +109,10 @@ fn find(
     topic: &str,
     asked: &ListOffsetsPartition,
     committed_only: bool,
+    arrived: MonoTime,
 ) -> Result<Found, ErrorCode> {
-    let partition = services.led_partition(topic, asked.partition_index, LeaderEpoch(asked.current_leader_epoch))?;
+    let partition =
+        services.confirmed_partition(topic, asked.partition_index, LeaderEpoch(asked.current_leader_epoch), arrived)?;
     let what = What::of(asked.timestamp, version)?;
     let visible = partition.visible();
     let bound = if committed_only { visible.last_stable_offset } else { visible.high_watermark };

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
-use thalweg_model::{ErrorCode, NodeId, TopicId, TopicName};
+use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName};
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_wire::messages::metadata::{
@@ -64,8 +64,15 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataR
             distinct.map(|topic| denial(topic).unwrap_or_else(|| answer(&image, &next_image, topic, &failed))).collect()
         }
     };
-    // Nor does a broker name itself when its lease has run out: it would send clients back to itself until it hears who leads now.
-    withhold(&mut topics, |leader| services.is_cut_off(leader) || unreachable::is_suspect(services, leader));
+    // Nor does a broker name itself where it has no lease: it would send clients back to itself until it hears who leads now.
+    withhold(
+        &mut topics,
+        |leader| services.is_cut_off(leader) || unreachable::is_suspect(services, leader),
+        |topic, index| {
+            let local = services.partitions.topic_by_id(topic);
+            local.as_ref().and_then(|local| local.partition(index)).is_some_and(|one| services.is_granted(one))
+        },
+    );
     for topic in topics.iter_mut().filter(|topic| topic.error_code == ErrorCode::None.code()) {
         topic.topic_authorized_operations = told(TOPIC_OPERATIONS, request.include_topic_authorized_operations);
         if let (Some(access), Some(name)) = (access, &topic.name) {
@@ -226,16 +233,22 @@ fn describe_partition(image: &Image, partition_index: i32, partition: &Partition
 }
 
 /// No leader is better than one that has just gone: the client asks again soon.
-fn withhold(topics: &mut [MetadataResponseTopic], is_suspect: impl Fn(NodeId) -> bool) {
+fn withhold(
+    topics: &mut [MetadataResponseTopic],
+    is_suspect: impl Fn(NodeId) -> bool,
+    is_granted: impl Fn(TopicId, PartitionIndex) -> bool,
+) {
     let leaders: BTreeSet<i32> = topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.leader_id).collect();
     let suspects: BTreeSet<i32> = leaders.into_iter().filter(|id| is_suspect(NodeId(*id))).collect();
     if suspects.is_empty() {
         return;
     }
-    for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-        if suspects.contains(&partition.leader_id) {
-            partition.leader_id = NodeId::NONE.0;
-            partition.error_code = ErrorCode::LeaderNotAvailable.code();
+    for topic in topics {
+        for partition in topic.partitions.iter_mut().filter(|partition| suspects.contains(&partition.leader_id)) {
+            if !is_granted(topic.topic_id, PartitionIndex(partition.partition_index)) {
+                partition.leader_id = NodeId::NONE.0;
+                partition.error_code = ErrorCode::LeaderNotAvailable.code();
+            }
         }
     }
 }
@@ -324,9 +337,10 @@ mod tests {
         };
         let topic = MetadataResponseTopic { partitions: vec![partition(0, 1), partition(1, 2)], ..Default::default() };
         let mut topics = vec![topic.clone()];
-        withhold(&mut topics, |_| false);
+        withhold(&mut topics, |_| false, |_, _| false);
+        withhold(&mut topics, |_| true, |_, _| true);
         assert_eq!(topics, std::slice::from_ref(&topic));
-        withhold(&mut topics, |leader| leader == NodeId(1));
+        withhold(&mut topics, |leader| leader == NodeId(1), |_, _| false);
         let told: Vec<_> = topics[0].partitions.iter().map(|p| (p.leader_id, p.error_code, p.leader_epoch)).collect();
         assert_eq!(told, [(-1, ErrorCode::LeaderNotAvailable.code(), 3), (2, ErrorCode::None.code(), 3)]);
     }

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use thalweg_model::{ErrorCode, LeaderEpoch, Offset};
+use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, Offset};
 use thalweg_wire::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopicResult,
 };
@@ -18,16 +18,25 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::partition::partitions::Partition;
 use crate::partition::tier::read::{LOOKUP_TIMEOUT, TierReader, client_id};
+use crate::replication::follower_lease;
 
 pub async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
+    let confirmation = {
+        let topics = request.topics.iter();
+        let mut named =
+            topics.flat_map(|one| one.partitions.iter().map(move |asked| (one.topic.as_str(), asked.partition)));
+        follower_lease::confirm(services, &mut named)
+    };
+    let arrived = confirmation.await;
+
     let (client, deadline) = (client_id(cx.connection.peer), Instant::now() + LOOKUP_TIMEOUT);
     // Starts all downloads, so that they overlap.
     for (topic, asked) in request.topics.iter().flat_map(|one| one.partitions.iter().map(move |asked| (one, asked))) {
-        if let Ok(Some(partition)) = find(services, &topic.topic, asked) {
+        if let Ok(Some(partition)) = find(services, &topic.topic, asked, arrived) {
             let _ = TierReader::new(services, &partition, client).epoch_end(LeaderEpoch(asked.leader_epoch));
         }
     }
@@ -35,7 +44,7 @@ pub async fn handle(
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in &topic.partitions {
-            let end = match find(services, &topic.topic, asked) {
+            let end = match find(services, &topic.topic, asked, arrived) {
                 Ok(Some(partition)) => {
                     let tier_reader = TierReader::new(services, &partition, client);
                     tier_reader.wait(deadline, || tier_reader.epoch_end(LeaderEpoch(asked.leader_epoch))).await
@@ -54,8 +63,10 @@ fn find(
     services: &Services,
     topic: &str,
     asked: &OffsetForLeaderPartition,
+    arrived: MonoTime,
 ) -> Result<Option<Arc<Partition>>, ErrorCode> {
-    let partition = services.led_partition(topic, asked.partition, LeaderEpoch(asked.current_leader_epoch))?;
+    let partition =
+        services.confirmed_partition(topic, asked.partition, LeaderEpoch(asked.current_leader_epoch), arrived)?;
     let leads_in = partition.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
     Ok((LeaderEpoch(asked.leader_epoch) <= leads_in).then_some(partition))
 }

@@ -41,6 +41,7 @@ use crate::machine::partition::hold::Hold;
 use crate::partition::partitions::Partition;
 use crate::partition::tier::report::{self, TierSurvey};
 use crate::partition::writer::PartitionWriter;
+use crate::replication::follower_lease;
 use crate::tier::reach;
 
 pub(crate) async fn respond(services: &Services, cx: &RequestContext, request: InspectRequest) -> InspectResponse {
@@ -102,6 +103,7 @@ async fn answer(
         }
         Question::BrokerHealth => Ok(json!(health::broker(services).await)),
         Question::Obstacles => Ok(json!(health::obstacles(services, cx))),
+        Question::FollowerLease => follower_lease::reply(services, &subject).map_err(|code| (code, None)),
         Question::MetadataLag => Ok(json!(services.metadata_lag())),
         Question::Diagnostics => match services.diagnostics.get() {
             Some(source) => Ok(json!(source().await)),

@@ -65,7 +65,9 @@ pub(crate) fn refuses(cx: &RequestContext, body: &Bytes) -> bool {
 
 /// Whether the client of a Metadata request has to ask another broker. Our own client does so by itself.
 pub(crate) fn sends_away(cluster: &ClusterContext, cx: &RequestContext, answers: &mut StaleAnswers) -> bool {
-    let is_stale = !cluster.may_lead() && cluster.image().brokers.keys().any(|id| *id != cluster.node_id());
+    let is_stale = !cluster.may_lead()
+        && !cluster.are_all_cut_off()
+        && cluster.image().brokers.keys().any(|id| *id != cluster.node_id());
     cx.client_id() != OWN_CLIENT_ID && answers.closes(cluster.clock.mono(), is_stale)
 }
 

@@ -1,7 +1,7 @@
 //! How long ago the broker heard of a metadata change that it still lacks (REPLICATION B4).
 //!
 //! Each heartbeat response names the index of the feed. The lag is measured between such responses and not against the clock, so
-//! it does not grow while the broker is cut off from the coordinators. The lease covers that case.
+//! it does not grow while the broker is cut off from the coordinators. The leases cover that case (B4, B10).
 //!
 //! ```text
 //! Current --lag reaches a tenth of the limit--> Behind --lag reaches the limit--> Stopped

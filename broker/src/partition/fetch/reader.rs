@@ -239,7 +239,8 @@ impl<'a> Reader<'a> {
             });
         }
         let partition = found.as_ref().map_err(|error| refused(*error))?;
-        if !self.manager.may_lead() {
+        let has_lease = self.manager.may_lead();
+        if !has_lease && !self.manager.is_granted(partition) {
             return Err(refused(ErrorCode::NotLeaderOrFollower));
         }
         let leads = partition.check_reader(wanted.current_leader_epoch, self.bounds.may_follow).map_err(refused)?;
@@ -252,8 +253,13 @@ impl<'a> Reader<'a> {
                 PartitionRead::empty(visible, self.bounds.committed_only)
             }
         };
+        // The consumer may come from a successor that this leader has not heard of, and must keep its position (B10).
+        if !has_lease && is_ahead(partition, wanted) {
+            return Err(PartitionRead::failed(ErrorCode::OffsetNotAvailable, visible));
+        }
         if leads {
-            if let preferred @ Some(_) = self.nearer(partition) {
+            // A follower without a lease would send the consumer back.
+            if has_lease && let preferred @ Some(_) = self.nearer(partition) {
                 return Err(PartitionRead { preferred, ..PartitionRead::failed(ErrorCode::None, visible) });
             }
             if let diverging @ Some(_) = diverging(self.tier_reader(partition), partition, wanted).map_err(missed)? {
@@ -405,6 +411,11 @@ impl Reader<'_> {
         let isr = &image.partition(partition.topic.as_str(), partition.index)?.isr;
         isr.iter().copied().find(stands_there)
     }
+}
+
+fn is_ahead(partition: &Partition, wanted: &Wanted) -> bool {
+    wanted.fetch_offset > partition.view().log_end_offset()
+        || Some(wanted.last_fetched_epoch) > partition.leader_epoch()
 }
 
 /// Where the epoch of the client's last record ended here, if its position lies beyond that. A log that knows no epochs cannot

@@ -2,6 +2,7 @@
 
 pub mod fetch_link;
 pub mod follower_watch;
+mod grants;
 pub mod integrity;
 pub mod isr_queue;
 pub(crate) mod produce_latency;

@@ -77,13 +77,17 @@ impl PartitionWriter {
             refuse_all(appends, ErrorCode::KafkaStorageError);
             return None;
         }
-        let epoch = match self.replica.admit(moment.may_lead && !self.is_waiting(), false) {
+        let may_lead = moment.may_lead || self.is_granted(moment.mono);
+        let epoch = match self.replica.admit(may_lead && !self.is_waiting(), false) {
             Ok(epoch) => epoch,
             Err(error) => {
                 refuse_all(appends, error);
                 return None;
             }
         };
+        if !moment.may_lead {
+            restrict_to_grant(appends);
+        }
         if self.was_linked {
             self.refuse_while_linked(appends);
         }
@@ -95,7 +99,7 @@ impl PartitionWriter {
                 append.ack.answer(AppendOutcome::failed_because(ErrorCode::PolicyViolation, READ_ONLY.to_owned()));
             }
         }
-        if let Err(error) = self.replica.admit(moment.may_lead, true) {
+        if let Err(error) = self.replica.admit(may_lead, true) {
             let (refused, kept) = appends.drain(..).partition(|append| append.required == RequiredAcks::All);
             *appends = kept;
             let mut refused: Vec<Append> = refused;
@@ -134,6 +138,17 @@ impl PartitionWriter {
             RequiredAcks::Leader => self.by_counted.park(until, (append.ack, outcome)),
             RequiredAcks::All => self.by_high_watermark.park(until, (append.ack, outcome)),
         }
+    }
+}
+
+/// Under the followers' lease another replica may lead already, so only a committed record is acknowledged. Transactions wait for the
+/// coordinators (REPLICATION B10).
+fn restrict_to_grant(appends: &mut Vec<Append>) {
+    for append in appends.extract_if(.., |append| append.ack.transactional.is_some()) {
+        append.ack.answer(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower));
+    }
+    for append in appends.iter_mut().filter(|append| append.required == RequiredAcks::Leader) {
+        append.required = RequiredAcks::All;
     }
 }
 

@@ -37,7 +37,7 @@ impl PartitionWriter {
 
     /// From time to time, and when brokers come and go: looks whether the ISR should be another one.
     pub fn tick(&mut self, now: MonoTime) {
-        if self.replica.leader().is_some() && !self.env.lease.may_lead(now) {
+        if self.replica.leader().is_some() && !self.env.lease.may_lead(now) && !self.is_granted(now) {
             // Another broker may lead by now, and nobody can tell us: who waits here is to ask elsewhere.
             fail_all(&mut self.by_high_watermark, ErrorCode::NotLeaderOrFollower);
         }
@@ -51,6 +51,15 @@ impl PartitionWriter {
         self.inbox.shrink_to_fit();
         self.by_counted.rest();
         self.by_high_watermark.rest();
+    }
+
+    /// Whether the followers' lease covers this leader (REPLICATION B10).
+    pub(super) fn is_granted(&self, now: MonoTime) -> bool {
+        let Some((leader, claim)) = self.replica.leader().zip(self.partition.claim()) else { return false };
+        let image = self.env.image.load();
+        // The replica hears of a smaller ISR before this image does.
+        let partition_epoch = claim.registration(&image).map(|registration| registration.partition_epoch);
+        partition_epoch == Some(leader.isr().partition_epoch()) && self.env.lease.followers().covers(now, &image, claim)
     }
 
     pub fn proposal_answered(&mut self, asked: &IsrProposal, answer: ProposalAnswer) {

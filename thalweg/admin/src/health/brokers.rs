@@ -124,7 +124,7 @@ pub async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examinat
         found.checks.push(
             Check::new("the broker holds its lease", format!("broker {id}"))
                 .failing(
-                    format!("broker {id} has lost contact with the coordinators and leads no partition"),
+                    format!("broker {id} has lost contact with the coordinators and may have stopped serving"),
                     "restore the coordinator quorum, or this broker's network path to it".to_owned(),
                 )
                 .symptom_of(&[id]),

@@ -3,7 +3,7 @@
 //!
 //! A node only waits for leaders that exist, and serves while it waits, so a cold start cannot deadlock. Once it has caught
 //! up it stays ready; otherwise a load peak could take every node out of a load balancer at once. The exception is a broker
-//! that has stopped serving, because its lease has ended, a disk is stuck or its metadata is too old, or that cannot
+//! that has stopped serving, because its leases have ended, a disk is stuck or its metadata is too old, or that cannot
 //! read the bucket while others can.
 //!
 //! A node without a broker stays ready without a quorum. Its readiness only decides whether an orchestrator starts the other
@@ -63,7 +63,7 @@ impl CatchUpGate {
         if let Some(lag) = broker.map(Services::metadata_lag).filter(|lag| lag.has_stopped) {
             return Err(format!("not serving: its metadata is {} s behind the coordinators'", lag.lag_ms / 1_000));
         }
-        if broker.is_some_and(|broker| !broker.may_lead()) {
+        if broker.is_some_and(|broker| !broker.may_lead() && !broker.serves_without_coordinators()) {
             return Err("not serving: the coordinators have no quorum, cannot be reached, or have fenced this broker"
                 .to_owned());
         }
