@@ -24,13 +24,34 @@ impl ProducerIds {
     pub async fn next(&self, cluster: &ClusterContext) -> Result<ProducerId, ErrorCode> {
         // Held across the call on purpose: everybody who comes meanwhile needs its outcome.
         let mut left = self.left.lock().await;
-        let has_own_range = cluster.image().level() >= LEVEL_OF_OWN_PRODUCER_IDS;
-        let id_min = if has_own_range { OWN_PRODUCER_ID_MIN } else { i64::from(SKIPPED_PRODUCER_ID_COUNT) };
-        if left.is_empty() || left.start < id_min {
+        if usable_count(cluster, &left) == 0 {
             *left = allocate(cluster).await?;
         }
         left.next().map(ProducerId).ok_or(ErrorCode::CoordinatorNotAvailable)
     }
+
+    /// Replaces the block before it is used up, so that producers can start while the coordinators are away (REPLICATION B10).
+    /// A lone broker does not serve then. Never returns.
+    pub(crate) async fn keep_reserve(&self, cluster: &ClusterContext) {
+        loop {
+            tokio::time::sleep(RESERVE_INTERVAL).await;
+            let is_low = usable_count(cluster, &*self.left.lock().await) < RESERVE_COUNT;
+            // At lower levels, older coordinators may give out only blocks that are not usable.
+            let is_wanted = is_low
+                && cluster.image().level() >= LEVEL_OF_OWN_PRODUCER_IDS
+                && cluster.may_lead()
+                && cluster.image().brokers.len() > 1;
+            if is_wanted && let Ok(block) = allocate(cluster).await {
+                *self.left.lock().await = block;
+            }
+        }
+    }
+}
+
+fn usable_count(cluster: &ClusterContext, left: &Range<i64>) -> i64 {
+    let has_own_range = cluster.image().level() >= LEVEL_OF_OWN_PRODUCER_IDS;
+    let id_min = if has_own_range { OWN_PRODUCER_ID_MIN } else { i64::from(SKIPPED_PRODUCER_ID_COUNT) };
+    if left.start < id_min { 0 } else { left.end - left.start }
 }
 
 async fn allocate(cluster: &ClusterContext) -> Result<Range<i64>, ErrorCode> {
@@ -55,4 +76,7 @@ async fn allocate(cluster: &ClusterContext) -> Result<Range<i64>, ErrorCode> {
     }
 }
 
+/// Half a block.
+const RESERVE_COUNT: i64 = 500;
+const RESERVE_INTERVAL: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(5);

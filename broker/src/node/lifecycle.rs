@@ -159,6 +159,8 @@ impl BrokerLifecycle {
         self.tasks.spawn(catalog::keep(Arc::clone(&self.services), disk, self.stop.clone()));
         let services = Arc::clone(&self.services);
         self.until_stop(async move { catch_up::run(&services).await });
+        let services = Arc::clone(&self.services);
+        self.until_stop(async move { services.producer_ids.keep_reserve(&services).await });
         self.until_stop(follower_lease::run(self.services.replica_manager()));
         self.until_stop(probes::run(self.services.replica_manager()));
         self.until_stop(scrubber::run(self.services.replica_manager()));
