@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use thalweg_model::growing_timeout::GrowingTimeout;
+
 /// The timing of the coordinators' Raft group. All coordinators of a cluster should use the same values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaftTiming {
@@ -32,12 +34,12 @@ pub(crate) enum TimerReset {
     Attempt,
     /// A request from the leader arrived.
     Leader,
-    /// The voter voted for a candidate, possibly itself.
-    Vote,
+    /// The voter voted for a candidate, possibly itself. `failed_count` elections since the last leader came before this one.
+    Vote { failed_count: u64 },
 }
 
 impl RaftTiming {
-    /// `election_timeout` must exceed two round trips between coordinators plus one disk sync.
+    /// `election_timeout` must exceed two round trips between coordinators.
     ///
     /// # Errors
     /// A value is out of range; the configuration's fault.
@@ -76,9 +78,16 @@ impl RaftTiming {
             // The other voters refuse to vote before this time.
             TimerReset::Leader => self.election_timeout,
             // The voter syncs its vote, then the winner syncs the result, before the first heartbeat arrives.
-            TimerReset::Vote => self.election_timeout * 2,
+            TimerReset::Vote { failed_count } => {
+                GrowingTimeout::after_failures(failed_count).of(self.election_timeout * 2)
+            }
         };
         base + spread.mul_f64(jitter)
+    }
+
+    /// How long a candidate waits for a vote: as long as the longest election lasts. The wait does not delay the next election.
+    pub(crate) fn vote_timeout(self) -> Duration {
+        GrowingTimeout::LONGEST.of(self.election_timeout * 2)
     }
 
     /// How long a node without data listens for its cluster before it founds one. If it was the leader, the other voters are
@@ -131,7 +140,14 @@ mod tests {
     fn the_defaults_replace_a_dead_leader_quickly_and_let_a_slow_election_finish() {
         let (timing, sync, round_trip) = (RaftTiming::default(), ms(500), ms(150));
         assert!(timing.election_delay(TimerReset::Leader, 1.0) <= ms(1_250));
-        assert!(timing.election_delay(TimerReset::Vote, 0.0) > (sync + round_trip) * 2);
+        assert!(timing.election_delay(TimerReset::Vote { failed_count: 0 }, 0.0) > (sync + round_trip) * 2);
+    }
+
+    #[test]
+    fn each_failed_election_doubles_the_time_for_the_next() {
+        let seconds =
+            |failed_count| RaftTiming::default().election_delay(TimerReset::Vote { failed_count }, 0.0).as_secs();
+        assert_eq!([0, 1, 2, 3, u64::MAX].map(seconds), [2, 4, 8, 16, 16]);
     }
 
     #[test]

@@ -6,6 +6,8 @@ pub mod acl;
 pub mod clock;
 pub mod epoch;
 pub mod error_code;
+#[doc(hidden)]
+pub mod growing_timeout;
 pub mod ids;
 pub mod invariant;
 pub mod limits;

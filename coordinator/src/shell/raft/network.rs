@@ -30,6 +30,7 @@ use tonic::{Code, Request, Status};
 use tracing::{info, warn};
 
 use super::appends::Appends;
+use super::blocking::uninterrupted;
 use super::callers::{RECALL, Recall};
 use super::codec::{log_id_to, vote_to};
 use super::identity::Identity;
@@ -268,10 +269,10 @@ impl Peer {
         &mut self,
         request: &VoteRequest<TypeConfig>,
         pre_vote: bool,
-        option: &RPCOption,
+        limit: Duration,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = raft::vote_request_to(self.parties(), request, pre_vote);
-        let answer = self.response(deadline(option), self.client(Lane::Heartbeat)?.vote(request)).await?;
+        let answer = self.response(limit, self.client(Lane::Heartbeat)?.vote(request)).await?;
         raft::voted_from(&answer).map_err(|cause| nonsense(&cause))
     }
 }
@@ -308,9 +309,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(&request, false, &option).await
+        // A voter syncs before it responds. openraft's deadline is fixed below the election timeout, so with slower disks it would
+        // discard every vote. It runs this call in a task of its own, and ignores the votes of an election that has ended.
+        let (mut peer, limit) = (self.network.peer(self.id, &self.node, self.lane), self.network.timing.vote_timeout());
+        let response = uninterrupted(async move { peer.ask_for_vote(&request, false, limit).await }).await;
+        response.unwrap_or_else(|| Err(RPCError::Network(NetworkError::from_string("this coordinator is stopping"))))
     }
 
     async fn pre_vote(
@@ -318,7 +323,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(&request, true, &option).await
+        self.ask_for_vote(&request, true, deadline(&option)).await
     }
 
     async fn full_snapshot(

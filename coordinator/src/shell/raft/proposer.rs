@@ -13,6 +13,7 @@ use openraft::errors::{ClientWriteError, ForwardReason, LinearizableReadError, R
 use openraft::{Instant as _, LinearizerOption, ReadPolicy};
 use rand::RngExt;
 use thalweg_model::ErrorCode;
+use thalweg_model::growing_timeout::GrowingTimeout;
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::metadata::{Command, CommandBatch};
 use thalweg_proto::v1::KafkaError;
@@ -205,6 +206,7 @@ async fn run(
 ) {
     let Some(shared) = shared.await else { return };
     let mut left_over = None;
+    let mut timeout = GrowingTimeout::default();
     // How many commands are there again when nobody has to be waited for.
     let (mut wanted, mut answered_at) = (0, Instant::now());
     loop {
@@ -240,7 +242,7 @@ async fn run(
         let applied_level = shared.machine().state().feature_level(features::VERSION);
         let entry = blocking_if(bytes > BYTES_MAX, || Commands::encode(stamped, applied_level));
         shared.responses.expect(&entry);
-        let written = write(&raft, &entry).await;
+        let written = write(&raft, &entry, &mut timeout).await;
         let result = written.and(shared.responses.take(&entry).ok_or(ProposeError::Unknown));
         metrics.commit_latency.record(start.elapsed());
         // Counted first: whoever was just answered and comes again must not pass for somebody else.
@@ -289,7 +291,7 @@ fn stamp(commands: Vec<Command>, clock: &Clock, default_min_isr: i32) -> Command
     CommandBatch { time_ms: time.0, seed_high: rng.random(), seed_low: rng.random(), default_min_isr, commands }
 }
 
-async fn write(raft: &Raft, commands: &Commands) -> Result<(), ProposeError> {
+async fn write(raft: &Raft, commands: &Commands, timeout: &mut GrowingTimeout) -> Result<(), ProposeError> {
     if !may_be_asked(raft) {
         return Err(ProposeError::NotLeader { leader: None });
     }
@@ -308,7 +310,10 @@ async fn write(raft: &Raft, commands: &Commands) -> Result<(), ProposeError> {
             }
         }
     };
-    match tokio::time::timeout(wait, writing).await {
+    let began = Instant::now();
+    let written = tokio::time::timeout(timeout.of(wait), writing).await;
+    timeout.record(wait, began.elapsed(), matches!(written, Ok(Ok(_))));
+    match written {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
             Err(ProposeError::not_leader(forward))

@@ -24,7 +24,7 @@ pub(crate) fn raft_config(timing: RaftTiming) -> openraft::Config {
     openraft::Config {
         // The deadline of a heartbeat. After a lost one, the next still arrives within the election timeout.
         heartbeat_interval: timeout_ms * 7 / 10,
-        // The deadline of a vote. openraft requires it to be below the maximum.
+        // The deadline of a pre-vote. openraft requires it to be below the maximum.
         election_timeout_min: timeout_ms - 1,
         // How long a follower refuses to vote after a request from its leader.
         election_timeout_max: timeout_ms,
@@ -131,11 +131,16 @@ struct ElectionTimer {
 impl ElectionTimer {
     /// Starts an election if one is due. Returns the time until the next check, or `None` if Raft has stopped.
     async fn check(&mut self, raft: &Raft) -> Option<Duration> {
-        let (voted_at, has_leader) =
-            read_state(raft, |state| (state.vote_last_modified(), state.vote_ref().committed)).await?;
+        let (voted_at, has_leader, failed_count) = read_state(raft, |state| {
+            // Every leader appends an entry, so the terms between the last entry and the vote had none.
+            let led_term = state.log_ids.last().map_or(0, |id| id.leader_id.term);
+            let failed_count = state.vote_ref().leader_id.term.saturating_sub(led_term).saturating_sub(1);
+            (state.vote_last_modified(), state.vote_ref().committed, failed_count)
+        })
+        .await?;
         let (reset, since) = match voted_at.filter(|at| *at > self.attempted_at) {
             Some(at) if has_leader => (TimerReset::Leader, at),
-            Some(at) => (TimerReset::Vote, at),
+            Some(at) => (TimerReset::Vote { failed_count }, at),
             None => (TimerReset::Attempt, self.attempted_at),
         };
         let remaining = self.timing.election_delay(reset, self.jitter).saturating_sub(since.elapsed());
