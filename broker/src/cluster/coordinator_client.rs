@@ -39,7 +39,9 @@ struct State {
 /// Each lane has its own connection, so that a backlog or a failure in one does not affect the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Lane {
-    /// The broker's lease, the feed, ISR changes and administration.
+    /// The broker's heartbeats. Only their thread uses it, because a connection runs where it was opened.
+    Lease,
+    /// Registration, the feed, ISR changes and administration.
     Cluster,
     /// Batches of members' heartbeats and offset commits, and transaction markers.
     Batches,

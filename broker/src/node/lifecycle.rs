@@ -1,6 +1,7 @@
 //! The broker's lifecycle: recovery, registration, the metadata feed, heartbeats and controlled shutdown.
 
 mod feed_watch;
+mod liveness;
 mod outage_watch;
 mod registration;
 
@@ -8,23 +9,27 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use thalweg_model::growing_timeout::GrowingTimeout;
 use thalweg_model::{BrokerEpoch, ErrorCode, NodeId};
 use thalweg_proto::dismissal::Dismissal;
 use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
 use thalweg_storage::Registration;
 use thalweg_world::disk::Disk;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
+use self::liveness::HeartbeatThread;
 use self::registration::{Registrar, new_dir, registration};
 use super::{bucket_settings, catalog, log_report};
 use crate::Readiness;
 use crate::api::services::Services;
 use crate::cluster::catch_up;
-use crate::cluster::coordinator_client::CoordinatorError;
+use crate::cluster::coordinator_client::{CoordinatorError, Lane};
 use crate::cluster::rpc::in_time;
 use crate::cluster::rpc::kafka_code;
 use crate::config::{BrokerConfig, keys};
@@ -164,8 +169,9 @@ impl BrokerLifecycle {
         self.until_stop(follower_lease::run(self.services.replica_manager()));
         self.until_stop(probes::run(self.services.replica_manager()));
         self.until_stop(scrubber::run(self.services.replica_manager()));
+        self.until_stop(liveness::report_delays(Arc::clone(&self.services)));
         match bucket_settings::apply(self).await {
-            Ok(()) => self.until_stop(Arc::clone(self).keep_lease(registrar, Arc::clone(&dirs))),
+            Ok(()) => self.start_heartbeats(registrar, Arc::clone(&dirs))?,
             Err(reason) => drop(self.ready.send_replace(Readiness::Failed(reason))),
         }
         Ok(dirs)
@@ -256,18 +262,36 @@ impl BrokerLifecycle {
         }
     }
 
+    fn start_heartbeats(self: &Arc<Self>, registrar: Registrar, dirs: Arc<LogDirs>) -> Result<(), BrokerError> {
+        let heartbeats = self.tasks.track_future(Arc::clone(self).keep_lease(registrar, dirs, Handle::current()));
+        let thread = HeartbeatThread::start(heartbeats).map_err(BrokerError::Threads)?;
+        self.until_stop(async move {
+            let _thread = thread;
+            std::future::pending::<()>().await;
+        });
+        Ok(())
+    }
+
     /// Heartbeats, and registers again when the coordinator has forgotten this life.
-    async fn keep_lease(self: Arc<Self>, mut registrar: Registrar, dirs: Arc<LogDirs>) {
+    async fn keep_lease(self: Arc<Self>, mut registrar: Registrar, dirs: Arc<LogDirs>, network: Handle) {
         let interval = Duration::from_millis(
             self.services.config.properties.read(keys::BROKER_HEARTBEAT_INTERVAL_MS).unsigned_abs(),
         );
         let mut was_unfenced = false;
+        let mut timeout = GrowingTimeout::default();
         loop {
+            liveness::progress(&network, || self.services.metrics.response_bytes.get()).await;
             let Some(epoch) = self.broker_epoch() else {
-                match self.register(&mut registrar).await {
-                    Ok(_) => continue,
-                    Err(error) => return self.fail(&error),
-                }
+                // On the network threads, because the feed shares the connection that this may open.
+                let life = Arc::clone(&self);
+                let registering = async move { life.register(&mut registrar).await.map(|_| registrar) };
+                let registering = self.stop.clone().run_until_cancelled_owned(registering);
+                registrar = match self.tasks.spawn_on(registering, &network).await {
+                    Ok(Some(Ok(registrar))) => registrar,
+                    Ok(Some(Err(error))) => return self.fail(&error),
+                    Ok(None) | Err(_) => return,
+                };
+                continue;
             };
             let was_withdrawn = self.services.disks.is_withdrawn();
             let is_withdrawn = self.services.disks.is_stuck() && (was_withdrawn || self.should_withdraw());
@@ -277,7 +301,11 @@ impl BrokerLifecycle {
             let wants_fence = is_withdrawn || self.services.feed_lag.has_stopped();
             let intent = if wants_fence { HeartbeatIntent::Withdraw } else { HeartbeatIntent::Serve };
             let sent = self.services.clock.mono();
-            let answer = self.heartbeat(epoch, &dirs, intent).await;
+            let began = Instant::now();
+            // A longer wait could not keep a lease, and would delay the search for another coordinator.
+            let limit = timeout.of(HEARTBEAT_TIMEOUT).min(CALL_TIMEOUT);
+            let answer = self.heartbeat(epoch, &dirs, intent, limit).await;
+            timeout.record(HEARTBEAT_TIMEOUT, began.elapsed(), answer.is_ok());
             // After the heartbeat, so that the clients which this disconnects find the new leaders.
             self.services.disks.set_withdrawn(is_withdrawn);
             feed_watch::update(&self.services, answer.as_ref().ok().map(|answer| answer.feed_index));
@@ -306,7 +334,7 @@ impl BrokerLifecycle {
             self.services.metrics.fenced.set(i64::from(!unfenced));
             // Until ready, soon again: being let in is all that is missing. And when nobody answered: the lease runs.
             let is_well = answer.is_ok() && (unfenced || wants_fence) && self.ready.borrow().is_ready();
-            let pause = if is_well { interval } else { interval.min(FENCED_PAUSE) };
+            let pause = if is_well { interval.saturating_sub(began.elapsed()) } else { interval.min(FENCED_PAUSE) };
             tokio::time::sleep(pause).await;
         }
     }
@@ -334,6 +362,7 @@ impl BrokerLifecycle {
         epoch: BrokerEpoch,
         dirs: &LogDirs,
         intent: HeartbeatIntent,
+        timeout: Duration,
     ) -> Result<v1::BrokerHeartbeatResponse, CoordinatorError> {
         // In this order: what is said to be synced has heard of everything up to the index, and a log that fails in between is named
         // among those that are offline.
@@ -363,10 +392,9 @@ impl BrokerLifecycle {
             }),
             stalled_replicas: resources::stalled_replicas(&self.services),
         };
-        // Leave to stop is a change that the coordinators agree on, which takes longer than a sign of life.
-        let timeout = if intent == HeartbeatIntent::Stop { CALL_TIMEOUT } else { HEARTBEAT_TIMEOUT };
+        let lane = if intent == HeartbeatIntent::Stop { Lane::Cluster } else { Lane::Lease };
         let mut sent = self.services.clock.mono();
-        let call = self.services.coordinators.call(HEARTBEAT_PATIENCE, |channel| {
+        let call = self.services.coordinators.call_on(lane, HEARTBEAT_PATIENCE, |channel| {
             let request = request.clone();
             sent = self.services.clock.mono();
             async move { in_time(timeout, RegistryClient::new(channel).broker_heartbeat(request)).await }
@@ -415,7 +443,8 @@ impl BrokerLifecycle {
         let ask = async {
             loop {
                 let Some(epoch) = self.broker_epoch() else { return };
-                match self.heartbeat(epoch, dirs, HeartbeatIntent::Stop).await {
+                // The coordinators must commit this, which takes longer than a usual heartbeat.
+                match self.heartbeat(epoch, dirs, HeartbeatIntent::Stop, CALL_TIMEOUT).await {
                     Ok(answer) if answer.may_shut_down => return,
                     Ok(_) => tokio::time::sleep(SHUTDOWN_PAUSE).await,
                     Err(error) => {

@@ -1,5 +1,6 @@
 //! Registers the broker with the coordinators.
 
+use thalweg_model::growing_timeout::GrowingTimeout;
 use thalweg_model::{BrokerEpoch, ErrorCode, NodeId};
 use thalweg_proto::dismissal::Dismissal;
 use thalweg_proto::v1;
@@ -35,11 +36,13 @@ impl BrokerLifecycle {
         let patience = DUPLICATE_SESSIONS * self.services.config.properties.read(keys::BROKER_SESSION_TIMEOUT_MS);
         let mut duplicate_since = None;
         let mut wanted = registrar.request.clone();
+        let mut timeout = GrowingTimeout::default();
         loop {
+            let (began, limit) = (tokio::time::Instant::now(), timeout.of(CALL_TIMEOUT));
             let result = self.services.coordinators.call(CALL_PATIENCE, |channel| {
                 let request = wanted.clone();
                 async move {
-                    let response = in_time(CALL_TIMEOUT, RegistryClient::new(channel).register_broker(request)).await?;
+                    let response = in_time(limit, RegistryClient::new(channel).register_broker(request)).await?;
                     // An earlier release refuses a broker of another cluster only here.
                     match response.get_ref().error.as_ref() {
                         Some(error) if kafka_code(Some(error)) == ErrorCode::InconsistentClusterId => {
@@ -49,7 +52,9 @@ impl BrokerLifecycle {
                     }
                 }
             });
-            match result.await {
+            let result = result.await;
+            timeout.record(CALL_TIMEOUT, began.elapsed(), result.is_ok());
+            match result {
                 Ok(answer) => match kafka_code(answer.error.as_ref()) {
                     ErrorCode::None => {
                         let mut lease = self.lease.lock().expect("no code panics while it holds this lock");
