@@ -7,6 +7,7 @@ use thalweg_security::scram::{self, Credential, Mechanism};
 use tracing::warn;
 
 use super::limits::ConnectionLimits;
+use super::password_cache::PasswordCache;
 use super::token_validator::TokenValidator;
 use crate::api::DenialLimit;
 use crate::config::oauth::OAuthSettings;
@@ -24,6 +25,7 @@ pub(crate) struct Authenticator {
     /// `Some` if the listener offers OAUTHBEARER.
     pub tokens: Option<Arc<TokenValidator>>,
     pub pool: CryptoPool,
+    pub(super) passwords: Arc<PasswordCache>,
     /// Counts the connections that have not logged in yet.
     pub pending: Arc<ConnectionLimits>,
     /// For the audit lines that a stranger can cause.
@@ -67,6 +69,7 @@ impl Authenticator {
             certificates,
             tokens,
             pool: pool.clone(),
+            passwords: Arc::new(PasswordCache::new()),
             pending,
             log_limit: DenialLimit::default(),
         })))

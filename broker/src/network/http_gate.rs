@@ -37,7 +37,7 @@ pub struct HttpGate {
     pub(super) failure_delay: Duration,
     /// The listener's name in the log.
     listener: &'static str,
-    passwords: PasswordCache,
+    passwords: Arc<PasswordCache>,
     pool: CryptoPool,
     log_limit: DenialLimit,
     clock: Clock,
@@ -78,7 +78,7 @@ impl HttpGate {
             metrics_principals: lists.into_iter().flat_map(authorizer::super_users).map(str::to_owned).collect(),
             failure_delay: properties.read(keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS),
             listener: "HTTP",
-            passwords: PasswordCache::new(),
+            passwords: Arc::new(PasswordCache::new()),
             pool: CryptoPool::new(1),
             log_limit: DenialLimit::default(),
             clock: Clock::real(),
@@ -157,19 +157,14 @@ impl HttpGate {
     async fn check_password(&self, user: &str, password: &Secret) -> Result<(), String> {
         let services = self.services.as_ref().ok_or("a node without a broker accepts only client certificates")?;
         let image = Arc::clone(&services.next_image());
-        let attempt = self.passwords.attempt(&image, user, password);
-        if self.passwords.was_accepted(user, &attempt) {
-            return Ok(());
-        }
         let token = format!("\0{user}\0{}", password.expose());
         let mut exchange = ServerExchange::new(SaslMechanism::Plain, String::new());
         let step = exchange.step(token.as_bytes(), &Users(&image));
+        let attempt = self.passwords.attempt(&image, user, token.as_bytes());
         drop(image);
         let Ok(ServerStep::Check(check)) = step else { return Err("malformed credentials".to_owned()) };
-        let checked = self.pool.run(move || check.run()).await.map_err(|error| error.to_string())?;
-        checked.map_err(|error| error.to_string())?;
-        self.passwords.accept(user, attempt);
-        Ok(())
+        let checked = self.passwords.check(attempt, check, &self.pool).await.map_err(|error| error.to_string())?;
+        checked.map_err(|error| error.to_string())
     }
 
     fn deny(&self, path: &str, peer: SocketAddr, principal: Option<&str>, reason: String) -> HttpRefusal {

@@ -16,8 +16,10 @@ use thalweg_wire::header::{self, HeaderError};
 use thalweg_wire::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
+use thalweg_wire::obstacles::Resource;
 use thalweg_world::send::Part;
 use thiserror::Error;
+use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{debug, info, warn};
 
@@ -29,7 +31,7 @@ use crate::api::services::Services;
 use crate::api::{self, dispatch};
 use crate::transport::frame_reader::{Input, InputError};
 use crate::transport::request_budget::ByteBudget;
-use crate::transport::socket::{Socket, Source};
+use crate::transport::socket::{Socket, Source, abandoned};
 use crate::transport::tls::TlsSession;
 
 /// The result of a login.
@@ -75,6 +77,8 @@ enum LoginError {
     Close(#[from] CloseReason),
     #[error("{0} before the login; the client must be configured for SASL")]
     Unexpected(Api),
+    #[error("no login within connection.authentication.timeout.ms")]
+    TimedOut,
     #[error("{0}")]
     Refused(&'static str),
 }
@@ -100,8 +104,12 @@ impl<'a> Login<'a> {
         let usual_limits = self.input.replace_limits(bytes_max, ByteBudget::new(4 * bytes_max));
         let is_renewal = renewal.is_some();
         let outcome = timeout(settings.login_timeout, self.authenticate(renewal)).await;
-        let outcome =
-            outcome.unwrap_or(Err(LoginError::Refused("no login within connection.authentication.timeout.ms")));
+        let outcome = outcome.unwrap_or(Err(LoginError::TimedOut));
+        if matches!(outcome, Err(LoginError::TimedOut | LoginError::Io(_))) {
+            // The credentials were not judged. Clients retry after a disconnect, but not after a refusal.
+            self.refusal = None;
+        }
+        self.report_load();
         self.input.restore_limits(usual_limits);
         match outcome {
             Ok(()) => {
@@ -136,7 +144,9 @@ impl<'a> Login<'a> {
         let authenticator = Arc::clone(&self.session.authenticator);
         let has_sasl = !authenticator.settings.mechanisms.is_empty();
         if let Some(certificates) = &authenticator.certificates {
-            let tls = TlsSession::accept(self.socket.tcp(), certificates.current(), &authenticator.pool).await?;
+            let tcp = self.socket.tcp();
+            let tls =
+                unless_abandoned(tcp, TlsSession::accept(tcp, certificates.current(), &authenticator.pool)).await?;
             let certificate = tls.peer_certificate().filter(|_| !has_sasl);
             self.socket.encrypt(tls);
             if let Some(certificate) = certificate {
@@ -188,7 +198,8 @@ impl<'a> Login<'a> {
             let frame = self.next_frame().await?;
             // After version 0 of the handshake, tokens travel without a request around them.
             let (cx, token) = if cx.version() == 0 { (None, frame) } else { self.unwrap_token(&frame, mechanism)? };
-            let step = exchange.step(&token, &Users(&self.services.next_image()));
+            let image = Arc::clone(&self.services.next_image());
+            let step = exchange.step(&token, &Users(&image));
             self.session.user = exchange.user().map(str::to_owned);
             let last_token = match step? {
                 ServerStep::Challenge(token) => {
@@ -196,7 +207,10 @@ impl<'a> Login<'a> {
                     continue;
                 }
                 ServerStep::Check(check) => {
-                    self.session.authenticator.pool.run_hash(move || check.run()).await??;
+                    let Authenticator { passwords, pool, .. } = &*self.session.authenticator;
+                    let attempt = passwords.attempt(&image, exchange.user().unwrap_or_default(), &token);
+                    drop(image);
+                    unless_abandoned(self.socket.tcp(), passwords.check(attempt, check, pool)).await??;
                     Vec::new()
                 }
                 ServerStep::Validate(token) => return self.validate(cx, &token, previous).await,
@@ -219,7 +233,9 @@ impl<'a> Login<'a> {
     ) -> Result<(), LoginError> {
         let authenticator = Arc::clone(&self.session.authenticator);
         let validator = authenticator.tokens.as_ref().expect("a listener that offers OAUTHBEARER has a validator");
-        let grant = match validator.validate(token, &self.services.clock, &authenticator.pool).await? {
+        let validating = validator.validate(token, &self.services.clock, &authenticator.pool);
+        let validated = unless_abandoned(self.socket.tcp(), validating).await?;
+        let grant = match validated {
             Ok(grant) => grant,
             Err(TokenError::UnknownKey) if !validator.has_keys() => {
                 // Clients retry after a disconnect, but not after a refusal.
@@ -344,6 +360,14 @@ impl<'a> Login<'a> {
         Ok(())
     }
 
+    fn report_load(&self) {
+        let saturation = &self.services.saturation;
+        if let Some(delay) = self.session.authenticator.pool.backlog() {
+            saturation.waited(Resource::Logins, "", delay);
+        }
+        saturation.used(Resource::Logins, "", 1, || self.info.peer.ip().to_canonical().to_string());
+    }
+
     fn audit(&self, is_renewal: bool, failure: Option<&LoginError>) {
         let principal = Caller::new(self.session.user.as_deref(), true).principal;
         let principal: String = principal.chars().take(LOGGED_CHARS_MAX).collect();
@@ -368,6 +392,14 @@ impl LoginError {
     fn is_disconnect(&self) -> bool {
         let (LoginError::Io(error) | LoginError::Input(InputError::Io(error))) = self else { return false };
         error.kind() != io::ErrorKind::InvalidData
+    }
+}
+
+async fn unless_abandoned<T>(tcp: &TcpStream, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    tokio::select! {
+        biased;
+        outcome = work => outcome,
+        () = abandoned(tcp) => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the client left while its login waited")),
     }
 }
 

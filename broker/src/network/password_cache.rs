@@ -1,13 +1,15 @@
-//! Remembers accepted passwords, because HTTP sends one with every request and checking it takes milliseconds.
+//! Remembers accepted passwords, because a check takes milliseconds. HTTP sends one with every request, and PLAIN with every connection.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fmt, io};
 
 use siphasher::sip128::SipHasher24;
-use thalweg_security::Secret;
+use thalweg_security::sasl::{PasswordCheck, SaslError};
 use thalweg_security::scram::{Credential, Mechanism};
 
 use crate::machine::image::Image;
+use crate::transport::crypto_pool::CryptoPool;
 
 pub(super) struct PasswordCache {
     /// Has a random key.
@@ -18,6 +20,7 @@ pub(super) struct PasswordCache {
 /// A password and the credentials that it is checked against. A change or deletion of the user makes later attempts differ.
 #[derive(PartialEq, Eq)]
 pub(super) struct Attempt {
+    user: String,
     password_hash: u128,
     credentials: [Option<Credential>; 2],
 }
@@ -27,27 +30,52 @@ impl PasswordCache {
         PasswordCache { hasher: SipHasher24::new_with_key(&rand::random()), accepted: Mutex::default() }
     }
 
-    pub fn attempt(&self, image: &Image, user: &str, password: &Secret) -> Attempt {
+    /// `token` is the PLAIN message. `image` must be the one that the [`PasswordCheck`] came from.
+    pub fn attempt(&self, image: &Image, user: &str, token: &[u8]) -> Attempt {
         Attempt {
-            password_hash: self.hasher.hash(password.expose().as_bytes()).as_u128(),
+            user: user.to_owned(),
+            password_hash: self.hasher.hash(token).as_u128(),
             credentials: Mechanism::ALL.map(|mechanism| image.scram_credential(user, mechanism).cloned()),
         }
     }
 
-    pub fn was_accepted(&self, user: &str, attempt: &Attempt) -> bool {
-        self.accepted().get(user) == Some(attempt)
+    /// Runs `check` in `pool`, unless the same attempt was accepted before or while it waited.
+    pub async fn check(
+        self: &Arc<Self>,
+        attempt: Attempt,
+        check: PasswordCheck,
+        pool: &CryptoPool,
+    ) -> io::Result<Result<(), SaslError>> {
+        if self.was_accepted(&attempt) {
+            return Ok(Ok(()));
+        }
+        let cache = Arc::clone(self);
+        pool.run_hash(
+            move || if cache.was_accepted(&attempt) { Ok(()) } else { check.run().map(|()| cache.accept(attempt)) },
+        )
+        .await
     }
 
-    pub fn accept(&self, user: &str, attempt: Attempt) {
+    fn was_accepted(&self, attempt: &Attempt) -> bool {
+        self.accepted().get(&attempt.user) == Some(attempt)
+    }
+
+    fn accept(&self, attempt: Attempt) {
         let mut accepted = self.accepted();
         if accepted.len() >= USERS_MAX {
             accepted.clear();
         }
-        accepted.insert(user.to_owned(), attempt);
+        accepted.insert(attempt.user.clone(), attempt);
     }
 
     fn accepted(&self) -> MutexGuard<'_, HashMap<String, Attempt>> {
         self.accepted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for PasswordCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PasswordCache").finish_non_exhaustive()
     }
 }
 

@@ -67,6 +67,8 @@ impl TokenValidator {
         pool: &CryptoPool,
     ) -> io::Result<Result<Grant, TokenError>> {
         let (began, mut loaded) = (Instant::now(), self.loaded.subscribe());
+        // Set after the first check, so that a wait for the pool does not use up the time for the reload.
+        let mut asked_at: Option<Instant> = None;
         loop {
             let (keys, is_current) = {
                 let loaded = loaded.borrow_and_update();
@@ -81,7 +83,8 @@ impl TokenValidator {
                 return Ok(outcome);
             }
             self.reload_wanted.notify_one();
-            if timeout(RELOAD_WAIT_MAX.saturating_sub(began.elapsed()), loaded.changed()).await.is_err() {
+            let waited = asked_at.get_or_insert_with(Instant::now).elapsed();
+            if timeout(RELOAD_WAIT_MAX.saturating_sub(waited), loaded.changed()).await.is_err() {
                 return Ok(outcome);
             }
         }

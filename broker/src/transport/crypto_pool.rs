@@ -2,14 +2,18 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-/// Clones share the limit. Jobs start in the order of arrival; each login has at most one.
+use super::turns::{Order, Turns};
+
+/// Clones share the limit. Each login has at most one job.
 #[derive(Clone, Debug)]
 pub(crate) struct CryptoPool {
     threads: Arc<Semaphore>,
-    hashes: Arc<Semaphore>,
+    hashes: Arc<Turns>,
+    handshakes: Arc<Turns>,
 }
 
 impl Default for CryptoPool {
@@ -21,16 +25,28 @@ impl Default for CryptoPool {
 
 impl CryptoPool {
     pub fn new(thread_count: usize) -> CryptoPool {
-        CryptoPool { threads: Arc::new(Semaphore::new(thread_count)), hashes: Arc::new(Semaphore::new(thread_count)) }
+        let queue = || Arc::new(Turns::new(thread_count, Order::NewestFirstAfter(ORDERED_WAIT_MAX)));
+        CryptoPool { threads: Arc::new(Semaphore::new(thread_count)), hashes: queue(), handshakes: queue() }
     }
 
     /// As [`CryptoPool::run`], after a queue of its own, so that handshakes do not wait behind a burst of hashes.
     pub async fn run_hash<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-        let _permit = self.hashes.acquire().await.map_err(io::Error::other)?;
+        let _turn = self.hashes.take(Duration::ZERO).await;
         self.run(job).await
     }
 
-    /// Cancellation drops a job that has not started.
+    /// As [`CryptoPool::run`], after a queue of its own, so that handshakes that have begun end before new ones begin.
+    pub async fn begin_handshake<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+        let _turn = self.handshakes.take(Duration::ZERO).await;
+        self.run(job).await
+    }
+
+    /// How long the oldest job has waited, if the pool is overloaded.
+    pub fn backlog(&self) -> Option<Duration> {
+        Some(self.hashes.delay().max(self.handshakes.delay())).filter(|delay| *delay >= ORDERED_WAIT_MAX)
+    }
+
+    /// Jobs start in the order of arrival. Cancellation drops a job that has not started.
     pub async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         let permit = Arc::clone(&self.threads).acquire_owned().await.map_err(io::Error::other)?;
         let running = tokio::task::spawn_blocking(move || {
@@ -40,6 +56,8 @@ impl CryptoPool {
         Ok(running.await?)
     }
 }
+
+const ORDERED_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

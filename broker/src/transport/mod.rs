@@ -8,3 +8,4 @@ pub mod peer;
 pub mod request_budget;
 pub(crate) mod socket;
 pub(crate) mod tls;
+pub(crate) mod turns;

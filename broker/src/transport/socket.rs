@@ -1,9 +1,11 @@
 //! A client's TCP connection, plain or with TLS.
 
 use std::io;
+use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use thalweg_world::send::{self, Part, Sent};
+use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use super::tls::TlsSession;
@@ -29,6 +31,17 @@ impl Source for TcpStream {
     fn try_read_into(&self, buffer: &mut BytesMut, wanted: usize) -> io::Result<usize> {
         buffer.reserve(wanted);
         self.try_read_buf(&mut buffer.limit(wanted))
+    }
+}
+
+/// Resolves when the peer has closed the connection, even if input is unread. It first looks after a second, so a client that only
+/// ends its output is still served by a broker that has time.
+pub(crate) async fn abandoned(tcp: &TcpStream) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        if !tcp.ready(Interest::READABLE).await.is_ok_and(|ready| !ready.is_read_closed()) {
+            return;
+        }
     }
 }
 

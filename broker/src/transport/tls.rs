@@ -48,6 +48,7 @@ impl TlsSession {
         connection.set_buffer_limit(None);
         let mut session = TlsSession(Mutex::new(State { connection, ciphertext: Bytes::new() }));
         session.flush(tcp).await?;
+        let mut has_begun = false;
         while session.state().connection.is_handshaking() {
             if !session.has_input() {
                 tcp.readable().await?;
@@ -62,8 +63,8 @@ impl TlsSession {
                 let outcome = session.state().process();
                 (session, outcome)
             };
-            let (stepped, outcome) = pool.run(step).await?;
-            session = stepped;
+            let (stepped, outcome) = if has_begun { pool.run(step).await? } else { pool.begin_handshake(step).await? };
+            (session, has_begun) = (stepped, true);
             // After a failure this sends the alert.
             let flushed = session.flush(tcp).await;
             outcome.and(flushed)?;
