@@ -12,6 +12,7 @@ use thalweg_wire::health::MetadataLag;
 use thalweg_wire::inspect::ClientReport;
 use thalweg_world::Clock;
 
+use super::state::codec_pool::CodecPool;
 use super::state::connection_registry::ConnectionRegistry;
 use super::state::denial_limit::DenialLimit;
 use super::state::disk_status::DiskStatus;
@@ -53,6 +54,7 @@ pub struct Services {
     pub(crate) queues: Queues,
     pub(crate) links: Arc<Links>,
     pub(crate) consumers: ConsumerCalls,
+    pub(super) codec_pool: CodecPool,
     pub(super) patterns: Patterns,
     pub(super) own_clients: OwnClients,
     pub(super) offsets_readers: OffsetsReaders,
@@ -127,6 +129,7 @@ impl Services {
             consumers: ConsumerCalls::new(Arc::clone(&manager.coordinators)),
             links: Arc::new(Links::new(Arc::clone(&manager))),
             disks: Arc::default(),
+            codec_pool: CodecPool::new(Arc::clone(&manager.saturation)),
             patterns: Patterns::default(),
             own_clients: OwnClients::default(),
             offsets_readers: OffsetsReaders::default(),

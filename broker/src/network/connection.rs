@@ -35,6 +35,7 @@ use crate::api::data::replica_fetch::FollowerConnection;
 use crate::api::data::{fetch, produce};
 use crate::api::request::{CloseReason, ConnectionInfo, Reply, RequestContext};
 use crate::api::services::Services;
+use crate::api::state::codec_pool::CodecHistory;
 use crate::api::{self, dispatch};
 use crate::cluster::unreachable;
 use crate::config::keys;
@@ -43,7 +44,7 @@ use crate::machine::api::stale_answers::StaleAnswers;
 use crate::partition::worker::Append;
 use crate::transport::frame_reader::{Frame, Input, InputError, broken};
 use crate::transport::request_budget::ByteBudget;
-use crate::transport::socket::{Socket, Source};
+use crate::transport::socket::{Socket, Source, abandoned};
 
 /// Serves one connection until either side ends it.
 pub struct Connection {
@@ -59,6 +60,7 @@ pub struct Connection {
     throttle: Throttle,
     stale: StaleAnswers,
     validator: Validator,
+    codecs: CodecHistory,
     /// The next request, which must wait until `pending` is empty.
     held: Option<Frame>,
     /// If the client is a broker that follows this one.
@@ -126,6 +128,7 @@ impl Connection {
             throttle: Throttle::default(),
             stale: StaleAnswers::default(),
             validator: Validator::default(),
+            codecs: CodecHistory::default(),
             held: None,
             follower: None,
             last_active: Instant::now(),
@@ -220,7 +223,7 @@ impl Connection {
                 match self.pending.admits(key(&frame.bytes)) {
                     true => {
                         let mut appends = Vec::new();
-                        self.begin(frame, &mut appends)?;
+                        self.begin(frame, &mut appends).await?;
                         produce::append(&self.services, &mut self.validator, appends).await;
                     }
                     false => self.answer_alone(frame, stop).await?,
@@ -277,21 +280,21 @@ impl Connection {
     /// answer for each would wake the client for each, and the client's next request us.
     async fn take_all(&mut self, first: Frame) -> Result<(), Ended> {
         let mut appends = Vec::new();
-        let taken = self.take_with(first, &mut appends);
+        let taken = self.take_with(first, &mut appends).await;
         // Also before the connection ends because of what came behind them.
         produce::append(&self.services, &mut self.validator, appends).await;
         taken
     }
 
-    fn take_with(&mut self, first: Frame, appends: &mut Vec<Append>) -> Result<(), Ended> {
-        let mut frame = first;
+    async fn take_with(&mut self, first: Frame, appends: &mut Vec<Append>) -> Result<(), Ended> {
+        let (mut frame, began) = (first, Instant::now());
         loop {
-            self.take(frame, appends)?;
+            self.take(frame, appends).await?;
             if self.held.is_some() || !self.pending.has_room() || self.throttle.is_muted() {
                 return Ok(());
             }
             let bytes: usize = appends.iter().map(|append| append.batch.len()).sum();
-            if bytes >= TAKEN_TOGETHER_MAX {
+            if bytes >= TAKEN_TOGETHER_MAX || began.elapsed() >= TAKING_TIME_MAX {
                 return Ok(());
             }
             match self.input.next_arrived_from(&self.stream)? {
@@ -302,7 +305,7 @@ impl Connection {
     }
 
     /// Begins a request that need not wait; holds any other.
-    fn take(&mut self, frame: Frame, appends: &mut Vec<Append>) -> Result<(), Ended> {
+    async fn take(&mut self, frame: Frame, appends: &mut Vec<Append>) -> Result<(), Ended> {
         self.last_active = Instant::now();
         self.services.metrics.request_bytes.inc_by(frame.bytes.len() as u64 + 4);
         let expires_at = self.session.as_ref().and_then(|session| session.expires_at);
@@ -310,7 +313,7 @@ impl Connection {
             return Err(Ended::SessionExpired);
         }
         if self.pending.admits(key(&frame.bytes)) {
-            return self.begin(frame, appends);
+            return self.begin(frame, appends).await;
         }
         if self.pending.are_heartbeats() {
             self.services.consumers.hurry_heartbeats();
@@ -320,12 +323,17 @@ impl Connection {
         Ok(())
     }
 
-    fn begin(&mut self, frame: Frame, appends: &mut Vec<Append>) -> Result<(), Ended> {
+    async fn begin(&mut self, frame: Frame, appends: &mut Vec<Append>) -> Result<(), Ended> {
         let (header, body) = header::read_request_header(&frame.bytes)?;
         let cx = self.context(header);
         let muted_until = self.throttle.charge_request(&self.services, &cx, frame.bytes.len());
         if cx.header.api == Api::Produce {
-            let mut produce = produce::start(&self.services, cx, &body, frame.share, appends)?;
+            let starting = produce::start(&self.services, cx, &body, frame.share, appends, Some(&mut self.codecs));
+            let mut produce = tokio::select! {
+                biased;
+                started = starting => started?,
+                true = is_given_up(self.stream.tcp(), &self.info, &frame.bytes) => return Err(Ended::Left),
+            };
             produce.muted_until = muted_until;
             self.pending.push_produce(produce, self.last_active);
         } else {
@@ -463,6 +471,14 @@ impl Connection {
     }
 }
 
+/// Waits for the client to leave. Returns whether it must then count the produce request in `frame` as failed.
+async fn is_given_up(tcp: &TcpStream, info: &Arc<ConnectionInfo>, frame: &Bytes) -> bool {
+    Box::pin(abandoned(tcp)).await;
+    header::read_request_header(frame).is_ok_and(|(header, body)| {
+        produce::expects_response(&RequestContext { header, connection: Arc::clone(info) }, &body)
+    })
+}
+
 /// A client that does not read its answer is cut off as an idle one is.
 async fn in_time(limit: Duration, sending: impl Future<Output = io::Result<Sent>>) -> Result<Sent, Ended> {
     match tokio::time::timeout(limit, sending).await {
@@ -478,3 +494,5 @@ fn key(frame: &[u8]) -> Option<Api> {
 
 /// Bytes of records, from which on nothing more is waited for: they should still be in the processor's cache when they are written.
 const TAKEN_TOGETHER_MAX: usize = 256 << 10;
+/// So that checked records do not wait while the next request waits for the codec pool.
+const TAKING_TIME_MAX: Duration = Duration::from_millis(10);

@@ -31,6 +31,7 @@ use thalweg_wire::messages::produce::{
     TopicProduceResponse,
 };
 use thalweg_wire::messages::{ProduceRequest, ProduceResponse};
+use thalweg_wire::obstacles::Resource;
 use thalweg_wire::records::{ProduceRules, TimestampWindow, check_produced, first_record_above};
 use tokio::time::Instant;
 
@@ -41,6 +42,7 @@ use crate::api::offsets_topic;
 use crate::api::quotas;
 use crate::api::request::{CloseReason, RequestContext};
 use crate::api::services::Services;
+use crate::api::state::codec_pool::CodecHistory;
 use crate::api::transactions::verification;
 use crate::machine::api::offsets_topic::READ_ONLY;
 use crate::machine::api::schema_ids::Validator;
@@ -78,13 +80,14 @@ struct Topic {
 /// # Errors
 /// The body is not a Produce request.
 ///
-/// `memory`: what `body` takes of the budget.
-pub fn start(
+/// `memory`: what `body` takes of the budget. Without `history` it never waits, and decompresses on the calling thread.
+pub(crate) async fn start(
     services: &Services,
     cx: RequestContext,
     body: &Bytes,
     memory: BudgetShare,
     appends: &mut Vec<Append>,
+    history: Option<&mut CodecHistory>,
 ) -> Result<PendingProduce, CloseReason> {
     services.metrics.count_api(Api::Produce);
     let request: ProduceRequest = cx.decode(body)?;
@@ -98,7 +101,7 @@ pub fn start(
     let (acks, mut duties) = Acks::new(count);
     let memory = Arc::new(memory);
     appends.reserve(count.min(RESERVED_APPENDS_MAX));
-    let now = services.clock.bounds().latest;
+    let mut checker = Checker::new(services, cx.version(), history);
     let mut topics = Vec::with_capacity(request.topic_data.len());
     let mut seen: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
     let access = Access::of(services, &cx);
@@ -129,7 +132,7 @@ pub fn start(
                 (None, _) => Err(AppendOutcome::failed(ErrorCode::InvalidRequiredAcks)),
                 (Some(_), None) => Err(AppendOutcome::failed(services.absent(&topic.name, PartitionIndex(data.index)))),
                 (Some(required), Some(partition)) => {
-                    check(now, cx.version(), partition, data.records).and_then(|(batch, header)| {
+                    checker.check(partition, data.records.unwrap_or_default()).await.and_then(|(batch, header)| {
                         ack.transactional = transaction.write_of(&header, cx.version())?;
                         // A commit must not include records that a new leader lacks.
                         let is_raised = header.is_transactional() && required == RequiredAcks::Leader;
@@ -149,6 +152,9 @@ pub fn start(
         topics.push(Topic { name: topic.name, id: topic.topic_id, partitions });
     }
     drop((duties, access));
+    if !checker.codec_time.is_zero() {
+        services.saturation.used(Resource::Cpu, "", checker.codec_time.as_micros() as u64, || cx.client_name());
+    }
     let timeout =
         u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map_or(DEFAULT_TIMEOUT, Duration::from_millis);
     Ok(PendingProduce {
@@ -161,6 +167,11 @@ pub fn start(
         muted_until: None,
         body_bytes: body.len(),
     })
+}
+
+/// False for acks 0, whose client may leave before its records are written.
+pub(crate) fn expects_response(cx: &RequestContext, body: &Bytes) -> bool {
+    cx.decode::<ProduceRequest>(body).is_ok_and(|request| request.acks != 0)
 }
 
 /// Passes the batches that [`start`] collected to their logs, in order.
@@ -251,17 +262,61 @@ impl PendingProduce {
     }
 }
 
-/// Validates one batch by its topic's rules; returns it with the header that the producer sent.
-pub(crate) fn check(
+/// Validates the batches of one request: cheap ones on the calling thread, the others in the codec pool.
+pub(crate) struct Checker<'a> {
+    services: &'a Services,
     now: Timestamp,
     version: i16,
-    partition: &Partition,
-    batch: Option<Bytes>,
-) -> Result<(Bytes, BatchHeader), AppendOutcome> {
-    partition.check_leader(LeaderEpoch::NONE).map_err(AppendOutcome::failed)?;
+    history: Option<&'a mut CodecHistory>,
+    /// Spent on batches that need a codec, without the waits.
+    codec_time: Duration,
+}
+
+/// A batch as it is stored, with the header that the producer sent.
+type Checked = Result<(Bytes, BatchHeader), AppendOutcome>;
+
+impl<'a> Checker<'a> {
+    pub fn new(services: &'a Services, version: i16, history: Option<&'a mut CodecHistory>) -> Checker<'a> {
+        Checker { services, now: services.clock.bounds().latest, version, history, codec_time: Duration::ZERO }
+    }
+
+    pub async fn check(&mut self, partition: &Partition, batch: Bytes) -> Checked {
+        partition.check_leader(LeaderEpoch::NONE).map_err(AppendOutcome::failed)?;
+        let sent = codec_of(&batch);
+        let is_converted = wanted_codec(partition.config().compression_type).is_some_and(|wanted| wanted != sent);
+        let Some(history) = self.history.as_deref_mut().filter(|_| is_converted || sent != Compression::None) else {
+            return check(self.now, self.version, partition, batch, ProduceRules::UNPACKED_BYTES_MAX);
+        };
+
+        let is_small = batch.len() <= history.costly_bytes.map_or(INLINE_BYTES_MAX, |bytes| bytes / 2);
+        let is_cheap = is_small && !is_converted && self.codec_time < INLINE_TIME_MAX;
+        let mut attempt = |unpacked_bytes_max: usize| {
+            let began = Instant::now();
+            let checked = check(self.now, self.version, partition, batch.clone(), unpacked_bytes_max);
+            self.codec_time += began.elapsed();
+            checked
+        };
+        if is_cheap {
+            // A failure may be due to the lower limit, so only the full check refuses a batch.
+            if let Ok(checked) = attempt(INLINE_UNPACKED_BYTES_MAX) {
+                return Ok(checked);
+            }
+            history.costly_bytes = Some(batch.len());
+        }
+        // Boxed, so that other connections do not carry its state.
+        Box::pin(self.services.codec_pool.run(history, batch.len(), || attempt(ProduceRules::UNPACKED_BYTES_MAX))).await
+    }
+}
+
+/// A malformed batch counts as uncompressed.
+pub(super) fn codec_of(batch: &[u8]) -> Compression {
+    BatchHeader::read(batch).ok().and_then(|header| header.compression()).unwrap_or(Compression::None)
+}
+
+/// Validates one batch by its topic's rules.
+fn check(now: Timestamp, version: i16, partition: &Partition, mut batch: Bytes, unpacked_bytes_max: usize) -> Checked {
     let config = partition.config();
-    let mut batch = batch.unwrap_or_default();
-    let rules = rules(&config, version, now);
+    let rules = ProduceRules { unpacked_bytes_max, ..rules(&config, version, now) };
     let checked = check_produced(&batch, &rules).map_err(refused)?;
     if checked.header.compression() != Some(Compression::None) {
         check_record_sizes(&batch, partition.codecs().record_bytes_max)?;
@@ -404,6 +459,11 @@ impl Leaders<'_> {
     }
 }
 
+/// For a smaller batch, the change of threads can cost more than the decompression.
+const INLINE_BYTES_MAX: usize = 32 << 10;
+const INLINE_UNPACKED_BYTES_MAX: usize = 256 << 10;
+/// For all batches of a request.
+const INLINE_TIME_MAX: Duration = Duration::from_micros(500);
 /// A larger request may consist of partitions that are refused.
 const RESERVED_APPENDS_MAX: usize = 1_024;
 /// For a request without a timeout. Kafka answers that after its own append, which here takes a sync.

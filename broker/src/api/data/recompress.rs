@@ -7,7 +7,6 @@ use thalweg_model::topic_config::{CodecConfig, CompressionType, TimestampType};
 use thalweg_wire::batch::{Attributes, BATCH_HEADER_BYTES, BatchError, BatchHeader, LOG_OVERHEAD_BYTES};
 use thalweg_wire::compression::{Compression, compress, decompress};
 use thalweg_wire::records::{ProduceRules, replace_header};
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// The codec that a topic insists on; `None` leaves batches as they come.
 pub fn wanted_codec(compression: CompressionType) -> Option<Compression> {
@@ -35,12 +34,7 @@ pub(crate) fn recompress_at(batch: &Bytes, codec: Compression, levels: CodecConf
     let unknown = BatchError::UnknownCompression { id: header.attributes.compression_id() };
     let sent = batch.slice(BATCH_HEADER_BYTES..header.size_bytes());
     let records = decompress(header.compression().ok_or(unknown)?, &sent, ProduceRules::UNPACKED_BYTES_MAX)?;
-    // The highest levels take half a second for a MiB, and the broker's heartbeats must not wait for that.
-    let is_slow = levels != CodecConfig::default()
-        && records.len() >= SLOW_BYTES_MIN
-        && Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
-    let work = || pack(codec, levels, &records);
-    let packed = if is_slow { tokio::task::block_in_place(work) } else { work() };
+    let packed = pack(codec, levels, &records);
     // The codecs write into memory, so only a size that no length field holds fails.
     let too_large = || BatchError::TooLarge { size: batch.len(), max: i32::MAX as usize };
     let mut batch = [&[0; BATCH_HEADER_BYTES][..], &packed.map_err(|_| too_large())?].concat();
@@ -81,7 +75,6 @@ fn pack(codec: Compression, levels: CodecConfig, records: &[u8]) -> io::Result<V
     }
 }
 
-const SLOW_BYTES_MIN: usize = 16 << 10;
 /// Below it, the library uses its fast compressor.
 const LZ4_HIGH_LEVEL_MIN: u32 = 2;
 

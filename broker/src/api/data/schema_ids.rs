@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use thalweg_model::{ErrorCode, LeaderEpoch};
 use thalweg_wire::batch::{BatchError, BatchHeader};
+use thalweg_wire::compression::Compression;
 use thalweg_wire::error::ToErrorCode;
 use thalweg_wire::records::UnpackedBatch;
 use tokio::time::timeout;
 
+use super::produce::codec_of;
 use crate::api::services::Services;
+use crate::api::state::codec_pool::CodecHistory;
 use crate::api::state::registered_ids::RegisteredIds;
 use crate::machine::api::schema_ids::{Freshness, Produced, Validator, Verdict};
 use crate::partition::ack::AppendOutcome;
@@ -30,11 +33,11 @@ pub(super) async fn validate(services: &Services, validator: &mut Validator, app
     let registry = services.registered_ids.get().and_then(Weak::upgrade);
     let (mut freshness, mut accepted) = (Freshness::Unchecked, Vec::with_capacity(appends.len()));
     for append in appends {
-        let mut verdict = decide(services, validator, &append, freshness, registry.as_deref());
+        let mut verdict = decide(services, validator, &append, freshness, registry.as_deref()).await;
         if matches!(verdict, Ok(Verdict::CatchUp)) {
             validator.expire(services.clock.mono());
             freshness = catch_up(registry.as_deref()).await;
-            verdict = decide(services, validator, &append, freshness, registry.as_deref());
+            verdict = decide(services, validator, &append, freshness, registry.as_deref()).await;
         }
         match verdict {
             Ok(Verdict::Accept) => accepted.push(append),
@@ -54,7 +57,7 @@ pub(super) async fn validate(services: &Services, validator: &mut Validator, app
 }
 
 /// Unpacks the batch each time, so that a waiting connection holds no memory beyond its request.
-fn decide(
+async fn decide(
     services: &Services,
     validator: &mut Validator,
     Append { partition, batch, .. }: &Append,
@@ -65,15 +68,22 @@ fn decide(
     if !validation.is_on() {
         return Ok(Verdict::Accept);
     }
-    let produced = Produced {
-        topic: partition.topic.as_str(),
-        validation,
-        leadership: (partition.number, partition.leader_epoch().unwrap_or(LeaderEpoch::NONE)),
-        header: BatchHeader::read(batch)?,
-        records: &UnpackedBatch::open(batch)?,
+    let mut job = || -> Result<Verdict, BatchError> {
+        let produced = Produced {
+            topic: partition.topic.as_str(),
+            validation,
+            leadership: (partition.number, partition.leader_epoch().unwrap_or(LeaderEpoch::NONE)),
+            header: BatchHeader::read(batch)?,
+            records: &UnpackedBatch::open(batch)?,
+        };
+        let lookup = |subject: &str, id| registry.is_some_and(|registry| registry.contains(subject, id));
+        Ok(validator.decide(services.clock.mono(), &produced, freshness, &lookup))
     };
-    let lookup = |subject: &str, id| registry.is_some_and(|registry| registry.contains(subject, id));
-    Ok(validator.decide(services.clock.mono(), &produced, freshness, &lookup))
+    if codec_of(batch) == Compression::None {
+        return job();
+    }
+    // The batch has waited for one turn already, so this one is due at once.
+    services.codec_pool.run(&mut CodecHistory::default(), 0, job).await
 }
 
 async fn catch_up(registry: Option<&dyn RegisteredIds>) -> Freshness {

@@ -18,6 +18,7 @@ use tracing::warn;
 
 use crate::api::data::produce;
 use crate::api::services::Services;
+use crate::api::state::codec_pool::CodecHistory;
 use crate::cluster::rpc::{in_time, kafka_code};
 use crate::config::{group_keys, keys};
 use crate::machine::api::schema_ids::Validator;
@@ -227,8 +228,9 @@ fn add(batch: &mut RecordBatchBuilder, now: Timestamp, queue: &Queue, letter: &D
 /// `None` if the partition is not here.
 async fn append(services: &Services, topic: &str, index: PartitionIndex, batch: Bytes) -> Option<AppendOutcome> {
     let partition = services.partitions.partition(topic, index)?;
-    let (batch, header) = match produce::check(services.clock.bounds().latest, PRODUCE_VERSION, &partition, Some(batch))
-    {
+    let mut history = CodecHistory::default();
+    let mut checker = produce::Checker::new(services, PRODUCE_VERSION, Some(&mut history));
+    let (batch, header) = match checker.check(&partition, batch).await {
         Ok(checked) => checked,
         Err(outcome) => return Some(outcome),
     };

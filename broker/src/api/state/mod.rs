@@ -1,5 +1,6 @@
 //! The parts of [`crate::Services`] that requests keep between them. None of them knows a handler.
 
+pub mod codec_pool;
 pub mod connection_registry;
 pub mod denial_limit;
 pub mod disk_status;
