@@ -97,6 +97,13 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     /// Begins to write `len` bytes to the disk without waiting, so that a later sync has less to do: a hint.
     fn write_out(&self, _position: u64, _len: u64) {}
 
+    /// As [`DiskFile::write_out`], and waits until the disk has taken the bytes. They are not durable yet. An error is that of a
+    /// sync.
+    #[doc(hidden)]
+    fn finish_write_out(&self, _position: u64, _len: u64) -> io::Result<()> {
+        Ok(())
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()>;
 
     fn len(&self) -> io::Result<u64>;

@@ -146,6 +146,14 @@ impl RealFile {
         }
     }
 
+    fn syncing(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let mut has_failed = self.has_sync_failed.lock().unwrap_or_else(PoisonError::into_inner);
+        if *has_failed {
+            return Err(io::Error::other("an earlier sync of this file failed"));
+        }
+        sync().inspect_err(|_| *has_failed = true).map_err(sync_failure)
+    }
+
     fn recent_writes(&self) -> MutexGuard<'_, RecentWrites> {
         self.recent_writes.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -176,21 +184,20 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut has_failed = self.has_sync_failed.lock().unwrap_or_else(PoisonError::into_inner);
-        if *has_failed {
-            return Err(io::Error::other("an earlier sync of this file failed"));
-        }
-        self.file.sync_data().inspect_err(|_| *has_failed = true).map_err(sync_failure)
+        self.syncing(|| self.file.sync_data())
     }
 
-    #[expect(
-        unsafe_code,
-        reason = "no crate we have wraps this call; it takes numbers only, and touches no memory of ours"
-    )]
     fn write_out(&self, position: u64, len: u64) {
-        let (Ok(position), Ok(len)) = (i64::try_from(position), i64::try_from(len)) else { return };
         // An error comes again with the next sync.
-        let _ = unsafe { libc::sync_file_range(self.file.as_raw_fd(), position, len, libc::SYNC_FILE_RANGE_WRITE) };
+        let _ = sync_file_range(&self.file, position, len, false);
+    }
+
+    fn finish_write_out(&self, position: u64, len: u64) -> io::Result<()> {
+        // Some sandboxes refuse the call. Only the form that waits takes the report of a failed writeback from the next sync.
+        if sync_file_range(&self.file, position, len, false).is_err() {
+            return Ok(());
+        }
+        self.syncing(|| sync_file_range(&self.file, position, len, true))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -212,6 +219,19 @@ impl DiskFile for RealFile {
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         Some(self.file.as_fd())
+    }
+}
+
+#[expect(
+    unsafe_code,
+    reason = "no crate we have wraps this call; it takes numbers only, and touches no memory of ours"
+)]
+fn sync_file_range(file: &File, position: u64, len: u64, waits: bool) -> io::Result<()> {
+    let (Ok(position), Ok(len)) = (i64::try_from(position), i64::try_from(len)) else { return Ok(()) };
+    let flags = if waits { libc::SYNC_FILE_RANGE_WAIT_AFTER } else { libc::SYNC_FILE_RANGE_WRITE };
+    match unsafe { libc::sync_file_range(file.as_raw_fd(), position, len, flags) } {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
     }
 }
 

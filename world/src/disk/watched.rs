@@ -112,7 +112,13 @@ impl Disk for WatchedDisk {
         yielding(|| -> io::Result<Arc<dyn DiskFile>> {
             let Some(watch) = self.watch(path) else { return self.disk.open(path, mode) };
             let _pending = Pending::begin(&**watch, "open");
-            Ok(Arc::new(WatchedFile { file: self.disk.open(path, mode)?, watch: Arc::clone(watch), _closing: None }))
+            Ok(Arc::new(WatchedFile {
+                file: self.disk.open(path, mode)?,
+                watch: Arc::clone(watch),
+                dirty_start: AtomicU64::new(u64::MAX),
+                dirty_end: AtomicU64::new(0),
+                _closing: None,
+            }))
         })
     }
 
@@ -166,6 +172,9 @@ fn yielding<T>(operation: impl FnOnce() -> T) -> T {
 struct WatchedFile {
     file: Arc<dyn DiskFile>,
     watch: Arc<Watch>,
+    /// The positions written since the last sync. Only a hint: a sync always covers the whole file.
+    dirty_start: AtomicU64,
+    dirty_end: AtomicU64,
     /// Must be declared after `file`, so that it is dropped later. Closing a deleted file writes to the disk.
     _closing: Option<Box<Pending<Arc<Watch>>>>,
 }
@@ -174,6 +183,34 @@ impl WatchedFile {
     fn timed<T>(&self, operation: &'static str, run: impl FnOnce() -> T) -> T {
         let _pending = Pending::begin(&*self.watch, operation);
         run()
+    }
+
+    fn note_write(&self, position: u64, len: usize) {
+        if position < self.dirty_start.load(Ordering::Relaxed) {
+            self.dirty_start.store(position, Ordering::Relaxed);
+        }
+        self.dirty_end.store(position.saturating_add(len as u64), Ordering::Relaxed);
+    }
+
+    /// Writes a large range out as many short operations, so that a disk that makes progress never looks stuck.
+    fn write_out_in_pieces(&self) -> io::Result<()> {
+        let (end, mut begun) = (self.dirty_end.load(Ordering::Relaxed), 0);
+        loop {
+            // Read anew, because another thread may be syncing this file too.
+            let start = self.dirty_start.load(Ordering::Relaxed);
+            if end.saturating_sub(start) <= 2 * PIECE_BYTES {
+                self.dirty_start.store(end, Ordering::Relaxed);
+                return Ok(());
+            }
+
+            begun = start.max(begun);
+            while begun < end.min(start + AHEAD_BYTES) {
+                self.write_out(begun, PIECE_BYTES);
+                begun += PIECE_BYTES;
+            }
+            self.timed("sync", || self.file.finish_write_out(start, PIECE_BYTES))?;
+            self.dirty_start.fetch_max(start + PIECE_BYTES, Ordering::Relaxed);
+        }
     }
 }
 
@@ -185,10 +222,12 @@ impl Drop for WatchedFile {
 
 impl DiskFile for WatchedFile {
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        self.note_write(position, bytes.len());
         self.timed("write", || self.file.write_at(bytes, position))
     }
 
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
+        self.note_write(position, parts.iter().map(|part| part.len()).sum());
         self.timed("write", || self.file.write_vectored_at(parts, position))
     }
 
@@ -197,6 +236,7 @@ impl DiskFile for WatchedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        self.write_out_in_pieces()?;
         self.timed("sync", || self.file.sync_data())
     }
 
@@ -235,6 +275,9 @@ thread_local! {
 
 static THREAD_COUNT: AtomicUsize = AtomicUsize::new(0);
 const SHARD_COUNT: usize = 32;
+const PIECE_BYTES: u64 = 1 << 20;
+/// Submitted beyond the piece that is waited for, to keep a fast disk busy.
+const AHEAD_BYTES: u64 = 16 << 20;
 
 #[cfg(test)]
 mod tests {
