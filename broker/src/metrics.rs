@@ -69,6 +69,7 @@ pub struct Metrics {
     pub oldest_unflushed_seconds: Gauge<f64, AtomicU64>,
     pub log_dir_free_bytes: Family<DirLabel, Gauge>,
     pub(crate) log_dir_wait_seconds: Family<DirLabel, Gauge<f64, AtomicU64>>,
+    pub(crate) log_dir_unsynced_bytes: Family<DirLabel, Gauge>,
     pub metadata_index: Gauge<i64, AtomicI64>,
     pub(crate) commit_markers: Counter,
     pub(crate) abort_markers: Counter,
@@ -188,6 +189,12 @@ impl Metrics {
                 r,
                 "log_dir_wait_seconds",
                 "age of the oldest file operation under way in a log directory",
+                Family::default(),
+            ),
+            log_dir_unsynced_bytes: registered(
+                r,
+                "log_dir_unsynced_bytes",
+                "record bytes in a log directory that wait for a sync",
                 Family::default(),
             ),
             metadata_index: registered(

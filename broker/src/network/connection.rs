@@ -29,6 +29,7 @@ use super::in_flight::Pending;
 use super::list_offsets_v0;
 use super::login::{Login, Renewal, Session};
 use super::node_login::NodeLogin;
+use super::push_back::{self, Delayed};
 use super::throttle::{self, Throttle};
 use crate::api::caller::Caller;
 use crate::api::data::replica_fetch::FollowerConnection;
@@ -41,7 +42,8 @@ use crate::cluster::unreachable;
 use crate::config::keys;
 use crate::machine::api::schema_ids::Validator;
 use crate::machine::api::stale_answers::StaleAnswers;
-use crate::partition::worker::Append;
+use crate::machine::partition::sync_budget::RecentBytes;
+use crate::partition::worker::{Append, RequiredAcks};
 use crate::transport::frame_reader::{Frame, Input, InputError, broken};
 use crate::transport::request_budget::ByteBudget;
 use crate::transport::socket::{Socket, Source, abandoned};
@@ -58,6 +60,7 @@ pub struct Connection {
     input: Input,
     pending: Pending,
     throttle: Throttle,
+    recent_bytes: RecentBytes,
     stale: StaleAnswers,
     validator: Validator,
     codecs: CodecHistory,
@@ -102,6 +105,8 @@ enum Ended {
     Revoked,
     #[error("this broker has a stuck disk or no lease")]
     Withdrawn,
+    #[error("its produce request timed out while it waited for the disk")]
+    DiskBusy,
 }
 
 impl From<InputError> for Ended {
@@ -126,6 +131,7 @@ impl Connection {
             input,
             pending: Pending::default(),
             throttle: Throttle::default(),
+            recent_bytes: RecentBytes::default(),
             stale: StaleAnswers::default(),
             validator: Validator::default(),
             codecs: CodecHistory::default(),
@@ -191,7 +197,9 @@ impl Connection {
             // The audit log has the failure.
             Ok(()) | Err(Ended::RenewalFailed) => {}
             Err(Ended::Io(error)) => debug!(peer = %self.info.peer, %error, "connection broke"),
-            Err(cause @ Ended::Withdrawn) => debug!(peer = %self.info.peer, %cause, "connection closed"),
+            Err(cause @ (Ended::Withdrawn | Ended::DiskBusy)) => {
+                debug!(peer = %self.info.peer, %cause, "connection closed")
+            }
             Err(Ended::Left) => debug!(peer = %self.info.peer, "the client left while it was waiting"),
             Err(Ended::Idle(_)) => debug!(peer = %self.info.peer, "idle connection closed"),
             Err(Ended::Input(InputError::Io(error))) => debug!(peer = %self.info.peer, %error, "connection broke"),
@@ -224,7 +232,7 @@ impl Connection {
                     true => {
                         let mut appends = Vec::new();
                         self.begin(frame, &mut appends).await?;
-                        produce::append(&self.services, &mut self.validator, appends).await;
+                        self.append(appends).await?;
                     }
                     false => self.answer_alone(frame, stop).await?,
                 }
@@ -282,7 +290,7 @@ impl Connection {
         let mut appends = Vec::new();
         let taken = self.take_with(first, &mut appends).await;
         // Also before the connection ends because of what came behind them.
-        produce::append(&self.services, &mut self.validator, appends).await;
+        self.append(appends).await?;
         taken
     }
 
@@ -344,6 +352,50 @@ impl Connection {
             self.pending.begin_call(key, answer, self.last_active, frame.share);
         }
         Ok(())
+    }
+
+    /// Passes the batches of the last requests to their logs, in order.
+    async fn append(&mut self, appends: Vec<Append>) -> Result<(), Ended> {
+        let appends = produce::verify(&self.services, &mut self.validator, appends).await;
+        let Some(last) = self.pending.last_produce() else { return Ok(()) };
+        let deadline = last.deadline();
+        let delayed = push_back::append_admitted(&self.services, &last.cx, &mut self.recent_bytes, appends).await;
+        if delayed.is_empty() {
+            return Ok(());
+        }
+
+        // Boxed, so that other connections do not carry its state.
+        let outcome = Box::pin(self.wait_for_disk(delayed, deadline)).await;
+        while matches!(outcome, Err(Ended::DiskBusy)) && !self.pending.is_empty() {
+            self.pending.expire();
+            self.write_done().await?;
+        }
+        outcome
+    }
+
+    /// Answers earlier requests meanwhile. Batches are dropped only together with the connection, so that no later batch overtakes
+    /// them, and never with `acks=0`, whose client does not send them again.
+    async fn wait_for_disk(&mut self, delayed: Vec<Delayed>, deadline: Instant) -> Result<(), Ended> {
+        let may_drop = delayed.iter().flat_map(|one| &one.appends).all(|one| one.required != RequiredAcks::None);
+        let (services, appended) = (Arc::clone(&self.services), Notify::new());
+        let appending = async {
+            push_back::append_delayed(&services, delayed).await;
+            appended.notify_one();
+            Ok::<(), Ended>(())
+        };
+        // A future of its own, so that a client that does not read its answers keeps no reservation.
+        let answering = async {
+            loop {
+                tokio::select! {
+                    biased;
+                    () = appended.notified() => return Ok(()),
+                    () = self.pending.front_done() => self.write_done().await?,
+                    () = tokio::time::sleep_until(deadline), if may_drop => return Err(Ended::DiskBusy),
+                    () = abandoned(self.stream.tcp()), if may_drop => return Err(Ended::Left),
+                }
+            }
+        };
+        futures_util::future::try_join(appending, answering).await.map(drop)
     }
 
     /// Runs a request to its end and sends the answer.

@@ -87,6 +87,13 @@ impl Pending {
         self.requests.push_back(Request { work: Work::Produce(produce), started, queued_bytes: self.produce_bytes });
     }
 
+    pub(super) fn last_produce(&self) -> Option<&PendingProduce> {
+        match &self.requests.back()?.work {
+            Work::Produce(produce) => Some(produce),
+            Work::Call(_) => None,
+        }
+    }
+
     /// Begins to work on the answer: a commit or heartbeat has its place in the order once this returns.
     pub(crate) fn begin_call(&mut self, key: Api, answer: Answer, started: Instant, share: BudgetShare) {
         let mut call = Call { key, answer, reply: None, _share: share };

@@ -15,6 +15,7 @@ mod login;
 mod node_gate;
 mod node_login;
 mod password_cache;
+mod push_back;
 pub mod schema_gate;
 mod throttle;
 mod token_validator;

@@ -1,28 +1,32 @@
-//! Samples the file operations of each log directory, on a thread that never touches a disk.
+//! Samples the file operations and the budget of each log directory, on a thread that never touches a disk.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_wire::obstacles::DiskDelay;
+use thalweg_wire::obstacles::{DiskDelay, Resource};
 use thalweg_world::disk::Watch;
 use tokio::runtime::Handle;
 use tracing::{error, info};
 
 use crate::api::services::Services;
+use crate::cluster::saturation::Saturation;
 use crate::config::keys;
 use crate::machine::node::stuck_disk::{Delay, DiskHistory, SAMPLE_INTERVAL};
 use crate::metrics::{DirLabel, Metrics};
+use crate::partition::disk::budget::DirBudget;
 
 /// The thread ends once `services` is dropped.
 pub(super) fn start(services: &Services, watches: &[Arc<Watch>]) -> io::Result<()> {
     let (status, metrics, runtime) =
         (Arc::downgrade(&services.disks), Arc::clone(&services.metrics), Handle::current());
     let stuck_after = services.config.properties.read(keys::REPLICA_LAG_TIME_MAX_MS);
-    let mut dirs: Vec<Directory> = watches.iter().map(Directory::new).collect();
+    let mut dirs: Vec<Directory> = watches.iter().map(|watch| Directory::new(watch, services)).collect();
+    let saturation = Arc::clone(&services.saturation);
     let run = move || {
         while let Some(status) = status.upgrade() {
             status.set_delays(dirs.iter_mut().filter_map(|dir| dir.sample(stuck_after, &metrics, &runtime)).collect());
+            dirs.iter().for_each(|dir| dir.sample_budget(&saturation, &metrics));
             std::thread::sleep(SAMPLE_INTERVAL);
         }
     };
@@ -31,15 +35,24 @@ pub(super) fn start(services: &Services, watches: &[Arc<Watch>]) -> io::Result<(
 
 struct Directory {
     watch: Arc<Watch>,
+    budget: Arc<DirBudget>,
     label: DirLabel,
     history: DiskHistory,
     is_stuck: bool,
 }
 
 impl Directory {
-    fn new(watch: &Arc<Watch>) -> Directory {
+    fn new(watch: &Arc<Watch>, services: &Services) -> Directory {
+        let budget = services.flushers.budget(watch.root());
         let label = DirLabel { dir: watch.root().display().to_string() };
-        Directory { watch: Arc::clone(watch), label, history: DiskHistory::default(), is_stuck: false }
+        Directory { watch: Arc::clone(watch), budget, label, history: DiskHistory::default(), is_stuck: false }
+    }
+
+    fn sample_budget(&self, saturation: &Saturation, metrics: &Metrics) {
+        metrics.log_dir_unsynced_bytes.get_or_create(&self.label).set(self.budget.unsynced_bytes().cast_signed());
+        if self.budget.take_has_delayed() {
+            saturation.waited(Resource::Disk, &self.label.dir, Duration::ZERO);
+        }
     }
 
     fn sample(&mut self, stuck_after: Duration, metrics: &Metrics, runtime: &Handle) -> Option<DiskDelay> {

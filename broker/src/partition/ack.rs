@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use futures_util::task::AtomicWaker;
 use thalweg_model::{ErrorCode, Offset, Timestamp};
 
+use super::disk::budget::Reservation;
 use super::txn_write::TxnWrite;
 use super::wakeups;
 
@@ -59,6 +60,8 @@ pub struct Ack {
     answered: bool,
     /// Set for a transactional batch or a marker.
     pub(crate) transactional: Option<Box<TxnWrite>>,
+    /// On the last of the batches that were admitted together, until it is written.
+    pub(crate) reservation: Option<Box<Reservation>>,
 }
 
 impl Acks {
@@ -71,7 +74,7 @@ impl Acks {
         });
         let duties = (0..count).map({
             let acks = Arc::clone(&acks);
-            move |index| Ack { acks: Arc::clone(&acks), index, answered: false, transactional: None }
+            move |index| Ack { acks: Arc::clone(&acks), index, answered: false, transactional: None, reservation: None }
         });
         (acks, duties)
     }

@@ -276,7 +276,7 @@ impl Workers {
 }
 
 /// Takes the matching items out of `items` with at most one allocation.
-fn extract<T>(items: &mut Vec<T>, matches: impl Fn(&T) -> bool) -> Vec<T> {
+pub(crate) fn extract<T>(items: &mut Vec<T>, matches: impl Fn(&T) -> bool) -> Vec<T> {
     let count = items.iter().filter(|item| matches(item)).count();
     if count == items.len() {
         return std::mem::take(items);

@@ -162,6 +162,9 @@ impl WorkerState {
     }
 
     pub fn flushed(&mut self, outcomes: Vec<(u64, FlushOutcome)>, handle: &Arc<WorkerHandle>) {
+        if outcomes.is_empty() {
+            return;
+        }
         let now = self.now();
         for (number, outcome) in outcomes {
             if let Some(writer) = self.writers.get_mut(&number) {
@@ -169,6 +172,7 @@ impl WorkerState {
             }
             self.after(number, now, handle);
         }
+        self.env.flushers.update_budgets();
     }
 
     fn apply_fetched(&mut self, response: Vec<(Arc<Partition>, Fetched)>, handle: &Arc<WorkerHandle>) {
@@ -179,6 +183,7 @@ impl WorkerState {
             }
             self.after(partition.number, now, handle);
         }
+        self.env.flushers.update_budgets();
     }
 
     /// Returns whether to stop.
@@ -248,6 +253,7 @@ impl WorkerState {
         } else if let Some(due) = writer.flush_due() {
             self.due.insert((due, number));
         }
+        writer.leave_budget_unless_flushing(now);
     }
 }
 

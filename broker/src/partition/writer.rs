@@ -9,6 +9,7 @@ use thalweg_storage::{FlushOutcome, FlushTicket, LogConfig, PartitionLog};
 use tracing::error;
 
 use super::ack::{Ack, AppendOutcome};
+use super::disk::budget::{FLUSH_DELAY_MAX, UnsyncedBytes, is_budgeted};
 use super::partitions::Partition;
 use super::replication::fetch_link::FetchLink;
 use super::replication::integrity::Cause;
@@ -81,6 +82,11 @@ pub struct PartitionWriter {
     inbox: Vec<Append>,
     verifications: Verifications,
     flush_under_way: bool,
+    unsynced: UnsyncedBytes,
+    /// As of the last configuration; see [`is_budgeted`].
+    is_budgeted: bool,
+    /// A follower that fetches nothing until its flush ends, because the directory's budget is full.
+    is_paused: bool,
     /// Where records may wait for a flush: its latest moment.
     flush_due: Option<MonoTime>,
     /// When to repeat a flush that a shortage refused.
@@ -119,7 +125,11 @@ impl PartitionWriter {
         log.advance_high_watermark(replica.high_watermark());
         let tombstones = TombstoneGuard::new(log.removal_state());
         partition.compaction.publish(tombstones.mark());
+        let is_budgeted = is_budgeted(&partition.config());
         PartitionWriter {
+            unsynced: UnsyncedBytes::new(env.flushers.budget(&partition.dir)),
+            is_budgeted,
+            is_paused: false,
             partition,
             log,
             replica,
@@ -216,7 +226,23 @@ impl PartitionWriter {
         // None: there is nothing to flush, or the directory has failed, of which this partition will hear.
         let ticket = self.log.flush_ticket()?;
         self.flush_under_way = true;
+        self.unsynced.flush_began();
         Some(ticket)
+    }
+
+    fn count_unsynced(&mut self, batches: &[&[u8]]) {
+        if self.is_budgeted && !self.may_flush_late() {
+            self.unsynced.written(batches.iter().map(|batch| batch.len() as u64).sum());
+        }
+    }
+
+    /// Nobody must wait for a flush that does not come: the records were refused, truncated or synced in another way, the log has
+    /// failed, or its topic now postpones its syncs.
+    pub(super) fn leave_budget_unless_flushing(&mut self, now: MonoTime) {
+        if !self.flush_under_way && self.flush_due().is_none_or(|due| due.since(now) > 2 * FLUSH_DELAY_MAX) {
+            self.unsynced.forget();
+            self.resume_fetching();
+        }
     }
 
     /// Holds up everybody whose partitions this thread owns, so it is for what is rare. Returns whether the disk works.
@@ -238,12 +264,14 @@ impl PartitionWriter {
 
     pub fn flushed(&mut self, outcome: FlushOutcome, now: MonoTime) {
         self.flush_under_way = false;
+        self.unsynced.flush_ended();
         match self.log.flushed(outcome) {
             Ok(flushed_offset) => {
                 let counted = self.replica.counted();
                 self.replica.flushed(flushed_offset);
                 self.publish_synced_counted();
                 self.report_counted(counted);
+                self.resume_fetching();
                 if self.unflushed() > 0 && self.flush_due.is_none() {
                     self.flush_due = self.due_after(now);
                 }
@@ -341,6 +369,7 @@ impl PartitionWriter {
             self.flush_due = Some(self.env.clock.mono());
         }
         self.publish_synced_counted();
+        self.is_budgeted = is_budgeted(&configuration.topic);
         self.log.set_config(configuration.log);
         self.partition.set_config(configuration.topic);
     }

@@ -211,6 +211,8 @@ async fn a_topic_exists_while_its_logs_are_being_created() {
 pub struct Gate {
     /// While set, deletions of folders fail for lack of space, and are counted.
     pub refusals: Mutex<Option<u32>>,
+    /// The positions of the pieces that were written ahead of a sync.
+    pub written_out: Mutex<Vec<u64>>,
     /// In place of syncs.
     holds_writes: AtomicBool,
     /// While set, opens of transaction indexes pass the gate, and are counted.
@@ -345,6 +347,11 @@ impl DiskFile for HangingFile {
             self.gate.pass();
         }
         self.file.sync_data()
+    }
+
+    fn finish_write_out(&self, position: u64, _len: u64) -> io::Result<()> {
+        self.gate.written_out.lock().unwrap().push(position);
+        Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

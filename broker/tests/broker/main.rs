@@ -1,5 +1,6 @@
 //! A whole broker, with a coordinator in memory and mostly a disk in memory, over real connections.
 
+mod busy_disk;
 mod connection;
 mod durability;
 mod failed_disks;

@@ -55,7 +55,7 @@ use crate::transport::request_budget::BudgetShare;
 /// A produce request in its second phase.
 #[derive(Debug)]
 pub struct PendingProduce {
-    cx: RequestContext,
+    pub(crate) cx: RequestContext,
     /// `None`: unknown, refused with every partition.
     required: Option<RequiredAcks>,
     topics: Vec<Topic>,
@@ -174,8 +174,14 @@ pub(crate) fn expects_response(cx: &RequestContext, body: &Bytes) -> bool {
     cx.decode::<ProduceRequest>(body).is_ok_and(|request| request.acks != 0)
 }
 
-/// Passes the batches that [`start`] collected to their logs, in order.
-pub(crate) async fn append(services: &Services, validator: &mut Validator, mut appends: Vec<Append>) {
+/// Passes the broker's own batches to their logs, in order.
+pub(crate) async fn append(services: &Services, validator: &mut Validator, appends: Vec<Append>) {
+    let appends = verify(services, validator, appends).await;
+    services.workers().append(appends).await;
+}
+
+/// Refuses the batches that fail the checks of schemas and transactions, and returns the others.
+pub(crate) async fn verify(services: &Services, validator: &mut Validator, mut appends: Vec<Append>) -> Vec<Append> {
     if appends.iter().any(|append| append.partition.schema_validation().is_on()) {
         appends = Box::pin(schema_ids::validate(services, validator, appends)).await;
     }
@@ -183,7 +189,7 @@ pub(crate) async fn append(services: &Services, validator: &mut Validator, mut a
         // Boxed, so that other connections do not carry its state.
         appends = Box::pin(verification::verify(services, appends)).await;
     }
-    services.workers().append(appends).await;
+    appends
 }
 
 /// Also fills in the name of a topic that is given by id. It stays empty if the id is unknown.

@@ -4,6 +4,7 @@ pub(crate) mod flush_route;
 pub mod hold;
 pub(crate) mod journal_pace;
 pub(crate) mod space_release;
+pub(crate) mod sync_budget;
 pub mod tombstones;
 pub mod traffic;
 pub mod waiters;

@@ -14,6 +14,7 @@ use thalweg_storage::{FlushOutcome, FlushTicket};
 
 use self::journal::JournalQueue;
 pub(crate) use self::journal::{Flush, FlushOwner, grouped};
+use super::budget::DirBudget;
 use crate::metrics::{Metrics, observe};
 
 /// The flush threads of every log directory.
@@ -32,6 +33,7 @@ struct Pool {
     state: Mutex<State>,
     work: Condvar,
     journal: JournalQueue,
+    budget: Arc<DirBudget>,
 }
 
 #[derive(Default)]
@@ -53,8 +55,8 @@ impl std::fmt::Debug for State {
 impl Flushers {
     pub fn new(dirs: impl IntoIterator<Item = PathBuf>, metrics: &Arc<Metrics>) -> Flushers {
         let pool = |dir: PathBuf| {
-            let (state, work) = (Mutex::default(), Condvar::new());
-            Arc::new(Pool { dir, metrics: Arc::clone(metrics), state, work, journal: JournalQueue::new() })
+            let (state, work, budget) = (Mutex::default(), Condvar::new(), Arc::default());
+            Arc::new(Pool { dir, metrics: Arc::clone(metrics), state, work, journal: JournalQueue::new(), budget })
         };
         Flushers { pools: dirs.into_iter().map(pool).collect() }
     }
@@ -74,6 +76,15 @@ impl Flushers {
             Some(pool) => pool.submit(flush),
             None => flush.owner.flushed(vec![(flush.number, flush.ticket.sync())]),
         }
+    }
+
+    pub(crate) fn budget(&self, dir: &Path) -> Arc<DirBudget> {
+        self.pool(dir).map(|pool| Arc::clone(&pool.budget)).unwrap_or_default()
+    }
+
+    /// Call it after a group of flushes has ended, or a leader's response is written.
+    pub(crate) fn update_budgets(&self) {
+        self.pools.iter().for_each(|pool| pool.budget.update());
     }
 
     fn pool(&self, dir: &Path) -> Option<&Arc<Pool>> {

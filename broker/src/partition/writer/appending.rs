@@ -46,6 +46,7 @@ impl PartitionWriter {
     ) {
         let batches: SmallVec<[&[u8]; 8]> = appends.iter().map(|append| &append.batch[..]).collect();
         let results = self.log.append_many(&batches, moment.wall, epoch, AppendOrigin::Client);
+        self.count_unsynced(&batches);
         drop(batches);
         self.log_grew(moment.mono);
         for (append, result) in appends.drain(..).zip(results) {
@@ -108,7 +109,8 @@ impl PartitionWriter {
         Some(epoch)
     }
 
-    pub(super) fn conclude(&mut self, append: Append, result: Result<AppendInfo, AppendError>) {
+    pub(super) fn conclude(&mut self, mut append: Append, result: Result<AppendInfo, AppendError>) {
+        append.ack.reservation = None;
         let info = match result {
             Ok(info) if info.duplicate && self.may_collide_with_copy(&append.batch, info.base_offset) => {
                 // The producer sends the batch again with a new epoch or id.

@@ -60,7 +60,14 @@ impl PartitionWriter {
         }
     }
 
+    pub(super) fn resume_fetching(&mut self) {
+        if std::mem::take(&mut self.is_paused) {
+            self.ask_again();
+        }
+    }
+
     pub(super) fn unfollow(&mut self) {
+        self.is_paused = false;
         self.partition.publish_stalled(false);
         self.end_refusal();
         self.forget_leader_start();
@@ -183,6 +190,8 @@ impl PartitionWriter {
         }
         let log_end_offset = self.partition.view().log_end_offset();
         self.copied_up_to(log_end_offset, high_watermark);
+        self.count_unsynced(&batches);
+        self.is_paused = self.unsynced.pauses_follower(self.is_behind);
         if self.may_flush_late() {
             self.log.write_out(records.len());
         }
@@ -263,7 +272,7 @@ impl PartitionWriter {
     }
 
     fn next_fetch(&mut self) -> Next {
-        if self.tiering.is_some() && self.awaits_footer() {
+        if self.is_paused || (self.tiering.is_some() && self.awaits_footer()) {
             return Next::Later;
         }
         match self.replica.next_fetch(self.reported_log_start(), self.last_epoch()) {
@@ -287,12 +296,39 @@ impl PartitionWriter {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use thalweg_model::Timestamp;
     use thalweg_wire::compression::Compression;
     use thalweg_wire::records::RecordBatchBuilder;
 
     use super::*;
+    use crate::partition::disk::budget::{DirBudget, UnsyncedBytes};
     use crate::partition::writer::testing::writer;
+
+    #[test]
+    fn a_log_that_is_truncated_fails_or_is_dropped_leaves_the_budget() {
+        let ends: [fn(&mut Option<PartitionWriter>); 3] = [
+            |writer| _ = writer.as_mut().unwrap().cut(|writer| writer.log.truncate_to(Offset::ZERO).map(drop)),
+            |writer| writer.as_mut().unwrap().fail(),
+            |writer| *writer = None,
+        ];
+        for end in ends {
+            let ((_dir, mut writer), budget) = (writer(), Arc::<DirBudget>::default());
+            writer.unsynced = UnsyncedBytes::new(Arc::clone(&budget));
+            let mut builder = RecordBatchBuilder::new(Compression::None);
+            builder.append(Timestamp(1), None, Some(b"v"), &[]);
+            let (batch, now) = (builder.at(Offset::ZERO, LeaderEpoch(0)).build().unwrap(), writer.env.clock.mono());
+            writer.append_copy(&batch, Offset::ZERO, Offset::ZERO);
+            writer.leave_budget_unless_flushing(now);
+            assert_eq!(budget.unsynced_bytes(), batch.len() as u64);
+
+            let mut writer = Some(writer);
+            end(&mut writer);
+            writer.iter_mut().for_each(|writer| writer.leave_budget_unless_flushing(now));
+            assert_eq!(budget.unsynced_bytes(), 0);
+        }
+    }
 
     /// Goal: nobody is asked again and again to flush what is not there any more.
     #[test]

@@ -127,6 +127,7 @@ impl PartitionWriter {
 
     fn write_linked(&mut self, epoch: LeaderEpoch, batches: &[&[u8]]) -> Result<(), LocalError> {
         let results = self.log.append_linked(batches, self.env.clock.bounds().latest, epoch);
+        self.count_unsynced(batches);
         self.log_grew(self.env.clock.mono());
         self.advance();
         self.partition.followers.tell();

@@ -1,0 +1,162 @@
+//! Shares a log directory's [`SyncBudget`] between the connections that reserve bytes and the logs that write and sync them.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use thalweg_model::{Durability, MonoTime, TopicConfig};
+use tokio::sync::oneshot;
+
+use crate::machine::partition::sync_budget::{Counts, RecentBytes, SyncBudget, Turn};
+
+/// Logs only change the two counters. The lock is taken for each request and each commit, never for each small batch.
+#[derive(Debug)]
+pub(crate) struct DirBudget {
+    unsynced_bytes: AtomicU64,
+    synced_bytes: AtomicU64,
+    has_delayed: AtomicBool,
+    machine: Mutex<Machine>,
+    created: Instant,
+}
+
+type Machine = SyncBudget<oneshot::Sender<()>>;
+
+/// Counts bytes on their way to a log, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    budget: Arc<DirBudget>,
+    bytes: u64,
+    turn: Option<Turn>,
+}
+
+/// One log's part of the budget, until it is dropped.
+///
+/// Invariant: it is empty unless a flush of the log is under way or about to begin.
+#[derive(Debug)]
+pub(crate) struct UnsyncedBytes {
+    budget: Arc<DirBudget>,
+    bytes: u64,
+    /// The part of `bytes` that the flush under way covers.
+    flushing_bytes: u64,
+}
+
+impl Default for DirBudget {
+    fn default() -> DirBudget {
+        DirBudget {
+            unsynced_bytes: AtomicU64::new(0),
+            synced_bytes: AtomicU64::new(0),
+            has_delayed: AtomicBool::new(false),
+            machine: Mutex::new(SyncBudget::new()),
+            created: Instant::now(),
+        }
+    }
+}
+
+impl DirBudget {
+    pub fn try_reserve(self: &Arc<Self>, bytes: u64, recent: &RecentBytes) -> Option<Reservation> {
+        let is_reserved = self.with(|machine| machine.try_reserve(bytes, recent));
+        is_reserved.then(|| Reservation { budget: Arc::clone(self), bytes, turn: None })
+    }
+
+    /// Waits for a turn. Cancellation gives it up.
+    pub async fn reserve(self: &Arc<Self>, bytes: u64) -> Reservation {
+        let (sender, mut admitted) = oneshot::channel();
+        let turn = Some(self.with(|machine| machine.enqueue(bytes, sender)));
+        let reservation = Reservation { budget: Arc::clone(self), bytes, turn };
+        if admitted.try_recv().is_err() {
+            self.has_delayed.store(true, Ordering::Relaxed);
+            // The queue keeps the sender while `reservation` lives.
+            let _ = admitted.await;
+        }
+        reservation
+    }
+
+    /// Takes in what the logs have written and synced, and admits those that now have room.
+    pub fn update(&self) {
+        self.with(|_| ());
+    }
+
+    /// Whether a client or a follower has had to wait since the last call.
+    pub fn take_has_delayed(&self) -> bool {
+        self.has_delayed.swap(false, Ordering::Relaxed) | self.with(|machine| machine.has_waiters())
+    }
+
+    pub fn unsynced_bytes(&self) -> u64 {
+        self.unsynced_bytes.load(Ordering::Relaxed)
+    }
+
+    fn with<T>(&self, act: impl FnOnce(&mut Machine) -> T) -> T {
+        let mut machine = self.machine.lock().unwrap_or_else(PoisonError::into_inner);
+        let synced_bytes = self.synced_bytes.load(Ordering::Relaxed);
+        let counts = Counts { synced_bytes, unsynced_bytes: self.unsynced_bytes() };
+        machine.observe(MonoTime::ZERO.plus(self.created.elapsed()), counts);
+
+        let result = act(&mut machine);
+        while let Some(waiter) = machine.next_admitted() {
+            // If it was cancelled just now, its reservation gives the bytes back.
+            let _ = waiter.send(());
+        }
+        result
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.budget.with(|machine| machine.release(self.bytes, self.turn));
+    }
+}
+
+impl UnsyncedBytes {
+    pub fn new(budget: Arc<DirBudget>) -> UnsyncedBytes {
+        UnsyncedBytes { budget, bytes: 0, flushing_bytes: 0 }
+    }
+
+    pub fn written(&mut self, bytes: u64) {
+        self.bytes += bytes;
+        self.budget.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub fn flush_began(&mut self) {
+        self.flushing_bytes = self.bytes;
+    }
+
+    pub fn flush_ended(&mut self) {
+        let bytes = std::mem::take(&mut self.flushing_bytes);
+        self.bytes -= bytes;
+        self.budget.unsynced_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.budget.synced_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// No flush is going to release the bytes.
+    pub fn forget(&mut self) {
+        if self.bytes > 0 {
+            self.budget.unsynced_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+            (self.bytes, self.flushing_bytes) = (0, 0);
+            self.budget.update();
+        }
+    }
+
+    /// Whether a follower must fetch no more of this log until a flush of it ends.
+    pub fn pauses_follower(&self, is_behind: bool) -> bool {
+        let pauses =
+            self.bytes > LIGHT_LOG_BYTES_MAX && !self.budget.with(|machine| machine.has_room_for_follower(is_behind));
+        if pauses {
+            self.budget.has_delayed.store(true, Ordering::Relaxed);
+        }
+        pauses
+    }
+}
+
+impl Drop for UnsyncedBytes {
+    fn drop(&mut self) {
+        self.forget();
+    }
+}
+
+/// A topic that postpones its syncs neither counts nor waits. The kernel's limit of dirty pages bounds it.
+pub(crate) fn is_budgeted(config: &TopicConfig) -> bool {
+    config.durability == Durability::Flushed || Duration::from_millis(config.flush_ms.unsigned_abs()) <= FLUSH_DELAY_MAX
+}
+
+pub(crate) const FLUSH_DELAY_MAX: Duration = Duration::from_millis(50);
+const LIGHT_LOG_BYTES_MAX: u64 = 128 << 10;
