@@ -12,6 +12,7 @@ use crate::hosting::{Hosted, Parked, Waiting};
 use crate::liveness::detectors::Detectors;
 use crate::log::SimLog;
 use crate::message::{Body, Event, Life, Message, Node, Timer};
+use crate::outage::grants::Grants;
 use crate::plan::MS;
 use crate::rng::Rng;
 use crate::world::World;
@@ -45,6 +46,7 @@ pub struct Process {
     pub life: Life,
     pub image: Image,
     pub lease: Lease,
+    pub grants: Grants,
     pub detectors: Detectors,
     pub hosted: Vec<Option<Hosted>>,
     pub is_stopping: bool,
@@ -205,6 +207,7 @@ impl World {
             life,
             image: Image::default(),
             lease: Lease::default(),
+            grants: Grants::default(),
             detectors: Detectors::default(),
             hosted: this.disk.logs.iter().map(|_| None).collect(),
             is_stopping: false,
@@ -225,6 +228,7 @@ impl World {
         self.timer(broker, 0, Timer::Lease);
         self.timer(broker, 0, Timer::Feed);
         self.probe_peers(broker);
+        self.send_claims(broker);
         self.timer(broker, self.plan.lag_max / 2, Timer::Isr);
         let pause = self.rng.between(50, 1_000) * MS;
         self.timer(broker, pause, Timer::Checkpoint);
@@ -234,6 +238,7 @@ impl World {
         match timer {
             Timer::Lease => self.keep_lease(broker),
             Timer::Probes => self.probe_peers(broker),
+            Timer::Claims => self.send_claims(broker),
             Timer::Feed => {
                 self.open_stream(broker);
                 self.timer(broker, 150 * MS, Timer::Feed);
@@ -286,8 +291,14 @@ impl World {
             Body::Fetch { life, partition, hosting, follower, id, position } => {
                 self.follower_fetched(broker, partition, Parked { life, hosting, follower, id, position });
             }
+            Body::Claims { life, sent, claims } => self.claims_received(broker, message.from, life, sent, &claims),
+            Body::ClaimsAnswer { life, sent, reply } if life == current => {
+                self.claims_answered(broker, message.from, sent, reply);
+            }
             Body::Produce { request, partition, acks, values, sequence } => {
-                let waiting = Waiting { client: message.from, request, base: Offset::NONE, end: Offset::NONE, acks };
+                let granted = self.granted_write(broker, partition);
+                let waiting =
+                    Waiting { client: message.from, request, base: Offset::NONE, end: Offset::NONE, acks, granted };
                 self.produced(broker, partition, waiting, &values, sequence);
             }
             Body::Consume { partition, request, position, leader_epoch, read_epoch } => {
@@ -300,6 +311,7 @@ impl World {
             | Body::HeartbeatAnswer { .. }
             | Body::AlterIsrAnswer { .. }
             | Body::FetchAnswer { .. }
+            | Body::ClaimsAnswer { .. }
             | Body::Register { .. }
             | Body::Heartbeat { .. }
             | Body::AlterIsr { .. }
@@ -384,6 +396,7 @@ impl World {
 
     fn keep_lease(&mut self, broker: usize) {
         self.watch_disk(broker);
+        self.note_heartbeat(broker);
         let sent = self.local(broker);
         let Some(process) = &self.brokers[broker].process else { return };
         let life = process.life;
@@ -440,6 +453,7 @@ impl World {
             ErrorCode::StaleBrokerEpoch => HeartbeatAnswer::StaleBrokerEpoch,
             _ => HeartbeatAnswer::Fenced,
         };
+        self.note_heartbeat_answer(broker, sent, verdict);
         let Some(process) = &mut self.brokers[broker].process else { return };
         process.lease.answered(sent, of_epoch, verdict);
         if answer.may_shut_down && process.is_stopping {

@@ -361,6 +361,10 @@ impl World {
         let is_true = match waiting.acks {
             // Of a topic that is gone others have removed their copies.
             Acks::All if self.checker.losses(partition).is_open() => waiting.end <= high_watermark,
+            // A leader that outlives an unclean election may get a delayed fetch of a follower that has truncated since.
+            Acks::All if self.outage.is_some() && self.checker.losses(partition).may_concern(epoch) => {
+                waiting.end <= high_watermark
+            }
             Acks::All => {
                 waiting.end <= high_watermark && (copies + damaged >= min_isr || !self.parts.is_live(partition))
             }

@@ -226,6 +226,8 @@ impl World {
             | Body::AlterIsrAnswer { .. }
             | Body::Fetch { .. }
             | Body::FetchAnswer { .. }
+            | Body::Claims { .. }
+            | Body::ClaimsAnswer { .. }
             | Body::Produce { .. }
             | Body::Consume { .. }
             | Body::Group { .. }

@@ -20,6 +20,7 @@ use crate::deposed::Deposed;
 use crate::feed::Stream;
 use crate::groups::GroupAnswer;
 use crate::message::{Body, Event, Life, Message, Node};
+use crate::outage::faults::Step;
 use crate::plan::{MS, Plan};
 use crate::rng::Rng;
 use crate::world::{Phase, World};
@@ -197,6 +198,8 @@ impl World {
             | Body::AlterIsrAnswer { .. }
             | Body::Fetch { .. }
             | Body::FetchAnswer { .. }
+            | Body::Claims { .. }
+            | Body::ClaimsAnswer { .. }
             | Body::Produce { .. }
             | Body::ProduceAnswer { .. }
             | Body::Consume { .. }
@@ -246,6 +249,7 @@ impl World {
             self.start_clients();
             self.start_members();
             self.close_ports_early();
+            self.outage_step(Step::Prepare);
         }
     }
 

@@ -54,6 +54,13 @@ pub struct Waiting {
     /// Exclusive.
     pub end: Offset,
     pub acks: Acks,
+    pub granted: Option<Granted>,
+}
+
+/// What was true when a write was admitted by the followers' grants.
+#[derive(Clone, Copy, Debug)]
+pub struct Granted {
+    pub was_replaced: bool,
 }
 
 impl Hosted {
@@ -111,6 +118,13 @@ impl World {
         }
         let line = format!("broker {}: partition {partition}: {change:?} with {registration:?}", broker + 1);
         self.tell(|_| line);
+        if let Change::Leads { epoch, .. } = change {
+            self.note_takeover(broker, partition, epoch);
+        }
+        let lacks_lease = self.outage.is_some() && !self.may_lead(broker);
+        if lacks_lease && !thalweg_model::mutant!("grant-for-one-isr") {
+            self.fail_commit_waiters(broker, partition);
+        }
         if change != Change::News {
             self.end_leading(broker, partition, ErrorCode::NotLeaderOrFollower);
         }
@@ -134,6 +148,14 @@ impl World {
             let Some(hosted) = &mut process.hosted[partition] else { continue };
             hosted.replica.configure(settings);
             self.settle(broker, partition);
+        }
+    }
+
+    /// Without a lease, a smaller ISR may be old news, and must acknowledge nothing (B10).
+    fn fail_commit_waiters(&mut self, broker: usize, partition: usize) {
+        let Some((hosted, _)) = self.hosted(broker, partition) else { return };
+        for waiting in Vec::from_iter(hosted.waits_for_all.drain()) {
+            self.answer_produce(broker, waiting.client, waiting.request, Err(ErrorCode::NotLeaderOrFollower));
         }
     }
 
@@ -225,6 +247,7 @@ impl World {
         self.check_replica(broker, partition);
         for waiting in acked {
             self.check_ack(broker, partition, &waiting);
+            self.check_granted_ack(broker, partition, &waiting);
             self.counts.acked += 1;
             self.answer_produce(broker, waiting.client, waiting.request, Ok(waiting.base));
         }

@@ -29,6 +29,7 @@ pub mod message;
 pub mod mutation;
 pub mod nemesis;
 pub mod net;
+pub mod outage;
 pub mod parts;
 pub mod plan;
 pub mod producers;

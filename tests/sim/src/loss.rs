@@ -80,17 +80,36 @@ impl World {
         for partition in self.parts.live() {
             let Some(registered) = self.partition(partition) else { continue };
             let waits = registered.leader.is_none() && registered.isr.is_empty() && registered.elr.is_empty();
-            if !waits || !self.checker.losses(partition).is_open {
-                continue;
+            if waits && self.checker.losses(partition).is_open {
+                self.elect_uncleanly(partition);
             }
-            let index = self.parts.get(partition).index.0;
-            let topics =
-                vec![v1::TopicPartitions { topic: TOPIC.to_owned(), partitions: vec![index], ..Default::default() }];
-            let election = v1::elect_leaders_request::Election::Unclean.into();
-            let request = v1::ElectLeadersRequest { election, topics, ..v1::ElectLeadersRequest::default() };
-            if self.ask_coordinator(Kind::ElectLeaders(request)) {
-                self.tell(|_| format!("an operator lets anybody lead partition {partition}"));
+        }
+    }
+
+    /// An operator does not wait for the eligible replicas, although they may still be running.
+    pub fn give_up_on_absent_replicas(&mut self) {
+        if self.brokers.iter().any(|broker| broker.is_in_trouble()) {
+            return;
+        }
+        for partition in self.parts.live() {
+            let losses = self.checker.losses(partition);
+            if !losses.is_open && self.partition(partition).is_some_and(|registered| registered.leader.is_none()) {
+                *self.checker.losses_mut(partition) = Losses { is_open: true, is_recovered: false, ..losses };
+                // The winner has the only copy that counts until the others are in sync, so no fault may hit its disk.
+                self.checker.watched[partition].damaged.fill(true);
+                self.elect_uncleanly(partition);
             }
+        }
+    }
+
+    fn elect_uncleanly(&mut self, partition: usize) {
+        let index = self.parts.get(partition).index.0;
+        let topics =
+            vec![v1::TopicPartitions { topic: TOPIC.to_owned(), partitions: vec![index], ..Default::default() }];
+        let election = v1::elect_leaders_request::Election::Unclean.into();
+        let request = v1::ElectLeadersRequest { election, topics, ..v1::ElectLeadersRequest::default() };
+        if self.ask_coordinator(Kind::ElectLeaders(request)) {
+            self.tell(|_| format!("an operator lets anybody lead partition {partition}"));
         }
     }
 
@@ -137,7 +156,7 @@ impl World {
         true
     }
 
-    fn replica(&self, broker: usize, partition: usize) -> Option<&Replica> {
+    pub fn replica(&self, broker: usize, partition: usize) -> Option<&Replica> {
         let hosted = self.brokers[broker].process.as_ref()?.hosted[partition].as_ref()?;
         Some(&hosted.replica)
     }

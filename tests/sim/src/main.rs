@@ -130,6 +130,9 @@ fn print_report(report: &Report, seconds: f64) {
         println!("    cargo run -p thalweg-sim -- --replay {}", failure.seed);
     }
     let counts = &report.counts;
+    if counts.outages.acked > 0 {
+        println!("by followers' grants: {:?}", counts.outages);
+    }
     // Only the scenario of replication has these counts.
     if counts.events == 0 {
         return println!("{} seeds, {} violations; {seconds:.1} s", report.seeds, report.failures.len());

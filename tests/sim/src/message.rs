@@ -1,6 +1,7 @@
 //! The simulator's network messages and timer events.
 
 use thalweg_broker::machine::replication::follower::{FetchAnswer, FetchId, FetchPosition};
+use thalweg_broker::machine::replication::follower_lease::{Claim, Reply};
 use thalweg_broker::machine::replication::isr::IsrProposal;
 use thalweg_broker::machine::replication::leader::FollowerId;
 use thalweg_coordinator::session;
@@ -10,6 +11,7 @@ use thalweg_proto::v1;
 use crate::groups::{GroupAnswer, GroupCall};
 use crate::log::{Sequence, SimRecord};
 use crate::nemesis::Remedy;
+use crate::outage::faults::Step;
 use crate::plan::Acks;
 
 /// A node of the network: the coordinators are one, brokers are numbered from 1, clients come after them.
@@ -84,6 +86,16 @@ pub enum Body {
         records: Vec<SimRecord>,
         /// Of the leader, whatever the answer.
         high_watermark: Offset,
+    },
+    Claims {
+        life: Life,
+        sent: MonoTime,
+        claims: Vec<Claim>,
+    },
+    ClaimsAnswer {
+        life: Life,
+        sent: MonoTime,
+        reply: Reply,
     },
     Produce {
         request: u64,
@@ -173,6 +185,7 @@ pub enum Event {
         member: usize,
     },
     Fault,
+    Outage(Step),
     Judge,
     Remedy(Remedy),
     /// An administrator looks after the topic.
@@ -189,6 +202,8 @@ pub enum Timer {
     Feed,
     /// A round of probes ends.
     Probes,
+    /// Ask the followers for their grants.
+    Claims,
     /// Write the high watermarks down.
     Checkpoint,
     /// Look for members of the ISR that lag.

@@ -8,7 +8,8 @@ use clap::ValueEnum;
 use crate::checker::Violation;
 use crate::world::{Counts, World};
 use crate::{
-    assignment, clocks, compaction, links, liveness, producers, retention, schemas, shares, tiering, transactions,
+    assignment, clocks, compaction, links, liveness, outage, producers, retention, schemas, shares, tiering,
+    transactions,
 };
 
 /// One part of a seed. The parts are independent of each other.
@@ -27,6 +28,7 @@ pub enum Scenario {
     Liveness,
     Retention,
     Schemas,
+    Outage,
 }
 
 /// A seed that broke a rule.
@@ -123,6 +125,7 @@ fn run_scenarios(seed: u64, only: Option<Scenario>, world: &mut World) -> Result
         Scenario::Compaction => compaction::run(seed, world.story.as_mut()).map(drop),
         Scenario::Links => links::run(seed, world.story.as_mut()).map(drop),
         Scenario::Liveness => liveness::run(seed, world.story.as_mut()).map(drop),
+        Scenario::Outage => outage::run(seed, &mut world.counts.outages, world.story.as_mut()),
         Scenario::Producers => producers::run(seed, world.story.as_mut()).map(drop),
         Scenario::Schemas => schemas::run(seed, world.story.as_mut()).map(drop),
         Scenario::Retention => retention::run(seed, world.story.as_mut()).map(drop),

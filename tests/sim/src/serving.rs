@@ -19,7 +19,10 @@ impl World {
         values: &[u64],
         sequence: Option<Sequence>,
     ) {
-        let may_lead = self.may_lead(broker);
+        let may_lead = self.may_lead(broker) || waiting.granted.is_some();
+        if waiting.granted.is_some() && waiting.acks == Acks::Leader && !thalweg_model::mutant!("grant-acks-all") {
+            waiting.acks = Acks::All;
+        }
         let now = self.local(broker);
         let has_room = self.brokers[broker].has_room(self.now);
         let Waiting { client, request, acks, .. } = waiting;
@@ -82,7 +85,7 @@ impl World {
         leader_epoch: LeaderEpoch,
         read_epoch: LeaderEpoch,
     ) -> Result<Vec<SimRecord>, ErrorCode> {
-        let may_lead = self.may_lead(broker);
+        let may_lead = self.may_lead(broker) || self.is_granted(broker, partition);
         let (hosted, log) = self.hosted(broker, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         if let Some(follower) = hosted.replica.follower() {
             // F6. What is out of its range the leader will judge.

@@ -15,6 +15,7 @@ use crate::members::Member;
 use crate::message::{Event, Life, Message, Node, Timer};
 use crate::nemesis::Fault;
 use crate::net::Links;
+use crate::outage::{Outage, Reached};
 use crate::parts::Parts;
 use crate::plan::{Acks, MS, Plan};
 use crate::rng::Rng;
@@ -41,6 +42,8 @@ pub struct World {
     pub phase: Phase,
     /// `None` in a world without that phase.
     pub liveness: Option<Liveness>,
+    /// `None` in a world in which followers grant no lease.
+    pub outage: Option<Outage>,
     pub counts: Counts,
     /// Whoever asks for a story gets every step of it in words.
     pub story: Option<Vec<String>>,
@@ -77,6 +80,7 @@ pub struct Counts {
     pub committed: u64,
     pub elections: u64,
     pub simulated_ns: u64,
+    pub outages: Reached,
 }
 
 impl Counts {
@@ -87,6 +91,7 @@ impl Counts {
         self.committed += other.committed;
         self.elections += other.elections;
         self.simulated_ns += other.simulated_ns;
+        self.outages.add(other.outages);
     }
 }
 
@@ -138,6 +143,7 @@ impl World {
             members,
             phase: Phase::Setup,
             liveness: None,
+            outage: None,
             counts: Counts::default(),
             story: is_told.then(Vec::new),
             events: BinaryHeap::new(),
@@ -241,6 +247,7 @@ impl World {
             Event::Start { broker } => self.start(broker),
             Event::Member { member } => self.member(member),
             Event::Judge => self.judge(),
+            Event::Outage(step) => self.outage_step(step),
             Event::Fault => self.fault(),
             Event::Remedy(remedy) => self.remedy(remedy),
             Event::Administer => self.administer(),

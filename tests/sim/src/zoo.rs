@@ -2,8 +2,8 @@
 
 use self::Detector::{Script, SecondRule, Seed};
 use crate::run::Scenario::{
-    self, Assignment, Clocks, Compaction, Links, Liveness, Producers, Replication, Retention, Schemas, Shares, Streams,
-    Tiering, Transactions,
+    self, Assignment, Clocks, Compaction, Links, Liveness, Outage, Producers, Replication, Retention, Schemas, Shares,
+    Streams, Tiering, Transactions,
 };
 use crate::scripts::{cleaner, cluster, producers, registry, replica};
 
@@ -279,6 +279,22 @@ pub const ZOO: &[Mutant] = &[
     one(&["clock-dates-by-wall"], "a clock that is behind dates nothing (W4)", Seed(Clocks)),
     one(&["clock-trusts-reboot"], "the downtime of a machine needs confirmation (W1)", Seed(Clocks)),
     one(&["clock-needs-no-witness"], "clocks that changed together confirm nothing (W2)", Seed(Clocks)),
+    one(&["grant-acks-all"], "under grants, acks=1 waits for the commit (B10)", Seed(Outage)).breaks(&[54]),
+    one(&["grant-after-request"], "the latest offset needs grants from after the request (B10)", Seed(Outage))
+        .breaks(&[54]),
+    one(&["grant-full-isr"], "grants count only with every replica in the ISR (B10)", Seed(Outage)).breaks(&[54]),
+    one(&["grant-for-one-isr"], "without a lease, a new ISR fails the waiting writes (B10)", Seed(Outage))
+        .breaks(&[54]),
+    one(&["grant-of-each-follower"], "every follower must grant (B10)", Seed(Outage)).breaks(&[54, 55]),
+    one(&["grant-same-epoch"], "a follower grants only the epoch that it knows (B10)", Seed(Outage)).breaks(&[54, 55]),
+    one(&["grant-from-send"], "a grant counts from the sending of its claim (B10)", Seed(Outage)).breaks(&[54, 55]),
+    one(&["grant-at-least-one"], "a sole replica stops with its lease (B10)", Seed(Outage)).breaks(&[55]),
+    one(&["grant-known-topic"], "a follower grants no deleted topic (B10)", Seed(Outage)).breaks(&[55]),
+    one(&["grant-only-cut-off"], "a follower in contact grants nothing (B10)", Seed(Outage)).breaks(&[55]),
+    one(&["grant-nobody-in-contact"], "any broker in contact voids the grants (B10)", Seed(Outage)).breaks(&[55]),
+    one(&["grant-expires"], "grants expire (B10)", Seed(Outage)).breaks(&[55]),
+    one(&["grant-ends-at-fencing"], "a fenced broker uses no grants (B10)", Seed(Outage)).breaks(&[55]),
+    one(&["grant-metadata-age"], "grants end at metadata.max.lag.ms (B10)", Seed(Outage)).breaks(&[55]),
     one(&["share-write-fenced"], "only the newest claim writes share state", Seed(Shares)),
     one(&["share-write-order"], "a late write does not replace a newer one", Seed(Shares)),
     one(&["share-confirm-durable"], "an acknowledgement is confirmed only when it is durable", Seed(Shares)),

@@ -15,6 +15,9 @@ fn kept_seeds_and_a_few_hundred_others_hold_every_invariant() {
     assert!(report.counts.faults > 5 * SEEDS, "{:?}", report.counts);
     assert!(report.counts.acked > 50 * SEEDS, "{:?}", report.counts);
     assert!(report.counts.elections > SEEDS, "{:?}", report.counts);
+    let outages = report.counts.outages;
+    assert!(outages.acked.min(outages.confirmed) > SEEDS, "{outages:?}");
+    assert!([outages.replaced_uncleanly, outages.moved, outages.deleted].iter().all(|count| *count > 0), "{outages:?}");
 }
 
 /// Goal: a seed can be replayed. Method: the same seed twice, once with its story told, gives the same counts to the event.
