@@ -159,6 +159,22 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="ThalwegDiskStuck", alertstate="firing"})
         eval_time: 2m
         exp_samples: [{labels: '{instance="a"}', value: 1}]
+  - name: a saturated disk is reported with its clients, and not as hanging
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_saturated{instance="a",resource="disk"}', values: 1x6}
+      - {series: 'thalweg_saturated{instance="b",resource="disk"}', values: 0 0 0 0 0 1 1}
+      - {series: 'thalweg_saturated_client_percent{instance="a",resource="disk",client="etl"}', values: 90x6}
+      - {series: 'thalweg_oldest_unflushed_seconds{instance="a"}', values: 2x6}
+    alert_rule_test:
+      - {alertname: ThalwegDiskHangs, eval_time: 6m, exp_alerts: []}
+      - alertname: ThalwegSaturated
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {instance: a, resource: disk, severity: warning}
+            exp_annotations:
+              summary: work on a keeps waiting for disk; etl uses 90%
+              remedy: thalweg doctor has the details; set a quota for these clients, or add capacity
   - name: a broker that stays without the bucket is reported
     interval: 1m
     input_series:

@@ -102,7 +102,7 @@ groups:
         annotations:
           remedy: see the kernel's log; stop the broker in order, so that others lead
           summary: a flush of {{ $labels.instance }} has been running for {{ $value }} s
-        expr: thalweg_oldest_unflushed_seconds > 1
+        expr: thalweg_oldest_unflushed_seconds > 1 unless on (instance) thalweg_saturated{resource='disk'} == 1
         for: 10s
         labels:
           severity: critical
@@ -114,6 +114,14 @@ groups:
         for: 30s
         labels:
           severity: critical
+      - alert: ThalwegSaturated
+        annotations:
+          remedy: thalweg doctor has the details; set a quota for these clients, or add capacity
+          summary: work on {{ $labels.instance }} keeps waiting for {{ $labels.resource }}{{ range printf `sort_desc(thalweg_saturated_client_percent{instance=%q,resource=%q})` $labels.instance $labels.resource | query }}; {{ .Labels.client }} uses {{ .Value }}%{{ end }}
+        expr: thalweg_saturated == 1
+        for: 5m
+        labels:
+          severity: warning
       - alert: ThalwegDiskFull
         annotations:
           remedy: thalweg topic why-kept TOPIC; lower retention, delete topics, or add space

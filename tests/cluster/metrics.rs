@@ -51,8 +51,9 @@ fn every_metric_that_is_named_anywhere_is_on_the_page() {
     for file in ["deploy/monitoring/dashboard.json", "deploy/monitoring/alerts.yaml"] {
         let names = named(&read(&folder().join(file)));
         assert!(names.len() > 8, "{file} names {names:?}");
-        // Only a node with TLS has it; the tests of secured nodes read it.
-        let expected = names.iter().filter(|name| *name != "thalweg_certificate_remaining_seconds");
+        // Only a node with TLS has the first, which the tests of secured nodes read, and only a saturated one the second.
+        let conditional = ["thalweg_certificate_remaining_seconds", "thalweg_saturated_client_percent"];
+        let expected = names.iter().filter(|name| !conditional.contains(&name.as_str()));
         let missing: Vec<_> = expected.filter(|name| !on_page.contains(name.as_str())).collect();
         assert!(missing.is_empty(), "{file} names {missing:?}, which no node has:\n{page}");
     }

@@ -14,6 +14,7 @@ mod load_report;
 pub mod log_report;
 pub mod maintenance;
 mod sampler;
+mod saturation_metrics;
 pub mod shutdown;
 mod tier_metrics;
 pub mod topic_metrics;

@@ -99,6 +99,7 @@ pub async fn read(services: &Services, detail: MetricsDetail) -> Registry {
     let mut registry = Registry::with_prefix("thalweg");
     super::tier_metrics::register(&mut registry, services, detail);
     super::hold_metrics::register(&mut registry, services, detail);
+    super::saturation_metrics::register(&mut registry, &services.saturation.report());
     super::link_metrics::register(&mut registry, &services.links, detail).await;
     if detail == MetricsDetail::Node {
         return registry;

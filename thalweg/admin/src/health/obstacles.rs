@@ -1,4 +1,4 @@
-//! Health checks of brokers that run and still do not serve: stuck disks, cuts between brokers, and connection limits.
+//! Health checks of brokers that run and still do not serve: stuck disks, cuts between brokers, connection limits and overload.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use thalweg_client::admin::Admin;
 use thalweg_common::format::list;
 use thalweg_common::time::span;
 use thalweg_model::NodeId;
-use thalweg_wire::obstacles::{DiskDelay, Obstacles};
+use thalweg_wire::obstacles::{DiskDelay, Obstacles, Resource, Saturated};
 use tokio::time::timeout;
 
 use super::{Check, Examination, Fault, brokers, in_time};
@@ -78,10 +78,13 @@ impl Survey {
                 if disk.is_stuck {
                     let is_fenced = !cluster.brokers.contains_key(id);
                     found.checks.push(check("the disk responds", fault).explaining([*id]).tolerated_if(is_fenced));
-                } else {
+                } else if !report.saturated.iter().any(|one| one.subject == disk.path) {
                     found.warnings.push(fault);
                 }
             }
+            // Writes wait for a stuck disk too, and less load would not help.
+            let saturated = report.saturated.iter().filter(|_| !self.is_stuck(*id));
+            found.warnings.extend(saturated.map(|one| describe_saturation(*id, one, commands)));
             for limit in &report.limits {
                 let subject = if limit.subject.is_empty() { "it" } else { &limit.subject };
                 let fault = Fault {
@@ -130,6 +133,22 @@ fn describe_disk(id: NodeId, disk: &DiskDelay) -> Fault {
     Fault { problem, remedy: remedy.to_owned() }
 }
 
+fn describe_saturation(id: NodeId, saturated: &Saturated, commands: &Commands) -> Fault {
+    let Saturated { resource, subject, clients } = saturated;
+    let quota = commands.line("quota set");
+    let (name, remedy) = match resource {
+        Resource::Disk => ("disk", format!("limit the producers with {quota}, or add disks or brokers")),
+        Resource::Cpu => ("CPU", format!("limit the clients with {quota}, or add cores or brokers")),
+        Resource::Logins => ("login capacity", "let the clients keep their connections, or add cores".to_owned()),
+        Resource::Replication => ("replication link", format!("limit the producers with {quota}, or add bandwidth")),
+        Resource::Other => ("capacity", "use this command in the broker's version for details".to_owned()),
+    };
+    let place = if subject.is_empty() { String::new() } else { format!(" ({subject})") };
+    let shares = Vec::from_iter(clients.iter().map(|share| format!("{} ({}%)", share.client, share.percent)));
+    let users = if shares.is_empty() { String::new() } else { format!("; used most by {}", shares.join(", ")) };
+    Fault { problem: format!("the {name} of broker {id} is saturated{place}{users}"), remedy }
+}
+
 /// Short, because most fenced brokers are down.
 const FENCED_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -156,6 +175,15 @@ mod tests {
         assert_eq!(judged(&disk(true), &whole).0, [problem]);
         assert_eq!(judged(&disk(true), &fenced), (Vec::new(), 1));
         assert_eq!(judged(&disk(false), &whole), (Vec::new(), 1));
+    }
+
+    #[test]
+    fn saturation_is_only_a_warning_also_of_an_unknown_resource() {
+        let disk = json!({"resource": "disk", "subject": "/d", "clients": [{"client": "etl", "percent": 90}]});
+        let report = json!({"disks": [{"path": "/d"}], "saturated": [disk, {"resource": "new"}]});
+        assert_eq!(judged(&report, &cluster(&[2], &[2], &[2])), (Vec::new(), 2));
+        let fault = describe_saturation(NodeId(2), &serde_json::from_value(disk).unwrap(), &Commands::default());
+        assert_eq!(fault.problem, "the disk of broker 2 is saturated (/d); used most by etl (90%)");
     }
 
     #[test]

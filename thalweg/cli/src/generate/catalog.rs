@@ -209,7 +209,8 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "ThalwegDiskHangs",
-        expression: "thalweg_oldest_unflushed_seconds > 1",
+        // A long flush of a saturated disk is no fault. If it makes no progress, ThalwegDiskStuck fires.
+        expression: "thalweg_oldest_unflushed_seconds > 1 unless on (instance) thalweg_saturated{resource='disk'} == 1",
         lasting: "10s",
         severity: "critical",
         summary: "a flush of {{ $labels.instance }} has been running for {{ $value }} s",
@@ -222,6 +223,17 @@ pub const ALERTS: &[Alert] = &[
         severity: "critical",
         summary: "a file operation in {{ $labels.dir }} of {{ $labels.instance }} has not returned for {{ $value }} s",
         remedy: "see the kernel's log, and whether the volume is frozen or detached",
+    },
+    Alert {
+        name: "ThalwegSaturated",
+        expression: "thalweg_saturated == 1",
+        lasting: "5m",
+        severity: "warning",
+        // The clients are no labels of the alert, which would begin anew whenever they change.
+        summary: "work on {{ $labels.instance }} keeps waiting for {{ $labels.resource }}\
+            {{ range printf `sort_desc(thalweg_saturated_client_percent{instance=%q,resource=%q})` $labels.instance $labels.resource | query }}\
+            ; {{ .Labels.client }} uses {{ .Value }}%{{ end }}",
+        remedy: "thalweg doctor has the details; set a quota for these clients, or add capacity",
     },
     Alert {
         name: "ThalwegDiskFull",

@@ -41,14 +41,15 @@ impl Gatherer {
         let started = Instant::now();
         let admin = self.client.admin();
         let cluster = without_arriving_replicas(&admin, &admin.cluster().await?).await;
-        let troubles = examine(&admin, &Commands::default()).await?.problems();
+        let health = examine(&admin, &Commands::default()).await?;
         let mut counts = Counts { at: started, topics: BTreeMap::new(), groups: BTreeMap::new() };
         let topics = self.topics(&cluster, &mut counts).await?;
         let groups = self.groups(&mut counts).await?;
         let picture = Picture {
             cluster_id: cluster.cluster_id.clone().unwrap_or_default(),
             broker_count: cluster.brokers.len(),
-            troubles,
+            troubles: health.problems(),
+            warnings: health.warnings.into_iter().map(|fault| fault.problem).collect(),
             topics,
             groups,
             took_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),

@@ -15,7 +15,8 @@ use super::state::{GroupRow, Pane, TopicRow, View};
 
 /// Draws everything.
 pub fn draw(frame: &mut Frame, view: &View) {
-    let trouble_rows = u16::try_from(view.picture.troubles.len().min(TROUBLES_MAX)).unwrap_or(0);
+    let lines = trouble_lines(view, usize::from(frame.area().width));
+    let trouble_rows = u16::try_from(lines.len()).unwrap_or(0);
     let [head, troubles, topics, groups, foot] = Layout::vertical([
         Constraint::Length(1),
         Constraint::Length(trouble_rows),
@@ -25,8 +26,6 @@ pub fn draw(frame: &mut Frame, view: &View) {
     ])
     .areas(frame.area());
     frame.render_widget(headline(view), head);
-    let lines = view.picture.troubles.iter().take(TROUBLES_MAX);
-    let lines: Vec<Line> = lines.map(|trouble| Line::styled(printable(trouble), bad())).collect();
     frame.render_widget(Paragraph::new(lines), troubles);
     draw_topics(frame, view, topics);
     draw_groups(frame, view, groups);
@@ -48,6 +47,21 @@ pub fn as_text(view: &View, columns: u16, rows: u16) -> Result<String, Failure> 
         line.trim_end().to_owned()
     };
     Ok((0..rows).map(line).collect::<Vec<_>>().join("\n").trim_end().to_owned())
+}
+
+/// Problems, then warnings. A long one continues on a second line, because it may end with the names of clients.
+fn trouble_lines(view: &View, width: usize) -> Vec<Line<'static>> {
+    let problems = view.picture.troubles.iter().map(|text| (text, bad()));
+    let warnings = view.picture.warnings.iter().map(|text| (text, Style::new().fg(Color::Yellow)));
+    let mut lines = Vec::new();
+    for (text, style) in problems.chain(warnings).take(TROUBLES_MAX) {
+        let text = printable(text);
+        let space = text.char_indices().nth(width).and_then(|(end, _)| text[..end].rfind(' '));
+        let (first, rest) = text.split_at(space.unwrap_or(text.len()));
+        let parts = [first, rest].into_iter().filter(|part| !part.is_empty());
+        lines.extend(parts.map(|part| Line::styled(part.to_owned(), style)));
+    }
+    lines
 }
 
 fn headline(view: &View) -> Line<'_> {
@@ -156,6 +170,7 @@ mod tests {
             cluster_id: "c1".into(),
             broker_count: 3,
             troubles: Vec::new(),
+            warnings: vec![format!("{}used most by backfill", "long ".repeat(24))],
             topics: vec![TopicRow {
                 name: "orders\u{1b}[2J".into(),
                 partition_count: 6,
@@ -184,6 +199,7 @@ mod tests {
         let find =
             |word: &str| text.lines().find(|line| line.contains(word)).unwrap_or_else(|| panic!("{word}: {text}"));
         assert!(find("thalweg healthy").contains("3 broker(s)"));
+        find("used most by backfill");
         let orders = find("orders");
         for part in ["1,234,567", "3.0 GiB", "1,500", "2.0 KiB/s", r"\u{1b}[2J"] {
             assert!(orders.contains(part), "{part}: {orders}");

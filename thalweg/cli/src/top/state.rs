@@ -7,6 +7,8 @@ pub struct Picture {
     pub broker_count: usize,
     /// Empty if all is well.
     pub troubles: Vec<String>,
+    /// The cluster is healthy with these, such as a saturated disk.
+    pub warnings: Vec<String>,
     pub topics: Vec<TopicRow>,
     pub groups: Vec<GroupRow>,
     /// How long the look took, in milliseconds.
