@@ -5,7 +5,8 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProducerId};
 use thalweg_tests::batch::{Codec, Record, compress, now_ms, read_batches};
 use thalweg_tests::calls::{
-    Fetch, append, init_producer_id, metadata, produce, produce_at, produce_request, read_from, text, topic_name,
+    Fetch, append, create_topic, init_producer_id, metadata, produce, produce_at, produce_request, read_from, text,
+    topic_name,
 };
 use thalweg_tests::{Batch, Conn, ErrorCode, Node, target, unique};
 
@@ -585,4 +586,25 @@ fn a_transactional_batch_outside_a_transaction_is_refused() {
     assert_ne!(answer.responses[0].partition_responses[0].error_code, 0);
     assert_eq!(answer.responses[0].name, topic_name(&topic));
     assert!(read_from(&mut conn, &topic, 0).is_empty());
+}
+
+/// Method: offsets show the order of service. A stall of the test can spoil one attempt, but not all.
+#[test]
+fn a_small_batch_overtakes_batches_that_are_costly_to_decompress() {
+    let Some(node) = Node::own(&[]) else { return };
+    let [costly, small] = [32 << 20, 1].map(|bytes| Batch::values(&[&"v".repeat(bytes)]).codec(Codec::Zstd).encode());
+    let count = (32 * std::thread::available_parallelism().unwrap().get()).min(512);
+    let (mut quiet, mut heavy): (Conn, Vec<Conn>) = (node.conn(), (0..count).map(|_| node.conn()).collect());
+    assert_eq!(create_topic(&mut quiet, "t", 1, &[]).error_code, 0);
+    let request = produce_request(-1, "t", &[(0, Some(costly))]);
+    let overtakes = |_| {
+        let before = append(&mut quiet, "t", small.clone());
+        let sent: Vec<i32> = heavy.iter_mut().map(|conn| conn.send(9, &request)).collect();
+        let position = append(&mut quiet, "t", small.clone()) - before;
+        for (conn, id) in heavy.iter_mut().zip(sent) {
+            assert_eq!(conn.receive::<ProduceRequest>(9, id).responses[0].partition_responses[0].error_code, 0);
+        }
+        position < count as i64 / 2
+    };
+    assert!((0..5).any(overtakes));
 }

@@ -9,6 +9,7 @@ mod hanging_disk;
 mod lag;
 mod large_records;
 mod leadership;
+mod liveness;
 mod refusals;
 mod removal;
 mod replication;

@@ -116,6 +116,37 @@ fn a_stalled_login_is_closed() {
     assert_eq!(secured.node.log().matches("no login within").count(), 3);
 }
 
+/// Method: the login waits behind more wrong passwords than can be hashed in its time.
+#[test]
+fn a_busy_broker_does_not_refuse_the_right_password() {
+    let secured = Secured::start(&["connection.authentication.timeout.ms=300"]);
+    let begin = |password: &str| {
+        let mut conn = Conn::open(&secured.sasl);
+        // SaslHandshake 1 and SaslAuthenticate 0 in one write, because the connection may end at any time.
+        let token = format!("\0orders\0{password}");
+        let sized = |bytes: &[u8]| [&(bytes.len() as u32).to_be_bytes()[..], bytes].concat();
+        let request = [&b"\0\x24\0\0\0\0\0\x02\0\0"[..], &sized(token.as_bytes())[..]].concat();
+        conn.send_bytes_anyway(&[sized(b"\0\x11\0\x01\0\0\0\x01\0\0\0\x05PLAIN"), sized(&request)].concat());
+        conn
+    };
+    let _others: Vec<Conn> = (0..100).map(|_| begin("mistyped")).collect();
+    let mut conn = begin(PASSWORD);
+    for response in std::iter::from_fn(|| conn.receive_frame()).take(2) {
+        assert_eq!(response[4..6], [0, 0], "the error code");
+    }
+}
+
+#[test]
+fn a_remembered_password_admits_no_other_and_ends_with_its_credential() {
+    let secured = Secured::start(&[]);
+    let code =
+        |user, password| log_in(&mut Conn::open(&secured.sasl), SaslMechanism::Plain, user, password).0.error_code;
+    assert_eq!([code("orders", PASSWORD), code("orders", PASSWORD)], [0, 0]);
+    assert_eq!([code("orders", "mistyped"), code("other", PASSWORD)], [FAILED, FAILED]);
+    Cli::at(secured.node.addr()).ok("user set-password orders");
+    assert_eq!(code("orders", PASSWORD), FAILED);
+}
+
 /// Half of 120 connections, divided among three listeners, and half of that for one address.
 #[test]
 fn unfinished_logins_leave_connections_for_others() {

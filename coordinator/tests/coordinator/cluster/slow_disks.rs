@@ -57,10 +57,10 @@ impl KvStore for SlowStore {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn coordinators_commit_and_fail_over_with_syncs_of_500_ms() {
+async fn coordinators_commit_and_fail_over_with_syncs_longer_than_the_election_timeout() {
     let mut nodes = Nodes::three().await;
     nodes.join_broker(1).await;
-    nodes.sync_ms.values().for_each(|sync_ms| sync_ms.store(500, Ordering::Relaxed));
+    nodes.sync_ms.values().for_each(|sync_ms| sync_ms.store(1_200, Ordering::Relaxed));
     nodes.create("before").await;
     nodes.kill(nodes.leader().await);
     nodes.create("after").await;
