@@ -8,6 +8,7 @@ mod links;
 mod metadata_lag;
 mod metrics;
 mod moves;
+mod quorum_away;
 mod recovery;
 mod removal;
 mod replication;

@@ -55,14 +55,15 @@ procedures! {
 }
 
 /// `lost_node` covers the first. The second has no steps; the coordinator's tests compare its table with the code. The restore
-/// scenario of `make apps` covers the third, and tests/storage/tiering/partial_restores.rs the next two. The last four have no steps;
-/// the broker's `hanging_disk`, the unit tests of `thalweg_world::names` and `coordinator_liveness` cover them.
-const TESTED_ELSEWHERE: [&str; 9] = [
+/// scenario of `make apps` covers the third, and tests/storage/tiering/partial_restores.rs the next two. The last five have no steps;
+/// `quorum_away`, the broker's `hanging_disk`, the unit tests of `thalweg_world::names` and `coordinator_liveness` cover them.
+const TESTED_ELSEWHERE: [&str; 10] = [
     "Lost node",
     "What a recovery keeps",
     "Groups and transactions",
     "Partition without any replica",
     "Lost objects",
+    "While the coordinators are away",
     "Stuck or slow disk",
     "Slow name servers",
     "Silent peers",
