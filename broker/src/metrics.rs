@@ -215,7 +215,7 @@ impl Metrics {
                 "oldest_open_transaction_seconds",
                 "age of the oldest open transaction in partitions led here",
             ),
-            fenced: gauge(r, "fenced", "1 while this broker may not lead"),
+            fenced: gauge(r, "fenced", "1 while this broker has no lease from the coordinators"),
             metadata_lag_seconds: gauge(
                 r,
                 "metadata_lag_seconds",

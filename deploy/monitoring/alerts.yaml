@@ -45,7 +45,7 @@ groups:
       - alert: ThalwegBrokerFenced
         annotations:
           remedy: thalweg coordinator list; the network between the two, the coordinators' logs
-          summary: "{{ $labels.instance }} runs and may not lead: it reaches no coordinator"
+          summary: "{{ $labels.instance }} runs and has no lease: it reaches no coordinator"
         expr: thalweg_fenced == 1
         for: 2m
         labels:

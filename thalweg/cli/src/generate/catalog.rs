@@ -155,7 +155,7 @@ pub const ALERTS: &[Alert] = &[
         expression: "thalweg_fenced == 1",
         lasting: "2m",
         severity: "critical",
-        summary: "{{ $labels.instance }} runs and may not lead: it reaches no coordinator",
+        summary: "{{ $labels.instance }} runs and has no lease: it reaches no coordinator",
         remedy: "thalweg coordinator list; the network between the two, the coordinators' logs",
     },
     Alert {
