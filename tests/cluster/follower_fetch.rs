@@ -1,9 +1,11 @@
 //! How a leader shares a response among a follower's partitions. The tests fetch in the name of broker 2.
 
+use std::time::{Duration, Instant};
+
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::fetch_request::ReplicaState;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::{BrokerId, CreateTopicsRequest, FetchRequest};
+use kafka_protocol::messages::{BrokerId, CreateTopicsRequest, FetchRequest, ProduceRequest};
 use thalweg_tests::calls::{Fetch, list_offset, produce_request, topic_id, topic_name};
 use thalweg_tests::{Batch, Cluster, Conn, until};
 
@@ -41,6 +43,51 @@ fn a_full_response_still_carries_high_watermarks() {
     assert_eq!(marks, [(0, 1), (1, 1)]);
 }
 
+/// Goal: producers do not wait behind a partition that catches up, and it still gets a share. Method: a response has room for one
+/// batch, and only the record of partition 0 is committed.
+#[test]
+fn a_partition_that_catches_up_gets_every_fourth_full_response() {
+    let (cluster, mut follower) = start();
+    follower.write(0, 1_000);
+    cluster.pause(1);
+    follower.write_with_acks(1, 1, 1_000);
+
+    // The slow writes of a busy machine do not pause it, because it does not gain.
+    let served = Vec::from_iter((0..8).flat_map(|_| with_records(&follower.fetch(1_500, &[(0, 0), (1, 0)]))));
+    assert_eq!(served, [1, 1, 1, 0, 1, 1, 1, 0]);
+}
+
+/// Goal: a small write does not wait for its turn among batches that each fill a response.
+#[test]
+fn a_small_write_joins_a_full_response() {
+    let (cluster, mut follower) = start();
+    cluster.pause(1);
+    for (partition, bytes) in [(0, 9_000), (1, 9_000), (2, 10)] {
+        follower.write_with_acks(1, partition, bytes);
+    }
+    assert_eq!(with_records(&follower.fetch(8_000, &[(0, 0), (1, 0), (2, 0)])), [0, 2]);
+}
+
+/// Goal: a producer cannot pile up large requests that wait for a follower. Method: the follower is paused, and the second request
+/// must not be stored before the first has timed out. Then its own timeout begins.
+#[test]
+fn no_request_is_read_while_a_large_one_waits_for_replication() {
+    let (cluster, Follower { mut conn, .. }) = start();
+    cluster.pause(1);
+    let request = |bytes| {
+        produce_request(-1, "t", &[(0, Some(Batch::values(&[&"x".repeat(bytes)]).encode()))]).with_timeout_ms(500)
+    };
+    let (requests, began) = ([600_000, 10].map(request), Instant::now());
+
+    for id in requests.map(|request| conn.send(9, &request)) {
+        assert_eq!(
+            conn.receive::<ProduceRequest>(9, id).responses[0].partition_responses[0].error_code,
+            REQUEST_TIMED_OUT
+        );
+    }
+    assert!(began.elapsed() >= Duration::from_secs(1));
+}
+
 /// Broker 1 leads the three partitions of topic `t`.
 fn start() -> (Cluster, Follower) {
     let cluster = Cluster::start(2, &["replica.lag.time.max.ms = 600000", "broker.session.timeout.ms = 60000"]);
@@ -71,7 +118,11 @@ struct Follower {
 impl Follower {
     /// Returns when the record is committed.
     fn write(&mut self, partition: i32, bytes: usize) {
-        let request = produce_request(-1, "t", &[(partition, Some(Batch::values(&[&"x".repeat(bytes)]).encode()))]);
+        self.write_with_acks(-1, partition, bytes);
+    }
+
+    fn write_with_acks(&mut self, acks: i16, partition: i32, bytes: usize) {
+        let request = produce_request(acks, "t", &[(partition, Some(Batch::values(&[&"x".repeat(bytes)]).encode()))]);
         assert_eq!(self.conn.call(9, &request).responses[0].partition_responses[0].error_code, 0);
     }
 
@@ -97,4 +148,5 @@ fn with_records(response: &[PartitionData]) -> Vec<i32> {
     response.iter().filter(has_records).map(|data| data.partition_index).collect()
 }
 
+const REQUEST_TIMED_OUT: i16 = 7;
 const VERSION: i16 = 18;
