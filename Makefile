@@ -200,7 +200,7 @@ fix: packages
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
 # A `replicated` topic runs only the faults that can truncate records before they are on disk.
-.PHONY: chaos-faults chaos-operations chaos-power-cuts chaos-leader chaos-long
+.PHONY: chaos-faults chaos-operations chaos-power-cuts chaos-leader chaos-long chaos-overload bench-overload
 chaos: chaos-faults chaos-operations chaos-power-cuts
 
 chaos-faults: all-packages build
@@ -218,6 +218,12 @@ chaos-operations: all-packages build
 	tests/chaos/transactions --cuts 2 --gap 1 --transactions 200
 	tests/chaos/accidents --only transient --count $(ACCIDENTS) --seed $(ACCIDENT_SEED) $(OR_SKIP)
 	tests/chaos/rolling --rounds $(ROLLING_ROUNDS)
+
+chaos-overload: all-packages build
+	tests/chaos/overload $(OR_SKIP)
+
+bench-overload: all-packages $(RELEASE_BUILD)
+	THALWEG_BIN="$(RELEASE_BIN)" tests/chaos/overload --seconds 60 --write docs/reference/benchmarks.md
 
 chaos-full: chaos chaos-long
 
