@@ -79,7 +79,7 @@ fn run(data_dir: &Path, kafka: &[String], registry: &str, announce: &mut dyn FnM
         }
     };
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let mut stop = Stop::listen()?;
+        let mut stop = Stop::listen_without_exit()?;
         tokio::select! {
             biased;
             () = stop.asked() => Ok(()),
