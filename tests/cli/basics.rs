@@ -1,5 +1,6 @@
 //! What holds for every verb: where it connects, how it prints, how it ends.
 
+use std::cell::RefCell;
 use std::net::TcpListener;
 
 use rustix::process::Signal;
@@ -113,6 +114,23 @@ fn a_reader_that_goes_away_ends_a_verb_quietly() {
     // More than a pipe holds is still to come.
     let ran = consume.end_unread();
     assert_eq!((ran.code, ran.err.as_str()), (0, ""));
+}
+
+#[test]
+fn consume_reads_a_partition_that_is_added_while_it_runs() {
+    let Some(node) = Node::own(&[]) else { return };
+    let cli = Cli::at(node.addr());
+    let settings = cli.home().join("client.properties");
+    std::fs::write(&settings, "metadata.max.age.ms=100").unwrap();
+    cli.ok("topic create t -p 1");
+    cli.ok("topic produce t --value old");
+    let consume = RefCell::new(cli.start(&format!("topic consume t --command-config {}", settings.display())));
+    assert_eq!(consume.borrow_mut().line(), "old");
+
+    cli.ok("topic add-partitions t --to 2");
+    cli.ok("topic produce t -p 1 --value added");
+    // Each round writes a line, so that a missing record fails the test instead of blocking it.
+    cli.run_until("topic produce t -p 0 --value other", |_| consume.borrow_mut().line() == "added");
 }
 
 /// Goal: Ctrl-C loses nothing that was handed over. Method: three lines, stdin stays open, SIGINT.

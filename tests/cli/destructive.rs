@@ -9,6 +9,7 @@ use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartiti
 use kafka_protocol::messages::{
     ApiVersionsRequest, DeleteRecordsRequest, DescribeTopicPartitionsRequest, MetadataRequest, OffsetCommitRequest,
 };
+use rustix::process::Signal;
 use thalweg_tests::calls::{create_topic, group_id, text, topic_name};
 use thalweg_tests::node::binary;
 use thalweg_tests::relay::Relay;
@@ -120,6 +121,31 @@ fn consume_commits_nothing_that_it_could_not_write() {
     let words = ["topic", "consume", "t", "-G", "g", "-e", "-b", node.addr()];
     assert_eq!(tethered(binary()).args(words).stdout(full).output().unwrap().status.code(), Some(1));
     assert_eq!(committed(&cli, "g"), 0);
+}
+
+/// Goal: a full pipe blocks no signal. Method: the output is not read until the member has left its group.
+#[test]
+fn consume_with_a_full_pipe_ends_at_a_signal_and_the_next_run_prints_the_rest() {
+    let Some(node) = Node::own(&["group.initial.rebalance.delay.ms=0"]) else { return };
+    let cli = Cli::at(node.addr());
+    let lines: String = (0..2_000).map(|number| format!("{number:01000}\n")).collect();
+    cli.ok("topic create t -p 1");
+    cli.ok_with("topic produce t", lines.as_bytes());
+
+    for (group, flag) in [("g", ""), ("s", " --share")] {
+        let command = format!("topic consume t -G {group} -e{flag}");
+        let mut blocked = cli.start(&command);
+        let first = blocked.line();
+        blocked.signal(Signal::TERM);
+        cli.run_until(&format!("group describe {group}"), |ran| ran.out.to_lowercase().contains("empty"));
+        let rest = cli.ok(&command).out;
+        let ran = blocked.end();
+        assert_eq!(ran.code, 0, "{}", ran.err);
+
+        let mut printed: Vec<&str> = first.lines().chain(ran.out.lines()).chain(rest.lines()).collect();
+        printed.sort_unstable();
+        assert!(printed.into_iter().eq(lines.lines()), "group {group} lost or repeated records");
+    }
 }
 
 #[test]

@@ -1,8 +1,6 @@
 //! `thalweg topic consume`: records to stdout.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufWriter, Write};
-use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueEnum};
@@ -10,14 +8,14 @@ use thalweg_admin::failure::Failure;
 use thalweg_admin::group::intent::refuse_share_id;
 use thalweg_client::admin::GroupKind;
 use thalweg_client::consumer::Assignor;
-use thalweg_client::{
-    Client, ClientError, Consumer, ConsumerConfig, GroupProtocol, Isolation, OffsetReset, RecordSet, StartAt, TopicInfo,
-};
+use thalweg_client::{Client, Consumer, ConsumerConfig, GroupProtocol, Isolation, OffsetReset, TopicInfo};
 use thalweg_common::format::grouped;
 use thalweg_common::text::shell_word;
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 
 use super::consume_share::Worker;
+use super::reading::{Reading, Scope};
+use super::record_output::RecordOutput;
 use super::start::StartPoint;
 use super::view::{View, ViewOptions};
 use crate::shared::connection::Connection;
@@ -25,7 +23,6 @@ use crate::shared::output::note;
 use crate::shared::patterns::{matching_topics, no_match};
 use crate::shared::record_format::Printer;
 use crate::shared::registry::RegistryOptions;
-use crate::shared::stop::Stop;
 
 #[derive(Debug, Args)]
 #[command(
@@ -155,13 +152,11 @@ impl Consume {
             start.check(&ends, "-o")?;
             consumer.assign(ends.iter().map(|(tp, log)| (tp.clone(), start.resolve(log.start, log.end))))?;
         }
-        let mut reading = Reading {
-            out: BufWriter::with_capacity(OUT_BYTES, io::stdout().lock()),
-            view,
-            ends: stops,
-            left_count: self.count,
-            printed_count: 0,
-        };
+
+        let assigns_added = self.group.is_none() && self.partitions.is_empty() && stops.is_none();
+        let scope = Scope { client: &client, topics, assigns_added, ends: stops };
+        let output = RecordOutput::open(self.group.is_some())?;
+        let mut reading = Reading::new(scope, view, output, self.count.unwrap_or(u64::MAX));
         let result = reading.run(&mut consumer).await;
         // In a group what is printed is stored now.
         let closed = consumer.close().await;
@@ -285,115 +280,3 @@ impl Consume {
         Ok(ends)
     }
 }
-
-/// A consumption under way.
-struct Reading<W: Write> {
-    out: W,
-    view: View,
-    /// Where to stop, with `--exit` or `--to`.
-    ends: Option<BTreeMap<TopicPartition, Offset>>,
-    left_count: Option<u64>,
-    printed_count: u64,
-}
-
-/// What ends before the end of a set.
-enum Halt {
-    Partition,
-    Command(Result<(), Failure>),
-}
-
-impl<W: Write> Reading<W> {
-    /// Until the end, the count, a signal or an error.
-    async fn run(&mut self, consumer: &mut Consumer) -> Result<(), Failure> {
-        let mut stop = Stop::listen()?;
-        let mut timeout = Duration::ZERO;
-        loop {
-            let polled = tokio::select! {
-                biased;
-                () = stop.asked() => return Ok(()),
-                polled = consumer.poll(timeout) => polled,
-            };
-            let polled = match polled {
-                // The group is of another kind. The usual text for this code says that it does not exist.
-                Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, subject, detail }) => {
-                    let reason = detail.unwrap_or_else(|| "it is another kind of group".to_owned());
-                    return Err(Failure::failed(format!(
-                        "cannot join {subject}: {reason}; a share group needs --share"
-                    )));
-                }
-                polled => polled?,
-            };
-            timeout = POLL_TIMEOUT;
-            if let Some(set) = polled {
-                let tp = set.tp.clone();
-                let first = set.first_offset();
-                // Flush before the next poll or the close, which commit the set in a group.
-                match self.print(set, &mut stop).await.and_then(|next| Ok(self.out.flush().map(|()| next)?)) {
-                    Ok(None) => {}
-                    Ok(Some((next, halt))) => {
-                        // Stopped in the middle: the rest of the set is not printed and must not be stored.
-                        let _ = consumer.seek(&tp, StartAt::Offset(next));
-                        if let Halt::Command(result) = halt {
-                            return result;
-                        }
-                        let _ = consumer.pause(&tp);
-                    }
-                    Err(failure) => {
-                        let _ = consumer.seek(&tp, StartAt::Offset(first));
-                        return Err(failure);
-                    }
-                }
-            }
-            if self.is_at_end(consumer) {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Prints a set. `Some` has the offset of the first record that was not handled.
-    async fn print(&mut self, set: RecordSet, stop: &mut Stop) -> Result<Option<(Offset, Halt)>, Failure> {
-        let tp = set.tp.clone();
-        let end = self.ends.as_ref().and_then(|ends| ends.get(&tp).copied());
-        for record in set {
-            let record = record?;
-            if end.is_some_and(|end| record.offset >= end) {
-                return Ok(Some((record.offset, Halt::Partition)));
-            }
-            let decoded = tokio::select! {
-                biased;
-                decoded = self.view.decode(&tp, &record) => decoded,
-                () = stop.asked() => return Ok(Some((record.offset, Halt::Command(Ok(()))))),
-            };
-            let contents = match decoded {
-                Ok(contents) => contents,
-                Err(failure) => return Ok(Some((record.offset, Halt::Command(Err(failure))))),
-            };
-            if !self.view.print(&mut self.out, &tp, &record, &contents)? {
-                continue;
-            }
-            self.printed_count += 1;
-            if let Some(left) = &mut self.left_count {
-                *left -= 1;
-                if *left == 0 {
-                    return Ok(Some((record.offset.plus(1), Halt::Command(Ok(())))));
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    /// Whether each partition that is read has come to where it ended when we began.
-    fn is_at_end(&self, consumer: &Consumer) -> bool {
-        let Some(ends) = &self.ends else { return false };
-        let assigned = consumer.assignment();
-        let is_done = |tp: &TopicPartition| {
-            let end = ends.get(tp).copied().unwrap_or(Offset::ZERO);
-            consumer.position(tp).is_some_and(|position| position >= end)
-        };
-        // A group member may have nothing for a while: others are still reading.
-        !assigned.is_empty() && assigned.iter().all(is_done)
-    }
-}
-
-const OUT_BYTES: usize = 256 << 10;
-const POLL_TIMEOUT: Duration = Duration::from_millis(500);

@@ -1,6 +1,5 @@
 //! `thalweg topic consume --share`: prints records as a worker of a share group.
 
-use std::io::{self, BufWriter, Write};
 use std::time::Duration;
 
 use thalweg_admin::commands::Commands;
@@ -11,8 +10,9 @@ use thalweg_client::{Acknowledge, Client, ShareConfig, ShareConsumer, ShareRecor
 use thalweg_common::text::{last_argument, shell_word};
 use thalweg_model::ErrorCode;
 
+use super::record_output::RecordOutput;
 use super::start::StartPoint;
-use super::view::{Contents, View};
+use super::view::View;
 use crate::shared::output::note;
 use crate::shared::stop::Stop;
 
@@ -96,8 +96,9 @@ impl Worker<'_> {
 
     async fn work(&mut self, consumer: &mut ShareConsumer) -> Result<u64, Failure> {
         let mut stop = Stop::listen()?;
+        let mut output = RecordOutput::open(true)?;
         let mut printed_count = 0;
-        while printed_count < self.count_max {
+        while printed_count < self.count_max && !stop.was_asked() {
             let left_count = self.count_max - printed_count;
             consumer.set_record_count_max(left_count.min(FETCH_RECORDS_MAX) as i32);
             let mut records = tokio::select! {
@@ -113,10 +114,12 @@ impl Worker<'_> {
                 break;
             }
             records.truncate(usize::try_from(left_count).unwrap_or(usize::MAX));
-            let mut contents = Vec::new();
+
             let decode = async {
                 for ShareRecord { tp, record, .. } in &records {
-                    contents.push(self.view.decode(tp, record).await?);
+                    let contents = self.view.decode(tp, record).await?;
+                    self.view.print(output.text(), tp, record, &contents)?;
+                    output.end_record();
                 }
                 Ok::<(), Failure>(())
             };
@@ -125,9 +128,10 @@ impl Worker<'_> {
                 decoded = decode => decoded,
                 () = stop.asked() => break,
             };
-            // Closing the consumer releases the records that were not decoded.
-            records.truncate(contents.len());
-            self.print(&records, &contents)?;
+            let (written_count, written) = output.flush(&mut stop).await;
+
+            // Closing the consumer releases the records that were not written.
+            records.truncate(written_count);
             printed_count += records.len() as u64;
             for record in &records {
                 consumer.acknowledge(record, Acknowledge::Accept);
@@ -135,26 +139,19 @@ impl Worker<'_> {
             if let Err(error) = consumer.commit().await {
                 note(&format!("warning: printed records may be delivered again: {error}"));
             }
+            written?;
             decoded?;
         }
         Ok(printed_count)
     }
 
-    /// Prints the records that have contents.
-    fn print(&mut self, records: &[ShareRecord], contents: &[Contents]) -> io::Result<()> {
-        let mut out = BufWriter::new(io::stdout().lock());
-        for (ShareRecord { tp, record, .. }, contents) in records.iter().zip(contents) {
-            self.view.print(&mut out, tp, record, contents)?;
-        }
-        out.flush()
-    }
-
     /// Whether no record of the topics is waiting or in flight.
     async fn is_drained(&self) -> Result<bool, Failure> {
         let lags = Progress::stored(&self.client.admin(), self.group, GroupKind::Share).await?.lags;
+        let metadata = self.client.metadata();
         Ok(self.topics.iter().all(|topic| {
             let drained = lags.iter().filter(|(tp, lag)| tp.topic.as_str() == topic.name && lag.records == Some(0));
-            drained.count() >= topic.partitions.len()
+            drained.count() >= metadata.topic(&topic.name).unwrap_or(topic).partitions.len()
         }))
     }
 }

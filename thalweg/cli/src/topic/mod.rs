@@ -12,6 +12,8 @@ mod describe;
 mod input;
 mod list;
 mod produce;
+mod reading;
+mod record_output;
 mod replay;
 mod start;
 mod tiers;

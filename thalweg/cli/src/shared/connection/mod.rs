@@ -69,7 +69,7 @@ impl Connection {
     /// Lists the settings of --command-config that neither the verb nor the connection takes.
     pub fn note_unused(&self) {
         let mut file = self.command_config.clone().unwrap_or_default();
-        for key in ["request.timeout.ms", "client.id", "client.rack"] {
+        for key in ["request.timeout.ms", "metadata.max.age.ms", "client.id", "client.rack"] {
             let _ = file.take(key, |_| Ok(()));
         }
         file.note_unused();
@@ -86,6 +86,8 @@ impl Connection {
         let mut config = ClientConfig::new(&addresses).request_timeout(timeout);
         config.client_id = file.take("client.id", |id| Ok(id.to_owned()))?.unwrap_or(config.client_id);
         config.connect_timeout = config.connect_timeout.min(timeout);
+        let max_age_ms = file.take("metadata.max.age.ms", values::millis)?;
+        config.metadata_max_age = max_age_ms.map_or(METADATA_MAX_AGE, Duration::from_millis);
         let rack = file.take("client.rack", |rack| Ok(rack.to_owned()))?.or_else(|| variable("THALWEG_CLIENT_RACK"));
         let started = Instant::now();
         match Client::connect_secure(config, self.security(&target)?).await {
@@ -268,6 +270,9 @@ pub fn variable(name: &str) -> Option<String> {
 
 const BROKERS: &str = "127.0.0.1:9092";
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Shorter than a library's, because someone who adds partitions expects a running command to use them.
+const METADATA_MAX_AGE: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {

@@ -1,0 +1,204 @@
+//! The loop of `thalweg topic consume`: polls, prints, and follows changes of its topics.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use thalweg_admin::failure::Failure;
+use thalweg_client::consumer::topic_partition;
+use thalweg_client::{Client, ClientError, Consumer, OffsetSpec, Record, RecordSet, StartAt, TopicInfo};
+use thalweg_model::{ErrorCode, Offset, TopicPartition};
+
+use super::record_output::RecordOutput;
+use super::view::View;
+use crate::shared::output::note;
+use crate::shared::stop::Stop;
+
+/// The topics that are read, and how far.
+pub(super) struct Scope<'a> {
+    pub(super) client: &'a Client,
+    /// As last seen, to notice changes.
+    pub(super) topics: Vec<TopicInfo>,
+    /// Whether this command assigns added partitions to its consumer.
+    pub(super) assigns_added: bool,
+    /// Where to stop, with `--exit` or `--to`.
+    pub(super) ends: Option<BTreeMap<TopicPartition, Offset>>,
+}
+
+/// A consumption under way.
+pub(super) struct Reading<'a> {
+    scope: Scope<'a>,
+    view: View,
+    output: RecordOutput,
+    /// The offsets of the records that `output` has buffered.
+    buffered: Vec<Offset>,
+    count_max: u64,
+    pub(super) printed_count: u64,
+}
+
+/// What ends before the end of a set.
+enum Halt {
+    Partition,
+    Command(Result<(), Failure>),
+}
+
+impl<'a> Reading<'a> {
+    pub(super) fn new(scope: Scope<'a>, view: View, output: RecordOutput, count_max: u64) -> Reading<'a> {
+        Reading { scope, view, output, buffered: Vec::new(), count_max, printed_count: 0 }
+    }
+
+    /// Until the end, the count, a signal or an error. The consumer's positions pass only records that are written.
+    pub(super) async fn run(&mut self, consumer: &mut Consumer) -> Result<(), Failure> {
+        let mut stop = Stop::listen()?;
+        let (mut timeout, mut checked_at) = (Duration::ZERO, Instant::now());
+        loop {
+            let polling = async {
+                if checked_at.elapsed() >= CHECK_INTERVAL {
+                    self.scope.follow_changes(consumer).await?;
+                    checked_at = Instant::now();
+                }
+                consumer.poll(timeout).await.map_err(explain)
+            };
+            let polled = tokio::select! {
+                biased;
+                () = stop.asked() => return Ok(()),
+                polled = polling => polled?,
+            };
+            timeout = POLL_TIMEOUT;
+
+            if let Some(set) = polled {
+                let tp = set.tp.clone();
+                if let Some((next, halt)) = self.print(&tp, set, &mut stop).await {
+                    // The rest of the set is not printed and must not be committed.
+                    let _ = consumer.seek(&tp, StartAt::Offset(next));
+                    if let Halt::Command(result) = halt {
+                        return result;
+                    }
+                    let _ = consumer.pause(&tp);
+                }
+            }
+            if stop.was_asked() || self.scope.is_at_end(consumer) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Prints a set and waits until it is written. `Some` has the offset of the first record that was not handled.
+    async fn print(&mut self, tp: &TopicPartition, mut set: RecordSet, stop: &mut Stop) -> Option<(Offset, Halt)> {
+        let end = self.scope.ends.as_ref().and_then(|ends| ends.get(tp).copied());
+        let mut next = set.first_offset();
+        let halted = loop {
+            let record = match set.next() {
+                None => break None,
+                Some(Ok(record)) => record,
+                Some(Err(error)) => break Some((next, Halt::Command(Err(error.into())))),
+            };
+            if end.is_some_and(|end| record.offset >= end) {
+                break Some((record.offset, Halt::Partition));
+            }
+            let buffered = tokio::select! {
+                biased;
+                buffered = self.buffer(tp, &record) => buffered,
+                () = stop.asked() => break Some((record.offset, Halt::Command(Ok(())))),
+            };
+            if buffered.is_err() {
+                break Some((record.offset, Halt::Command(buffered)));
+            }
+            next = record.offset.plus(1);
+
+            if self.output.is_full()
+                && let Some(unwritten) = self.flush(stop).await
+            {
+                return Some(unwritten);
+            }
+            if stop.was_asked() || self.printed_count + self.buffered.len() as u64 >= self.count_max {
+                break Some((next, Halt::Command(Ok(()))));
+            }
+        };
+        self.flush(stop).await.or(halted)
+    }
+
+    /// If the future is dropped, nothing is buffered.
+    async fn buffer(&mut self, tp: &TopicPartition, record: &Record) -> Result<(), Failure> {
+        let contents = self.view.decode(tp, record).await?;
+        if self.view.print(self.output.text(), tp, record, &contents)? {
+            self.output.end_record();
+            self.buffered.push(record.offset);
+        }
+        Ok(())
+    }
+
+    /// `Some` has the offset of the first record that was not written.
+    async fn flush(&mut self, stop: &mut Stop) -> Option<(Offset, Halt)> {
+        let (written_count, result) = self.output.flush(stop).await;
+        self.printed_count += written_count as u64;
+        let unwritten = self.buffered.get(written_count).copied();
+        self.buffered.clear();
+        Some((unwritten?, Halt::Command(result.map_err(Failure::from))))
+    }
+}
+
+impl Scope<'_> {
+    /// Compares the topics with the client's snapshot.
+    async fn follow_changes(&mut self, consumer: &mut Consumer) -> Result<(), Failure> {
+        let metadata = self.client.metadata();
+        let mut is_resized = false;
+        for known in &mut self.topics {
+            let Some(topic) = metadata.topic(&known.name).filter(|topic| topic.error.is_none()) else {
+                // The end of a deleted topic is never reached. One answer may come from a broker that lags.
+                if self.ends.is_some()
+                    && let Err(error @ ClientError::UnknownTopic { .. }) = self.client.topic(&known.name, false).await
+                {
+                    return Err(error.into());
+                }
+                continue;
+            };
+            if topic.id != known.id && !topic.id.is_zero() && !known.id.is_zero() {
+                let change = format!("topic {} was deleted and created again", topic.name);
+                if self.ends.is_some() {
+                    return Err(Failure::failed(format!("{change}; repeat the command to read the new one")));
+                }
+                note(&format!("warning: {change}"));
+            }
+            is_resized |= topic.partition_count() != known.partition_count();
+            known.clone_from(topic);
+        }
+
+        if is_resized && self.assigns_added {
+            // Partitions that are assigned already keep their positions.
+            let mut starts = Vec::new();
+            for topic in &self.topics {
+                for partition in &topic.partitions {
+                    starts.push((topic_partition(&topic.name, partition.index)?, StartAt::Spec(OffsetSpec::Earliest)));
+                }
+            }
+            consumer.assign(starts)?;
+        }
+        Ok(())
+    }
+
+    /// Whether each partition that is read has come to where it ended when we began.
+    fn is_at_end(&self, consumer: &Consumer) -> bool {
+        let Some(ends) = &self.ends else { return false };
+        let assigned = consumer.assignment();
+        let is_done = |tp: &TopicPartition| {
+            let end = ends.get(tp).copied().unwrap_or(Offset::ZERO);
+            consumer.position(tp).is_some_and(|position| position >= end)
+        };
+        // A group member may have nothing for a while: others are still reading.
+        !assigned.is_empty() && assigned.iter().all(is_done)
+    }
+}
+
+fn explain(error: ClientError) -> Failure {
+    match error {
+        // The group is of another kind. The usual text for this code says that it does not exist.
+        ClientError::Broker { code: ErrorCode::GroupIdNotFound, subject, detail } => {
+            let reason = detail.unwrap_or_else(|| "it is another kind of group".to_owned());
+            Failure::failed(format!("cannot join {subject}: {reason}; a share group needs --share"))
+        }
+        error => error.into(),
+    }
+}
+
+const POLL_TIMEOUT: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
