@@ -101,6 +101,7 @@ impl Produce {
             byte_count: tally.written_count.saturating_mul(self.size as u64),
             took,
             latency_of: match self.rate {
+                _ if acks == Acks::None => "until a record was written to the socket; --acks 0 has no acknowledgement",
                 0 => "from send to acknowledgement; without --rate this is mostly the queue in this process",
                 _ => "from when a record was due until it was acknowledged; includes the linger time",
             },
