@@ -9,7 +9,10 @@ use thalweg_model::{Offset, TopicPartition};
 use super::range::Task;
 
 pub struct Reader {
+    client: Client,
     consumer: Consumer,
+    /// Of the topic for which the range was planned.
+    topic_id: String,
     next: Offset,
     /// Exclusive.
     end: Offset,
@@ -19,7 +22,8 @@ impl Reader {
     pub fn new(client: &Client, tp: &TopicPartition, task: &Task) -> Result<Reader, Failure> {
         let mut consumer = Consumer::new(client, config())?;
         consumer.assign([(tp.clone(), StartAt::Offset(task.at))])?;
-        Ok(Reader { consumer, next: task.at, end: Offset(task.begun.to) })
+        let (client, topic_id) = (client.clone(), task.begun.topic_id.clone());
+        Ok(Reader { client, consumer, topic_id, next: task.at, end: Offset(task.begun.to) })
     }
 
     /// The next records, and how many offsets of the range they cover. The last set can reach beyond the range.
@@ -30,6 +34,7 @@ impl Reader {
         }
         loop {
             match self.consumer.poll(POLL_TIMEOUT).await {
+                Ok(Some(set)) if self.is_recreated(&set.tp) => return Err(Failure::failed(RECREATED)),
                 Ok(Some(set)) => {
                     self.next = set.next_offset.min(end);
                     return Ok(Some((set, self.next.since(next).unsigned_abs())));
@@ -46,9 +51,18 @@ impl Reader {
                         "offset {next} is not in the log any more; run it again to see which records were deleted"
                     )));
                 }
+                Err(ClientError::NoOffset { .. }) => return Err(Failure::failed(RECREATED)),
                 Err(error) => return Err(error.into()),
             }
         }
+    }
+
+    /// The consumer reports only a topic that is replaced after its first fetch.
+    fn is_recreated(&self, tp: &TopicPartition) -> bool {
+        let metadata = self.client.metadata();
+        metadata
+            .topic(tp.topic.as_str())
+            .is_some_and(|topic| !topic.id.is_zero() && topic.id.to_string() != self.topic_id)
     }
 }
 
@@ -63,5 +77,6 @@ pub fn config() -> ConsumerConfig {
     }
 }
 
+const RECREATED: &str = "the topic was deleted and created again during the export";
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 pub const SILENCE_MAX: Duration = Duration::from_secs(60);

@@ -72,7 +72,7 @@ impl<'a> Ranges<'a> {
                     return Err(Failure::no_cluster(message).at(&topic.partition(first).to_string()));
                 }
                 // The range ends here, and the next round finds out why.
-                Err(ClientError::OffsetOutOfRange { partition, .. }) => {
+                Err(ClientError::OffsetOutOfRange { partition, .. } | ClientError::NoOffset { partition, .. }) => {
                     self.reading.remove(&partition);
                 }
                 Err(error) => return Err(of_client(error)),

@@ -173,7 +173,7 @@ impl Rounds<'_> {
     async fn write(&self, writing: &Arc<Writing>, ranges: &[Range], start: &TablePosition) -> Result<Written, Failure> {
         let processors = || std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_BY_DEFAULT);
         let written = writing.write(ranges, self.export.parallel.map_or_else(processors, usize::from)).await?;
-        // A consumer follows the topic's name, and notices neither a new topic nor a truncated log.
+        // The topic may have been recreated or truncated after the plan and before a consumer's first fetch.
         if written.reached.marks.is_empty()
             || self.topic.source().await?.0 != start.source
             || !self.topic.divergences(written.reached.crossed.clone()).await?.is_empty()
