@@ -1,30 +1,41 @@
 //! A cluster as one thing to call: its metadata, calls and retries.
 
 mod connections;
+mod metadata_task;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId};
 use thalweg_wire::codec::Request;
-use thalweg_wire::messages::metadata::MetadataRequestTopic;
-use thalweg_wire::messages::{FindCoordinatorRequest, MetadataRequest};
+use thalweg_wire::messages::FindCoordinatorRequest;
 use thalweg_world::Clock;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
 use self::connections::Slots;
+pub(crate) use self::metadata_task::MetadataWatch;
+use self::metadata_task::{MetadataHandle, Query};
 use crate::backoff::Backoff;
 use crate::config::ClientConfig;
 use crate::error::{ClientError, Result};
-use crate::metadata::{Metadata, TopicInfo};
+use crate::metadata::{Metadata, TopicInfo, Tracker};
 use crate::security::Security;
 
 /// The entry to a cluster. Cheap to clone; clones share connections and metadata.
+///
+/// A background task keeps the metadata fresh until the last clone is dropped.
+///
+/// # Cancel safety
+/// Every async method is cancel safe: dropping its future discards the answer. A topic whose creation was requested
+/// may still be created.
 #[derive(Clone, Debug)]
 pub struct Client {
     inner: Arc<Inner>,
+    /// `None` in the task's own client, which must not keep it running.
+    _metadata_task: Option<Arc<AbortOnDropHandle<()>>>,
 }
 
 /// Which of a node's connections. A broker answers in order, so what waits long has one of its own.
@@ -68,11 +79,7 @@ struct Inner {
     config: ClientConfig,
     security: Security,
     clock: Clock,
-    metadata: Mutex<Arc<Metadata>>,
-    /// Topics whose metadata is kept fresh.
-    tracked: Mutex<BTreeSet<String>>,
-    /// Held while metadata is asked for; says when it last came.
-    refreshing: tokio::sync::Mutex<Option<Instant>>,
+    metadata: Arc<MetadataHandle>,
     /// Address of a broker that did not know who leads or coordinates when it was asked last. If it is cut off from the others it
     /// never will: they are asked first.
     at_a_loss: Mutex<Option<String>>,
@@ -107,23 +114,24 @@ impl Client {
                 remedy: "give at least one host:port".to_owned(),
             });
         }
-        let client = Client {
-            inner: Arc::new(Inner {
-                config,
-                security,
-                clock: Clock::real(),
-                metadata: Mutex::default(),
-                tracked: Mutex::default(),
-                refreshing: tokio::sync::Mutex::default(),
-                at_a_loss: Mutex::default(),
-                last_asked: Mutex::default(),
-                slots: Mutex::default(),
-                broker_addresses: Mutex::default(),
-                rack: Mutex::default(),
-                next_owner: AtomicU64::new(0),
-            }),
-        };
-        client.ask_metadata(Some(Vec::new()), false).await?;
+
+        let (metadata, queries) = MetadataHandle::new(&config);
+        let inner = Arc::new(Inner {
+            config,
+            security,
+            clock: Clock::real(),
+            metadata,
+            at_a_loss: Mutex::default(),
+            last_asked: Mutex::default(),
+            slots: Mutex::default(),
+            broker_addresses: Mutex::default(),
+            rack: Mutex::default(),
+            next_owner: AtomicU64::new(0),
+        });
+        let task =
+            tokio::spawn(metadata_task::run(Client { inner: Arc::clone(&inner), _metadata_task: None }, queries));
+        let client = Client { inner, _metadata_task: Some(Arc::new(AbortOnDropHandle::new(task))) };
+        client.fetch_brokers().await?;
         Ok(client)
     }
 
@@ -161,7 +169,11 @@ impl Client {
 
     /// The last snapshot.
     pub fn metadata(&self) -> Arc<Metadata> {
-        Arc::clone(&self.inner.metadata.lock().unwrap_or_else(PoisonError::into_inner))
+        self.inner.metadata.snapshot()
+    }
+
+    pub(crate) fn watch_metadata(&self) -> MetadataWatch {
+        self.inner.metadata.watch()
     }
 
     /// Everything: all brokers and all topics, asked for now.
@@ -169,7 +181,7 @@ impl Client {
     /// # Errors
     /// No broker answers.
     pub async fn fetch_all_metadata(&self) -> Result<Metadata> {
-        self.ask_metadata(None, false).await
+        self.inner.metadata.ask(Query::AllTopics).await
     }
 
     /// The live brokers, without any topic.
@@ -177,15 +189,12 @@ impl Client {
     /// # Errors
     /// No broker responds.
     pub async fn fetch_brokers(&self) -> Result<Metadata> {
-        self.ask_metadata(Some(Vec::new()), false).await
+        self.ask_topics(Vec::new()).await
     }
 
     /// These topics as they are now, in one question; the snapshot takes them up. Missing ones are not created.
     pub(crate) async fn ask_topics(&self, names: Vec<String>) -> Result<Metadata> {
-        let found = self.ask_metadata(Some(names), false).await?;
-        let good = found.topics.values().filter(|topic| topic.error.is_none());
-        self.tracked().extend(good.map(|topic| topic.name.clone()));
-        Ok(found)
+        self.inner.metadata.ask(Query::Topics { names, create: false }).await
     }
 
     /// A topic's metadata: from the snapshot if it is known, else asked for. Keeps it fresh from now on.
@@ -210,13 +219,10 @@ impl Client {
         let deadline = Instant::now() + self.inner.config.request_timeout;
         let mut unknown_count = 0;
         loop {
-            let found = self.ask_metadata(Some(vec![name.to_owned()]), create).await?;
+            let found = self.inner.metadata.ask(Query::Topics { names: vec![name.to_owned()], create }).await?;
             let error = match found.topic(name) {
                 Some(topic) => match topic.error {
-                    None => {
-                        self.tracked().insert(name.to_owned());
-                        return Ok(topic.clone());
-                    }
+                    None => return Ok(topic.clone()),
                     Some(code) => code,
                 },
                 None => ErrorCode::UnknownTopicOrPartition as i16,
@@ -225,7 +231,6 @@ impl Client {
                 // A topic that was created a moment ago may not have reached this broker.
                 unknown_count += 1;
                 if unknown_count > if create { UNKNOWN_TRIES_CREATING } else { UNKNOWN_TRIES } {
-                    self.forget_topic(name);
                     return Err(ClientError::UnknownTopic { topic: name.to_owned() });
                 }
             } else if !ErrorCode::from_code(error).is_some_and(ErrorCode::is_retriable) {
@@ -238,37 +243,57 @@ impl Client {
         }
     }
 
-    /// Forgets a topic that is gone, so that it is not asked for again.
-    pub(crate) fn forget_topic(&self, name: &str) {
-        self.tracked().remove(name);
-        let mut metadata = self.inner.metadata.lock().unwrap_or_else(PoisonError::into_inner);
-        *metadata = Arc::new(metadata.without_topic(name));
+    /// The metadata of a topic that has `partition`. The snapshot and the first broker may both predate the partition.
+    ///
+    /// # Errors
+    /// [`ClientError::UnknownPartition`] if repeated answers lack it, and as [`Client::topic`].
+    pub(crate) async fn topic_with_partition(&self, name: &str, partition: i32) -> Result<TopicInfo> {
+        let mut topic = self.topic(name, false).await?;
+        let mut backoff = self.backoff();
+        for attempt in 0..=UNKNOWN_TRIES {
+            if partition < topic.partition_count() {
+                break;
+            }
+            if attempt > 0 {
+                tokio::time::sleep(backoff.next(rand::random())).await;
+            }
+            topic = self.fetch_topic(name, false).await?;
+        }
+        if topic.partition(partition).is_none() {
+            let partition_count = topic.partition_count();
+            return Err(ClientError::UnknownPartition { topic: topic.name, partition, partition_count });
+        }
+        Ok(topic)
     }
 
-    /// Asks again for the tracked topics. Calls that come while one is under way share its answer.
+    /// The leader of a partition. Asks for the topic if the snapshot names none.
+    ///
+    /// # Errors
+    /// [`ClientError::NoLeader`], and as [`Client::topic_with_partition`].
+    pub(crate) async fn find_leader(&self, topic: &str, partition: i32) -> Result<(NodeId, LeaderEpoch)> {
+        if self.leader(topic, partition).is_none() {
+            self.fetch_topic(topic, false).await?;
+            self.topic_with_partition(topic, partition).await?;
+        }
+        self.leader(topic, partition).ok_or_else(|| ClientError::NoLeader { topic: topic.to_owned(), partition })
+    }
+
+    /// Takes a topic that this client has deleted out of the snapshot.
+    pub(crate) fn forget_topic(&self, name: &str) {
+        self.inner.metadata.report(|tracker| tracker.on_deleted(name, self.clock().mono()));
+    }
+
+    /// Has all tracked topics refreshed soon. Calls share requests, which are at least `backoff` apart.
+    pub(crate) fn request_refresh(&self) {
+        self.inner.metadata.report(Tracker::on_stale);
+    }
+
+    /// As [`Client::request_refresh`], and waits for the answer.
     ///
     /// # Errors
     /// No broker answers.
     pub(crate) async fn refresh_metadata(&self) -> Result<()> {
-        let asked_at = Instant::now();
-        let last = self.inner.refreshing.lock().await;
-        if last.is_some_and(|last| last > asked_at) {
-            return Ok(());
-        }
-        drop(last);
-        // The snapshot may be stale because its broker is cut off from the coordinators.
-        *self.last_asked() = None;
-        let names: Vec<String> = self.tracked().iter().cloned().collect();
-        self.ask_metadata(Some(names), false).await.map(|_| ())
-    }
-
-    /// Asks again if the snapshot is older than the configured age.
-    pub(crate) async fn refresh_metadata_if_old(&self) -> Result<()> {
-        let last = *self.inner.refreshing.lock().await;
-        match last {
-            Some(last) if last.elapsed() < self.inner.config.metadata_max_age => Ok(()),
-            _ => self.refresh_metadata().await,
-        }
+        self.inner.metadata.ask(Query::Refresh).await.map(drop)
     }
 
     /// The leader of a partition from the snapshot.
@@ -345,9 +370,8 @@ impl Client {
                 Err(error) if error.is_retriable() && Instant::now() < deadline => {
                     debug!(%error, "call failed, trying again");
                     tokio::time::sleep(backoff.next(rand::random())).await;
-                    if let Err(error) = self.refresh_metadata().await {
-                        debug!(%error, "no fresh metadata");
-                    }
+                    // The next try reports a cluster that does not answer.
+                    let _ = self.refresh_metadata().await;
                 }
                 result => return result,
             }
@@ -358,42 +382,12 @@ impl Client {
         Backoff::new(self.inner.config.backoff, self.inner.config.backoff_max)
     }
 
-    fn tracked(&self) -> std::sync::MutexGuard<'_, BTreeSet<String>> {
-        self.inner.tracked.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn last_asked(&self) -> std::sync::MutexGuard<'_, Option<String>> {
         self.inner.last_asked.lock().unwrap_or_else(PoisonError::into_inner)
     }
-
-    /// `topics`: `None` for all. Returns what the broker said; the snapshot takes it up unless all were asked for.
-    async fn ask_metadata(&self, topics: Option<Vec<String>>, create: bool) -> Result<Metadata> {
-        let mut last = self.inner.refreshing.lock().await;
-        let connection = self.any_connection().await?;
-        // Version 0 knows no "none": it would list all topics, which is only more than asked for.
-        let request = MetadataRequest {
-            topics: topics.as_ref().map(|names| {
-                let named = |name: &String| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
-                names.iter().map(named).collect()
-            }),
-            allow_auto_topic_creation: create,
-            ..MetadataRequest::default()
-        };
-        let answer = connection.call(&request, Duration::ZERO).await?;
-        ClientError::check(answer.error_code, || "cluster metadata".to_owned(), None)?;
-        *self.last_asked() = Some(connection.address().to_owned());
-        let found = Metadata::from_answer(&answer);
-        let mut partitions = found.topics.values().flat_map(|topic| &topic.partitions);
-        self.note(&connection, found.controller.is_some() && partitions.all(|partition| partition.leader.is_some()));
-        let mut metadata = self.inner.metadata.lock().unwrap_or_else(PoisonError::into_inner);
-        let kept = if topics.is_some() { found.clone() } else { Metadata { topics: BTreeMap::new(), ..found.clone() } };
-        *metadata = Arc::new(metadata.merged(kept));
-        *last = Some(Instant::now());
-        Ok(found)
-    }
 }
 
-/// How often a topic may be unknown before it counts as missing.
+/// How often a topic or partition may be unknown before it counts as missing.
 const UNKNOWN_TRIES: u32 = 2;
 /// The same while it is being created.
 const UNKNOWN_TRIES_CREATING: u32 = 6;

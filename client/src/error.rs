@@ -106,6 +106,24 @@ impl ClientError {
         matches!(self.code(), Some(IllegalSaslState | SaslAuthenticationFailed | UnsupportedSaslMechanism))
     }
 
+    /// Whether fresh metadata may name another leader, address or topic id.
+    pub(crate) fn is_stale_metadata(&self) -> bool {
+        let Some(code) = self.code() else { return self.is_retriable() };
+        matches!(
+            code,
+            ErrorCode::UnknownTopicOrPartition
+                | ErrorCode::LeaderNotAvailable
+                | ErrorCode::NotLeaderOrFollower
+                | ErrorCode::ReplicaNotAvailable
+                | ErrorCode::NetworkException
+                | ErrorCode::KafkaStorageError
+                | ErrorCode::FencedLeaderEpoch
+                | ErrorCode::UnknownLeaderEpoch
+                | ErrorCode::UnknownTopicId
+                | ErrorCode::InconsistentTopicId
+        )
+    }
+
     /// Whether the same call may succeed later without anyone changing anything.
     pub fn is_retriable(&self) -> bool {
         match self {

@@ -1,10 +1,14 @@
 //! What is known of the cluster: brokers, topics, leaders. A snapshot that is replaced as a whole.
 
+mod tracker;
+
 use std::collections::BTreeMap;
 
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, TopicId};
 use thalweg_wire::messages::MetadataResponse;
 use thalweg_wire::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
+
+pub(crate) use tracker::Tracker;
 
 /// One answer of a broker, or the sum of several.
 #[derive(Clone, Debug, Default)]
@@ -65,6 +69,17 @@ impl TopicInfo {
         self.partitions.get(usize::try_from(index).ok()?)
     }
 
+    /// Whether the broker does not know the topic.
+    pub(crate) fn is_missing(&self) -> bool {
+        self.error == Some(ErrorCode::UnknownTopicOrPartition as i16)
+    }
+
+    /// Whether the topic is missing or has an error that waiting does not end.
+    pub(crate) fn is_unusable(&self) -> bool {
+        let is_retriable = |code| ErrorCode::from_code(code).is_some_and(ErrorCode::is_retriable);
+        self.is_missing() || !self.error.is_none_or(is_retriable)
+    }
+
     /// Partitions that records can be sent to now, or all if there is none.
     pub(crate) fn sendable(&self) -> Vec<i32> {
         let with_leader: Vec<i32> = self.partitions.iter().filter(|p| p.leader.is_some()).map(|p| p.index).collect();
@@ -88,28 +103,9 @@ impl Metadata {
         }
     }
 
-    /// The sum of `self` and a newer answer. Topics that the answer does not name stay, but for a leader epoch
-    /// that goes back within one life of a topic: a broker that lags behind must not undo what another told.
-    pub(crate) fn merged(&self, newer: Metadata) -> Metadata {
-        let mut topics = self.topics.clone();
-        for (name, mut topic) in newer.topics {
-            if let Some(known) = topics.get(&name).filter(|known| known.id == topic.id) {
-                for partition in &mut topic.partitions {
-                    let known = known.partition(partition.index);
-                    if let Some(known) = known.filter(|known| known.leader_epoch > partition.leader_epoch) {
-                        *partition = known.clone();
-                    }
-                }
-            }
-            topics.insert(name, topic);
-        }
-        Metadata { cluster_id: newer.cluster_id, controller: newer.controller, brokers: newer.brokers, topics }
-    }
-
-    pub(crate) fn without_topic(&self, topic: &str) -> Metadata {
-        let mut copy = self.clone();
-        copy.topics.remove(topic);
-        copy
+    /// `None` if the topic is absent or in error, or the broker has no topic ids.
+    pub(crate) fn topic_id(&self, name: &str) -> Option<TopicId> {
+        self.topic(name).filter(|topic| topic.error.is_none() && !topic.id.is_zero()).map(|topic| topic.id)
     }
 
     pub fn topic(&self, name: &str) -> Option<&TopicInfo> {
@@ -154,7 +150,7 @@ fn partition(partition: &MetadataResponsePartition) -> PartitionInfo {
 mod tests {
     use super::*;
 
-    fn with_leader(id: u8, leader: i32, epoch: i32) -> Metadata {
+    pub(super) fn with_leader(id: u8, leader: i32, epoch: i32) -> Metadata {
         let partition = MetadataResponsePartition {
             leader_id: leader,
             leader_epoch: epoch,
@@ -171,16 +167,13 @@ mod tests {
         Metadata::from_answer(&MetadataResponse { brokers: brokers.into(), topics: vec![topic], ..Default::default() })
     }
 
-    #[test]
-    fn an_older_leader_epoch_does_not_undo_a_newer_one() {
-        let merged = with_leader(1, 2, 5).merged(with_leader(1, 1, 4));
-        assert_eq!(merged.leader("t", 0), Some((NodeId(2), LeaderEpoch(5))));
-    }
-
-    #[test]
-    fn a_topic_that_was_created_anew_starts_over() {
-        let merged = with_leader(1, 2, 5).merged(with_leader(2, 1, 0));
-        assert_eq!(merged.leader("t", 0), Some((NodeId(1), LeaderEpoch(0))));
+    pub(super) fn with_topic(name: &str, partition_count: i32) -> Metadata {
+        let mut metadata = with_leader(1, 1, 0);
+        let topic = metadata.topics.remove("t").unwrap();
+        let partitions =
+            (0..partition_count).map(|index| PartitionInfo { index, ..topic.partitions[0].clone() }).collect();
+        metadata.topics.insert(name.to_owned(), TopicInfo { name: name.to_owned(), partitions, ..topic });
+        metadata
     }
 
     #[test]

@@ -101,23 +101,8 @@ impl Client {
         found: &mut BTreeMap<TopicPartition, ListedOffset>,
     ) -> Result<()> {
         let mut by_leader: BTreeMap<NodeId, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
-        let mut partition_count = 0;
-        let mut counted = None;
         for (tp, spec) in specs {
-            // Once for each topic: the call copies the metadata of all its partitions.
-            if counted.replace(&tp.topic) != Some(&tp.topic) {
-                partition_count = self.topic(tp.topic.as_str(), false).await?.partition_count();
-            }
-            if !(0..partition_count).contains(&tp.partition.0) {
-                return Err(ClientError::UnknownPartition {
-                    topic: tp.topic.to_string(),
-                    partition: tp.partition.0,
-                    partition_count,
-                });
-            }
-            let (leader, leader_epoch) = self
-                .leader(tp.topic.as_str(), tp.partition.0)
-                .ok_or_else(|| ClientError::NoLeader { topic: tp.topic.to_string(), partition: tp.partition.0 })?;
+            let (leader, leader_epoch) = self.find_leader(tp.topic.as_str(), tp.partition.0).await?;
             by_leader.entry(leader).or_default().entry(tp.topic.as_str()).or_default().push(ListOffsetsPartition {
                 partition_index: tp.partition.0,
                 current_leader_epoch: leader_epoch.0,

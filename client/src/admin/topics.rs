@@ -1,6 +1,6 @@
 //! Topics and their records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{NodeId, Offset, TopicId, TopicPartition};
 use thalweg_wire::messages::create_partitions::CreatePartitionsTopic;
@@ -111,10 +111,13 @@ impl Admin {
             timeout_ms: self.timeout_ms(),
         };
         let answer = self.client.call_controller(&request, self.timeout()).await?;
-        self.client.forget_topic(name);
         let result = answer.responses.into_iter().find(|result| result.name.as_deref() == Some(name));
         let result = result.ok_or_else(|| missing("DeleteTopics", name))?;
-        self.check_topic(result.error_code, name, result.error_message)
+        let deleted = self.check_topic(result.error_code, name, result.error_message);
+        if matches!(deleted, Ok(()) | Err(ClientError::UnknownTopic { .. })) {
+            self.client.forget_topic(name);
+        }
+        deleted
     }
 
     /// Raises the number of partitions to `count`. Keys may map to other partitions from then on.
@@ -131,8 +134,8 @@ impl Admin {
         let result = answer.results.into_iter().find(|result| result.name == topic);
         let result = result.ok_or_else(|| missing("CreatePartitions", topic))?;
         self.check_topic(result.error_code, topic, result.error_message)?;
-        // The snapshot may lag behind for a moment; whoever sends to a new partition asks again.
-        let _ = self.client.fetch_topic(topic, false).await?;
+        // This client's producers then use the new partitions at once. The change is made even if this fails.
+        let _ = self.client.topic_with_partition(topic, count - 1).await;
         Ok(())
     }
 
@@ -160,14 +163,14 @@ impl Admin {
         &self,
         before: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<BTreeMap<TopicPartition, Offset>> {
+        // The request is not repeated, because `Offset::NONE` would then cover later records. So find the leaders now.
+        let names: BTreeSet<String> = before.keys().map(|tp| tp.topic.to_string()).collect();
+        self.client.ask_topics(names.into_iter().collect()).await?;
+
         let mut by_leader: BTreeMap<NodeId, BTreeMap<&str, Vec<DeleteRecordsPartition>>> = BTreeMap::new();
         for (tp, offset) in before {
             let (topic, partition) = (tp.topic.as_str(), tp.partition.0);
-            self.client.topic(topic, false).await?;
-            let (leader, _) = self
-                .client
-                .leader(topic, partition)
-                .ok_or_else(|| ClientError::NoLeader { topic: topic.to_owned(), partition })?;
+            let (leader, _) = self.client.find_leader(topic, partition).await?;
             let wanted = DeleteRecordsPartition { partition_index: partition, offset: offset.0 };
             by_leader.entry(leader).or_default().entry(topic).or_default().push(wanted);
         }

@@ -124,6 +124,7 @@ impl Client {
         }
         match Connection::open(address, self.connection_config()).await {
             Ok(connection) => {
+                connection.notify_on_close(Arc::clone(&self.inner.metadata.connection_closed));
                 slot.backoff.reset();
                 slot.retry_at = None;
                 slot.connection = Some(connection.clone());

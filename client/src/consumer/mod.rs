@@ -22,7 +22,6 @@ use std::time::{Duration, Instant};
 use thalweg_model::{ErrorCode, MonoTime, NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tracing::debug;
 
 pub use assignor::Assignor;
 pub use commit::CommittedOffset;
@@ -215,9 +214,6 @@ impl Consumer {
         loop {
             self.drive_group(deadline).await?;
             self.auto_commit();
-            if let Err(error) = self.client.refresh_metadata_if_old().await {
-                debug!(%error, "no fresh metadata");
-            }
             self.find_starts().await?;
             while let Ok(done) = self.fetched.try_recv() {
                 self.take_up(done)?;

@@ -16,7 +16,7 @@ use thalweg_wire::frame::FrameDecoder;
 use thalweg_wire::header::{encode_request, read_response_header};
 use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use tokio::io::AsyncReadExt;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tracing::debug;
@@ -76,6 +76,7 @@ struct Pending {
     closed: Option<ClientError>,
     /// The broker reads no request before this time, so none is written (KIP-219).
     throttled_until: Option<Instant>,
+    on_close: Option<Arc<Notify>>,
 }
 
 #[derive(Debug)]
@@ -144,6 +145,11 @@ impl Connection {
 
     pub(crate) fn is_closed(&self) -> bool {
         lock(&self.shared.pending).closed.is_some()
+    }
+
+    /// Notifies when the connection breaks or times out, but not when it is dropped.
+    pub(crate) fn notify_on_close(&self, notify: Arc<Notify>) {
+        lock(&self.shared.pending).on_close = Some(notify);
     }
 
     /// The version that a request would be sent in, at most `version_max`.
@@ -406,6 +412,9 @@ fn close(pending: &Mutex<Pending>, error: ClientError) {
         if pending.closed.is_none() {
             debug!(%error, "connection closed");
             pending.closed = Some(error.clone());
+        }
+        if let Some(notify) = pending.on_close.take() {
+            notify.notify_one();
         }
         std::mem::take(&mut pending.waiting)
     };
