@@ -309,10 +309,18 @@ impl Client {
 
     /// Calls the controller, as Kafka's admin client does; any broker if none is named.
     pub(crate) async fn call_controller<R: Request>(&self, request: &R, extra: Duration) -> Result<R::Response> {
-        match self.metadata().controller {
-            Some(node) => self.call_node(node, Lane::Control, request, extra).await,
-            None => self.any_connection().await?.call(request, extra).await,
+        let controller =
+            |metadata: Arc<Metadata>| metadata.controller.map(|node| (node, metadata.brokers.get(&node).cloned()));
+        let known = controller(self.metadata());
+        let mut connection = self.controller_connection().await;
+        // Nothing has been sent, so any request may go to the successor.
+        if connection.as_ref().is_err_and(ClientError::is_retriable)
+            && self.refresh_metadata().await.is_ok()
+            && controller(self.metadata()) != known
+        {
+            connection = self.controller_connection().await;
         }
+        connection?.call(request, extra).await
     }
 
     pub(crate) async fn call_node<R: Request>(
@@ -322,7 +330,11 @@ impl Client {
         request: &R,
         extra: Duration,
     ) -> Result<R::Response> {
-        self.connection(node, lane).await?.call(request, extra).await
+        let result = async { self.connection(node, lane).await?.call(request, extra).await }.await;
+        if result.as_ref().is_err_and(ClientError::is_stale_metadata) {
+            self.request_refresh();
+        }
+        result
     }
 
     /// Who coordinates a group; its address is in the snapshot afterwards.

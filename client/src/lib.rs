@@ -90,8 +90,8 @@ pub use error::{ClientError, Result};
 pub use metadata::{BrokerInfo, Metadata, PartitionInfo, TopicInfo};
 pub use offsets::{Isolation, ListedOffset, OffsetSpec};
 pub use producer::{
-    Acks, Delivered, Delivery, Header, Producer, ProducerConfig, ProducerRecord, TransactionConfig, TransactionError,
-    TransactionalProducer,
+    Acks, Delivered, Delivery, Header, Partitioner, Producer, ProducerConfig, ProducerRecord, ProducerStats,
+    TransactionConfig, TransactionError, TransactionalProducer,
 };
 pub use security::Security;
 pub use share::{Acknowledge, ShareConfig, ShareConsumer, ShareRecord};

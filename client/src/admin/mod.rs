@@ -44,6 +44,10 @@ use crate::error::{ClientError, Result};
 use crate::metadata::Metadata;
 
 /// The operator's calls. Cheap to make; shares the client's connections.
+///
+/// # Cancel safety
+/// Dropping the future of any method leaves the client usable. A request that was already sent is not withdrawn, so
+/// the change may still be made, and a change that takes several requests may be made in part.
 #[derive(Clone, Debug)]
 pub struct Admin {
     client: Client,

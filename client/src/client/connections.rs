@@ -42,6 +42,13 @@ impl Client {
         }
     }
 
+    pub(super) async fn controller_connection(&self) -> Result<Connection> {
+        match self.metadata().controller {
+            Some(node) => self.connection(node, Lane::Control).await,
+            None => self.any_connection().await,
+        }
+    }
+
     /// Closes the connections of a producer or consumer that has ended, once nobody waits on them.
     pub(crate) fn release(&self, owner: OwnerId) {
         self.slots().retain(|(_, lane), _| lane.owner() != Some(owner));

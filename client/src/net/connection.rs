@@ -85,6 +85,9 @@ struct Waiting {
     key: Api,
     version: i16,
     reply: oneshot::Sender<Result<Bytes>>,
+    /// When the request was queued, and how long its answer may take.
+    queued_at: Instant,
+    timeout: Duration,
     /// `None` for the requests of a login.
     _permit: Option<OwnedSemaphorePermit>,
 }
@@ -92,8 +95,15 @@ struct Waiting {
 #[derive(Debug)]
 struct Outgoing {
     frame: Bytes,
-    /// `None` where no answer comes (acks=0).
-    waiting: Option<Waiting>,
+    completion: Completion,
+}
+
+/// What the sender of a request waits for.
+#[derive(Debug)]
+enum Completion {
+    Answered(Waiting),
+    /// The socket has taken the whole request. No answer comes (acks=0).
+    Written(oneshot::Sender<()>),
 }
 
 impl Connection {
@@ -143,7 +153,13 @@ impl Connection {
         &self.shared.address
     }
 
+    /// Also applies the timeout of a request whose caller has gone. Else callers that always give up early would keep
+    /// a connection that never answers.
     pub(crate) fn is_closed(&self) -> bool {
+        let overdue = lock(&self.shared.pending).overdue();
+        if let Some((api, after)) = overdue {
+            self.time_out(api.name(), after);
+        }
         lock(&self.shared.pending).closed.is_some()
     }
 
@@ -185,16 +201,43 @@ impl Connection {
 
     /// Queues a request. Requests of one caller leave in the order of their calls; waits while too many are in flight.
     pub(crate) async fn submit<R: Request>(&self, request: &R, version: i16, extra: Duration) -> Result<Answer<R>> {
-        let receiver = self.shared.send(request, version).await?;
-        let timeout = self.shared.config.request_timeout + extra;
+        self.submit_sized(request, version, extra, 0).await
+    }
+
+    /// As [`Connection::submit`], for a request of about `size_hint` bytes. After an error nothing has been sent.
+    pub(crate) async fn submit_sized<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        extra: Duration,
+        size_hint: usize,
+    ) -> Result<Answer<R>> {
+        let timeout = self.shared.config.request_timeout.saturating_add(extra);
+        let queuing =
+            timeout_unthrottled(&self.shared.pending, timeout, self.shared.send(request, version, timeout, size_hint));
+        // Boxed, because the future of every call would carry a second timer.
+        let receiver = Box::pin(queuing).await.ok_or_else(|| self.time_out(R::api_name(), timeout))??;
         Ok(Answer { connection: self.clone(), version, timeout, receiver, request: std::marker::PhantomData })
     }
 
-    /// Queues a request that gets no answer (Produce with acks=0).
-    pub(crate) async fn submit_unanswered<R: Request>(&self, request: &R, version: i16) -> Result<()> {
-        let (frame, _) = self.shared.frame(request, version)?;
-        let sent = self.shared.outgoing.send(Outgoing { frame, waiting: None }).await;
-        sent.map_err(|_| self.shared.closed_error())
+    /// Sends a request that gets no answer (Produce with acks=0), and waits until the socket has taken it.
+    pub(crate) async fn write_unanswered<R: Request>(&self, request: &R, version: i16, size_hint: usize) -> Result<()> {
+        let (frame, _) = self.shared.frame(request, version, size_hint)?;
+        let (reply, written) = oneshot::channel();
+        let writing = async {
+            self.shared.outgoing.send(Outgoing { frame, completion: Completion::Written(reply) }).await.ok()?;
+            written.await.ok()
+        };
+        let timeout = self.shared.config.request_timeout;
+        let written = timeout_unthrottled(&self.shared.pending, timeout, writing).await;
+        written.ok_or_else(|| self.time_out(R::api_name(), timeout))?.ok_or_else(|| self.shared.closed_error())
+    }
+
+    /// Closes the connection and returns the error.
+    fn time_out(&self, what: &'static str, after: Duration) -> ClientError {
+        let error = ClientError::TimedOut { what, address: self.address().to_owned(), after };
+        self.close(error.clone());
+        error
     }
 
     /// Closes at once; whoever waits gets `error`.
@@ -222,12 +265,17 @@ impl<R: Request> Answer<R> {
                 Ok(response)
             }
             Some(Err(_)) => Err(shared.closed_error()),
-            None => {
-                let error = ClientError::TimedOut { what: R::api_name(), address, after: self.timeout };
-                self.connection.close(error.clone());
-                Err(error)
-            }
+            None => Err(self.connection.time_out(R::api_name(), self.timeout)),
         }
+    }
+}
+
+impl Pending {
+    /// The API and timeout of the oldest request, if its time is over and nobody waits for it.
+    fn overdue(&self) -> Option<(Api, Duration)> {
+        let oldest = self.waiting.front().filter(|oldest| oldest.reply.is_closed())?;
+        let since = self.throttled_until.map_or(oldest.queued_at, |end| end.max(oldest.queued_at));
+        (since.elapsed() >= oldest.timeout).then_some((oldest.key, oldest.timeout))
     }
 }
 
@@ -249,21 +297,35 @@ impl Shared {
         })
     }
 
-    async fn send<R: Request>(&self, request: &R, version: i16) -> Result<oneshot::Receiver<Result<Bytes>>> {
+    async fn send<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        timeout: Duration,
+        size_hint: usize,
+    ) -> Result<oneshot::Receiver<Result<Bytes>>> {
         let Ok(permit) = Arc::clone(&self.permits).acquire_owned().await else {
             return Err(self.closed_error());
         };
-        let (frame, correlation_id) = self.frame(request, version)?;
+        let (frame, correlation_id) = self.frame(request, version, size_hint)?;
         let (reply, receiver) = oneshot::channel();
-        let waiting = Waiting { correlation_id, key: R::API, version, reply, _permit: Some(permit) };
-        let sent = self.outgoing.send(Outgoing { frame, waiting: Some(waiting) }).await;
+        let waiting = Waiting {
+            correlation_id,
+            key: R::API,
+            version,
+            reply,
+            queued_at: Instant::now(),
+            timeout,
+            _permit: Some(permit),
+        };
+        let sent = self.outgoing.send(Outgoing { frame, completion: Completion::Answered(waiting) }).await;
         sent.map_err(|_| self.closed_error())?;
         Ok(receiver)
     }
 
-    fn frame<R: Request>(&self, request: &R, version: i16) -> Result<(Bytes, i32)> {
+    fn frame<R: Request>(&self, request: &R, version: i16, size_hint: usize) -> Result<(Bytes, i32)> {
         let correlation_id = self.correlation_ids.fetch_add(1, Ordering::Relaxed) & i32::MAX;
-        Ok((encode(request, version, correlation_id, &self.config.client_id)?, correlation_id))
+        Ok((encode(request, version, correlation_id, &self.config.client_id, size_hint)?, correlation_id))
     }
 
     fn closed_error(&self) -> ClientError {
@@ -305,8 +367,8 @@ async fn negotiate(shared: &Shared) -> Result<OfferedVersions> {
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
             ..ApiVersionsRequest::default()
         };
-        let receiver = shared.send(&request, version).await?;
         let timeout = shared.config.request_timeout.min(shared.config.connect_timeout);
+        let receiver = shared.send(&request, version, timeout, 0).await?;
         let body = match tokio::time::timeout(timeout, receiver).await {
             Ok(Ok(body)) => body?,
             Ok(Err(_)) => return Err(shared.closed_error()),
@@ -388,8 +450,14 @@ fn body_of(frame: &Bytes, waiting: &Waiting, address: &str) -> Result<Bytes> {
     Ok(body)
 }
 
-fn encode<R: Request>(request: &R, version: i16, correlation_id: i32, client_id: &str) -> Result<Bytes> {
-    let mut frame = BytesMut::new();
+fn encode<R: Request>(
+    request: &R,
+    version: i16,
+    correlation_id: i32,
+    client_id: &str,
+    size_hint: usize,
+) -> Result<Bytes> {
+    let mut frame = BytesMut::with_capacity(size_hint);
     encode_request(&mut frame, version, correlation_id, Some(client_id), request).map_err(|error| {
         ClientError::InvalidUse {
             what: format!("{} cannot be written: {error}", R::api_name()),

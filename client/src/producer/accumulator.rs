@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use thalweg_model::{ErrorCode, MonoTime, NodeId, Offset, Timestamp, TopicPartition};
 
-use super::batch::{Batch, BatchId, ID_ROOM, Identity, Sequence};
+use super::batch::{Batch, BatchId, ID_ROOM, Identity, Sequence, Totals};
 use super::delivery::{Delivery, Fate, Outcome};
+use super::encode::EncodedRecords;
 use super::queue::{Queue, Sendable};
 use super::record::BatchRecord;
+use super::stats::ProducerStats;
 use crate::error::ClientError;
 
 /// Queues of batches by partition.
 ///
-/// A batch is *open* (takes records), *closed* (full, or its linger is over), *in flight*, and then done or
+/// A batch is *open* (takes records), *sealed* (full, flushed or sent), *in flight*, and then done or
 /// waiting again. Order within a partition is kept over retries:
 /// - with idempotence up to five batches are in flight; each has a sequence when it first leaves and keeps it. One
 ///   that comes back goes out again only when no earlier one is in flight, and no new one passes it (KIP-98).
@@ -25,8 +27,9 @@ use crate::error::ClientError;
 ///
 /// When a batch with a sequence fails for good and later ones have theirs already, there is a *gap*: the broker
 /// refuses the later ones (45). As they come back they lose their sequences, and when none is left the partition
-/// goes on from sequence 0 under the producer's next epoch (KIP-360). A batch that may have been written never
-/// gets a second sequence, so that no record is written twice.
+/// goes on from sequence 0 under the producer's next epoch (KIP-360). The same happens when the oldest batch is
+/// refused as out of order, because the log has lost earlier ones. A batch that may have been written never gets a
+/// second sequence, so that no record is written twice.
 ///
 /// The coordinator owns the epoch of a transactional producer, so a gap cannot be closed here. The first batch that
 /// fails stops all partitions until [`Accumulator::restart_transactional`].
@@ -37,8 +40,9 @@ pub(crate) struct Accumulator {
     identity: Option<Identity>,
     partitions: BTreeMap<TopicPartition, Queue>,
     next_id: u64,
-    /// Bytes of batches that are done, to be given back.
-    freed_bytes: usize,
+    /// Batches with a lower id do not wait for more records.
+    linger_from: BatchId,
+    totals: Totals,
     is_transactional: bool,
     /// Invariant: `None` unless transactional.
     failure: Option<ClientError>,
@@ -59,7 +63,7 @@ pub(crate) struct AccumulatorConfig {
 pub(crate) struct Outbound {
     pub(crate) tp: TopicPartition,
     pub(crate) id: BatchId,
-    pub(crate) records: Arc<Vec<BatchRecord>>,
+    pub(crate) records: EncodedRecords,
     pub(crate) sequence: Option<Sequence>,
 }
 
@@ -68,12 +72,18 @@ pub(crate) struct Outbound {
 pub(crate) struct Plan {
     /// One request each, in this order.
     pub(crate) requests: Vec<(NodeId, Vec<Outbound>)>,
-    /// Some partition with records has no leader.
-    pub(crate) leader_unknown: bool,
+    /// Partitions whose records wait for a leader.
+    pub(crate) leaderless: Vec<TopicPartition>,
     /// Records wait for a producer id.
     pub(crate) identity_wanted: bool,
     /// When to plan again at the latest.
     pub(crate) next_at: Option<MonoTime>,
+}
+
+impl Plan {
+    pub(super) fn wake_at(&mut self, at: MonoTime) {
+        self.next_at = Some(self.next_at.map_or(at, |next| next.min(at)));
+    }
 }
 
 impl Accumulator {
@@ -83,14 +93,20 @@ impl Accumulator {
             identity: None,
             partitions: BTreeMap::new(),
             next_id: 0,
-            freed_bytes: 0,
+            linger_from: 0,
+            totals: Totals::default(),
             is_transactional: false,
             failure: None,
         }
     }
 
-    /// Adds a record. The second value says whether there is something new to plan.
-    pub(crate) fn append(&mut self, tp: &TopicPartition, record: BatchRecord, now: MonoTime) -> (Delivery, bool) {
+    /// Adds a record. The second value says whether there is something new to plan. Only a new batch reads `now`.
+    pub(crate) fn append(
+        &mut self,
+        tp: &TopicPartition,
+        record: &BatchRecord,
+        now: impl FnOnce() -> MonoTime,
+    ) -> (Delivery, bool) {
         let bytes = record.bytes_max();
         let batch_bytes = self.config.batch_bytes;
         let queue = match self.partitions.get_mut(tp) {
@@ -98,19 +114,22 @@ impl Accumulator {
             None => self.partitions.entry(tp.clone()).or_default(),
         };
         let mut wake = false;
-        let fits = queue.waiting.back().is_some_and(|batch| !batch.closed && batch.bytes + bytes <= batch_bytes);
+        let fits =
+            queue.waiting.back().is_some_and(|batch| !batch.records.is_sealed() && batch.bytes + bytes <= batch_bytes);
         if !fits {
             if let Some(batch) = queue.waiting.back_mut() {
-                batch.closed = true;
+                batch.records.seal();
             }
-            queue.waiting.push_back(Batch::new(self.next_id, now));
+            queue.waiting.push_back(Batch::new(self.next_id, now()));
             self.next_id += ID_ROOM;
             wake = true;
         }
         let batch = queue.waiting.back_mut().expect("pushed above if there was none");
-        let index = batch.push(record, bytes);
+        let index = batch.push(record);
+        self.totals.stats.accepted_count += 1;
+        self.totals.stats.buffered_bytes += bytes;
         if batch.bytes >= batch_bytes {
-            batch.closed = true;
+            batch.records.seal();
             wake = true;
         }
         (Delivery { outcome: Arc::clone(&batch.outcome), index }, wake)
@@ -146,20 +165,28 @@ impl Accumulator {
         let mut outcomes = Vec::new();
         for queue in self.partitions.values_mut() {
             if let Some(batch) = queue.waiting.back_mut() {
-                batch.closed = true;
+                batch.records.seal();
             }
             outcomes.extend(queue.in_flight.iter().chain(&queue.waiting).map(|batch| Arc::clone(&batch.outcome)));
         }
         outcomes
     }
 
-    /// Bytes of records that are done since the last call.
-    pub(crate) fn take_freed_bytes(&mut self) -> usize {
-        std::mem::take(&mut self.freed_bytes)
+    /// Lets the open batches leave as soon as they can. Unlike after a flush, they take records until then.
+    pub(crate) fn end_linger(&mut self) {
+        self.linger_from = self.next_id;
     }
 
-    /// Chooses the batches that leave now. `leader_of` may be `None`; `has_room` says whether a node takes
-    /// another request.
+    pub(crate) fn stats(&self) -> &ProducerStats {
+        &self.totals.stats
+    }
+
+    /// Bytes of records that are done since the last call.
+    pub(crate) fn take_freed_bytes(&mut self) -> usize {
+        std::mem::take(&mut self.totals.freed_bytes)
+    }
+
+    /// Chooses the batches that leave now. `room_of` says how many more requests a node takes.
     pub(crate) fn plan(
         &mut self,
         now: MonoTime,
@@ -167,29 +194,19 @@ impl Accumulator {
         mut room_of: impl FnMut(NodeId) -> usize,
     ) -> Plan {
         let mut plan = Plan::default();
+        self.expire(now, &mut plan);
+
+        // Oldest first, so that busy partitions cannot keep another out of the requests.
+        let mut queues: Vec<_> = self.partitions.iter_mut().filter(|(_, queue)| !queue.waiting.is_empty()).collect();
+        queues.sort_unstable_by_key(|(_, queue)| queue.waiting[0].id);
         let mut requests: BTreeMap<NodeId, Vec<(usize, Vec<Outbound>)>> = BTreeMap::new();
-        let mut wake_at = |at: MonoTime| plan.next_at = Some(plan.next_at.map_or(at, |next| next.min(at)));
-        for (tp, queue) in &mut self.partitions {
-            let (freed_bytes, expired) = queue.expire(tp, now, self.config.delivery_timeout);
-            self.freed_bytes += freed_bytes;
-            if self.is_transactional && self.failure.is_none() && expired.is_some() {
-                self.failure = expired;
-                wake_at(now);
-            }
-            if let Some(failure) = &self.failure {
-                for batch in queue.waiting.drain(..) {
-                    self.freed_bytes += batch.finish(Fate::Failed(failure.clone()));
-                }
-            }
-            if let Some(batch) = queue.waiting.front() {
-                wake_at(batch.created.plus(self.config.delivery_timeout));
-            }
+        for (tp, queue) in queues {
             // A request holds one batch of a partition, so this one may join the n-th request of its node.
             for round in 0.. {
-                match queue.sendable(&self.config, self.identity, now) {
+                match queue.sendable(&self.config, self.identity, self.linger_from, now) {
                     Sendable::No => break,
                     Sendable::At(at) => {
-                        wake_at(at);
+                        plan.wake_at(at);
                         break;
                     }
                     Sendable::NeedsIdentity => {
@@ -199,11 +216,11 @@ impl Accumulator {
                     Sendable::Yes => {}
                 }
                 let Some(node) = leader_of(tp) else {
-                    plan.leader_unknown = true;
+                    plan.leaderless.push(tp.clone());
                     break;
                 };
                 let node_requests = requests.entry(node).or_default();
-                let size = queue.waiting.get(queue.next_index()).map_or(0, |batch| batch.bytes);
+                let Batch { bytes: size, was_sent, .. } = queue.waiting[queue.next_index()];
                 let fits = |(bytes, _): &(usize, Vec<Outbound>)| bytes + size <= self.config.request_bytes_max;
                 let at = (round..node_requests.len()).find(|i| fits(&node_requests[*i]));
                 let at = match at {
@@ -215,6 +232,8 @@ impl Accumulator {
                     None => break,
                 };
                 let outbound = queue.take(tp, &mut self.identity, self.config.idempotent);
+                self.totals.stats.batch_count += 1;
+                self.totals.stats.retry_count += u64::from(was_sent);
                 node_requests[at].0 += size;
                 node_requests[at].1.push(outbound);
                 if at > round {
@@ -223,19 +242,41 @@ impl Accumulator {
                 }
             }
         }
+
         for (node, node_requests) in requests {
             plan.requests.extend(node_requests.into_iter().map(|(_, batches)| (node, batches)));
         }
         self.partitions.retain(|_, queue| !queue.is_idle());
+        self.totals.stats.request_count += plan.requests.len() as u64;
         plan
+    }
+
+    /// Fails the batches that are too old, or belong to a failed transaction.
+    fn expire(&mut self, now: MonoTime, plan: &mut Plan) {
+        let timeout = self.config.delivery_timeout;
+        for (tp, queue) in &mut self.partitions {
+            let expired = queue.expire(tp, now, timeout, &mut self.totals);
+            if let Some(batch) = queue.waiting.front() {
+                plan.wake_at(batch.created.plus(timeout));
+            }
+            // A transaction must not end while one of its requests is in flight.
+            if self.is_transactional {
+                self.failure = self.failure.take().or(expired);
+            } else if let Some(at) = queue.expire_in_flight(tp, now, timeout, &mut self.totals) {
+                plan.wake_at(at);
+            }
+        }
+        if let Some(failure) = self.failure.clone() {
+            self.fail_waiting(|_| true, &failure);
+        }
     }
 
     /// The broker wrote the batch.
     pub(crate) fn on_written(&mut self, tp: &TopicPartition, id: BatchId, base_offset: Offset, append_time: Timestamp) {
         let Some((queue, batch)) = self.take_in_flight(tp, id) else { return };
-        queue.established |= batch.sequence.is_some_and(|sequence| Some(sequence.identity) == queue.identity);
+        queue.note_written(&batch);
         let partition = tp.partition.0;
-        self.freed_bytes += batch.finish(Fate::Written { partition, base_offset, append_time });
+        batch.finish(Fate::Written { partition, base_offset, append_time }, &mut self.totals);
     }
 
     /// The batch was not acknowledged. `sent`: whether it left at all.
@@ -247,6 +288,11 @@ impl Accumulator {
         sent: bool,
         now: MonoTime,
     ) {
+        if error.code() == Some(ErrorCode::DuplicateSequenceNumber) {
+            // Written by an earlier try, so long ago that the broker does not know the offset any more.
+            return self.on_written(tp, id, Offset::NONE, Timestamp::NONE);
+        }
+
         let delivery_timeout = self.config.delivery_timeout;
         let retry_backoff = self.config.retry_backoff;
         let is_transactional = self.is_transactional;
@@ -255,51 +301,38 @@ impl Accumulator {
         batch.maybe_written |= sent && error.is_outcome_unknown();
         let code = error.code();
         batch.maybe_appended |= code.is_some_and(can_follow_append);
-        match code {
-            // Written by an earlier try, so long ago that the broker does not know the offset any more.
-            Some(ErrorCode::DuplicateSequenceNumber) => {
-                let fate = Fate::Written {
-                    partition: tp.partition.0,
-                    base_offset: Offset::NONE,
-                    append_time: Timestamp::NONE,
-                };
-                self.freed_bytes += batch.finish(fate);
-                return;
-            }
+
+        let needs_new_sequence = match code {
             Some(ErrorCode::OutOfOrderSequenceNumber) if batch.sequence.is_some() => {
                 // The retry of an earlier batch may have been acknowledged before this response arrived.
                 if queue.is_anything_before(id) || (batch.was_pipelined && !queue.gap) {
-                    queue.put_back(batch);
-                    return;
+                    return queue.put_back(batch);
                 }
-                if queue.gap && !batch.maybe_written {
-                    batch.sequence = None;
-                    queue.put_back(batch);
-                    queue.strip_sequences();
-                    return;
-                }
-            }
-            Some(ErrorCode::InvalidProducerEpoch | ErrorCode::UnknownProducerId)
-                if batch.sequence.is_some() && !batch.maybe_written && !is_transactional =>
-            {
+                // This leader knows the producer, and would have recognized a batch that a former one replicated.
                 queue.gap = true;
-                batch.sequence = None;
-                batch.last_error = Some(error);
-                queue.put_back(batch);
-                queue.strip_sequences();
-                return;
+                !batch.maybe_written && !batch.is_overtaken
+            }
+            Some(ErrorCode::InvalidProducerEpoch | ErrorCode::UnknownProducerId) => {
+                batch.sequence.is_some() && batch.is_surely_unwritten()
             }
             Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) if can_split(&batch) => {
-                if is_transactional {
-                    queue.split(&batch, batch.sequence);
-                } else {
-                    queue.note_sequence_free(&batch);
-                    queue.split(&batch, None);
+                if let Some(records) = batch.records.decode() {
+                    if !is_transactional {
+                        queue.note_sequence_free(&batch);
+                    }
+                    return queue.split(&batch, &records, batch.sequence.filter(|_| is_transactional));
                 }
-                return;
+                false
             }
-            _ => {}
+            _ => false,
+        };
+        if needs_new_sequence && !is_transactional {
+            // A broker that refuses every epoch must not cause a busy loop.
+            queue.retry_at = (!queue.established).then(|| now.plus(retry_backoff));
+            batch.last_error = Some(error);
+            return queue.resequence(batch);
         }
+
         let expired = now.since(batch.created) >= delivery_timeout;
         if error.is_retriable() && !expired {
             batch.last_error = Some(error);
@@ -308,17 +341,9 @@ impl Accumulator {
             return;
         }
         queue.note_sequence_free(&batch);
-        let error = match error {
-            error if error.is_retriable() => batch.timed_out(tp, delivery_timeout, Some(error)),
-            error if batch.maybe_written && !error.is_outcome_unknown() => ClientError::UnknownOutcome {
-                topic: tp.topic.as_str().to_owned(),
-                partition: tp.partition.0,
-                cause: error.to_string(),
-            },
-            error => error,
-        };
+        let error = if error.is_retriable() { batch.timed_out(tp, delivery_timeout, Some(error)) } else { error };
         self.fail_transaction(&error);
-        self.freed_bytes += batch.finish(Fate::Failed(error));
+        batch.fail(tp, error, &mut self.totals);
     }
 
     /// The last error and the age of the oldest batch that is being retried.
@@ -331,33 +356,45 @@ impl Accumulator {
     /// Fails everything that is not done: the producer ends.
     pub(crate) fn fail_all(&mut self, error: &ClientError) {
         self.fail_transaction(error);
-        for (_, queue) in std::mem::take(&mut self.partitions) {
-            for batch in queue.in_flight.into_iter().chain(queue.waiting) {
-                self.freed_bytes += batch.finish(Fate::Failed(error.clone()));
+        for (tp, mut queue) in std::mem::take(&mut self.partitions) {
+            queue.fail_waiting(&tp, error, &mut self.totals);
+            for mut batch in queue.in_flight {
+                batch.maybe_written = true;
+                batch.fail(&tp, error.clone(), &mut self.totals);
             }
         }
     }
 
-    /// Fails what waits for a topic that turned out not to exist, or not to be ours to write.
-    pub(crate) fn fail_topic(&mut self, topic: &str, error: &ClientError) {
-        if self.partitions.iter().any(|(tp, queue)| tp.topic.as_str() == topic && !queue.waiting.is_empty()) {
+    /// Fails the batches of some partitions, except those in flight.
+    pub(crate) fn fail_waiting(&mut self, is_affected: impl Fn(&TopicPartition) -> bool, error: &ClientError) {
+        let mut has_failed = false;
+        for (tp, queue) in self.partitions.iter_mut().filter(|(tp, queue)| !queue.waiting.is_empty() && is_affected(tp))
+        {
+            queue.fail_waiting(tp, error, &mut self.totals);
+            has_failed = true;
+        }
+        if has_failed {
             self.fail_transaction(error);
         }
-        for (tp, queue) in &mut self.partitions {
-            if tp.topic.as_str() == topic {
-                for batch in std::mem::take(&mut queue.waiting) {
-                    queue.note_sequence_free(&batch);
-                    self.freed_bytes += batch.finish(Fate::Failed(error.clone()));
-                }
-            }
+    }
+
+    /// The topic's new logs do not know the producer and take any sequence first, so batches go alone again.
+    pub(crate) fn on_recreated(&mut self, topic: &str) {
+        for (_, queue) in self.partitions.iter_mut().filter(|(tp, _)| tp.topic.as_str() == topic) {
+            queue.established = false;
+            queue.gap |= queue.identity.is_some() && !self.is_transactional;
         }
     }
 
-    /// Topics with records that are not done.
-    pub(crate) fn topics(&self) -> Vec<String> {
-        let mut topics: Vec<String> = self.partitions.keys().map(|tp| tp.topic.as_str().to_owned()).collect();
-        topics.dedup();
-        topics
+    /// Frees what is kept for a topic. Returns `false`, and does nothing, while it has batches.
+    pub(crate) fn forget_topic(&mut self, topic: &str) -> bool {
+        let is_empty = self.partitions.iter().all(|(tp, queue)| tp.topic.as_str() != topic || queue.is_empty());
+        if is_empty && !self.is_transactional {
+            self.partitions.retain(|tp, _| tp.topic.as_str() != topic);
+            // The logs may still exist, and would acknowledge a repeated sequence of this epoch without writing it.
+            self.identity = self.identity.and_then(Identity::next_epoch);
+        }
+        is_empty
     }
 
     fn take_in_flight(&mut self, tp: &TopicPartition, id: BatchId) -> Option<(&mut Queue, Batch)> {

@@ -38,7 +38,7 @@ impl Broker {
             }
         }
         let base_offset = self.log.len() as i64;
-        self.log.extend(batch.records.iter().map(value_of));
+        self.log.extend(batch.records.decode().unwrap().iter().map(value_of));
         self.known = Some((sequence.identity.epoch.0, sequence.base + count));
         self.recent.push_back((sequence, base_offset));
         if self.recent.len() > IN_FLIGHT_MAX {
@@ -55,6 +55,8 @@ enum Event {
     Answer,
     /// The oldest request is answered with an error and not carried out.
     Refuse(ErrorCode),
+    /// The oldest request is carried out, and then its leader is replaced.
+    Depose,
     /// The connection breaks after so many of the requests under way were carried out.
     Break(u8),
     Pass(u16),
@@ -70,6 +72,7 @@ fn event() -> impl Strategy<Value = Event> {
             ErrorCode::InvalidRecord,
             ErrorCode::MessageTooLarge,
         ]).prop_map(Event::Refuse),
+        1 => Just(Event::Depose),
         1 => (0u8..6).prop_map(Event::Break),
         2 => (1u16..300).prop_map(Event::Pass),
         // Long enough to give records up.
@@ -129,7 +132,7 @@ impl World {
                         value: Some(Bytes::copy_from_slice(&value.to_be_bytes())),
                         headers: Vec::new(),
                     };
-                    self.deliveries.push(self.machine.append(&tp(), record, self.now).0);
+                    self.deliveries.push(self.machine.append(&tp(), &record, || self.now).0);
                 }
             }
             Event::Answer => {
@@ -140,9 +143,20 @@ impl World {
                     }
                 }
             }
+            Event::Depose => {
+                if let Some(batch) = self.under_way.pop_front() {
+                    let _ = self.broker.produce(&batch);
+                    self.fail(&batch, ErrorCode::NotLeaderOrFollower);
+                }
+            }
             Event::Refuse(code) => {
                 if let Some(batch) = self.under_way.pop_front() {
-                    self.fail(&batch, code);
+                    // Content that was accepted once is not refused later.
+                    let is_written = self.broker.log.contains(&value_of(&batch.records.decode().unwrap()[0]));
+                    self.fail(
+                        &batch,
+                        if is_written && !code.is_retriable() { ErrorCode::TopicAuthorizationFailed } else { code },
+                    );
                 }
             }
             Event::Break(carried_out) => {

@@ -39,7 +39,7 @@ impl Bench {
 
     fn append(&mut self, count: usize) {
         for _ in 0..count {
-            let (delivery, _) = self.machine.append(&tp(0), record(self.deliveries.len()), self.now);
+            let (delivery, _) = self.machine.append(&tp(0), &record(self.deliveries.len()), || self.now);
             self.deliveries.push(delivery);
         }
     }
@@ -194,7 +194,84 @@ fn a_sequence_error_that_arrives_after_the_earlier_batch_was_written_is_retried_
     let retry = bench.sent();
     assert_eq!((bases(&retry), epochs(&retry)), (vec![2], vec![0]));
     bench.fail(&retry[0], ErrorCode::OutOfOrderSequenceNumber);
-    assert!(matches!(bench.fate(2), Some(Fate::Failed(_))));
+    assert_eq!(epochs(&bench.sent()), [1]);
+}
+
+#[test]
+fn after_the_log_lost_its_tail_the_partition_goes_on_under_the_next_epoch() {
+    let mut bench = Bench::new(1, true);
+    bench.establish();
+    bench.append(2);
+    for batch in bench.sent() {
+        bench.fail(&batch, ErrorCode::OutOfOrderSequenceNumber);
+    }
+    for base in [0, 1] {
+        let sent = bench.sent();
+        assert_eq!((bases(&sent), epochs(&sent)), (vec![base], vec![1]));
+        bench.write(&sent[0], base.into());
+    }
+    let stats = bench.machine.stats();
+    assert_eq!((stats.acknowledged_count, stats.retry_count, stats.buffered_bytes), (3, 2, 0));
+}
+
+#[test]
+fn a_gap_under_the_last_epoch_waits_for_a_new_producer_id() {
+    let mut bench = Bench::new(1, true);
+    bench.machine.set_identity(Identity { producer_id: ProducerId(7), epoch: ProducerEpoch(i16::MAX - 1) });
+    bench.establish();
+    bench.append(1);
+    let sent = bench.sent();
+    bench.fail(&sent[0], ErrorCode::UnknownProducerId);
+    let plan = bench.machine.plan(bench.now, |_| Some(LEADER), |_| 5);
+    assert!(plan.identity_wanted && plan.requests.is_empty());
+    bench.machine.set_identity(Identity { producer_id: ProducerId(8), epoch: ProducerEpoch(0) });
+    assert_eq!(epochs(&bench.sent()), [0]);
+}
+
+/// The first batch waits at a former leader while the new one acknowledges the others.
+#[test]
+fn an_unanswered_batch_stays_among_the_five_that_the_broker_remembers() {
+    let mut bench = Bench::new(1, true);
+    bench.establish();
+    bench.append(6);
+    let sent = bench.sent();
+    bench.write(&sent[1], 2);
+    assert!(bench.sent().is_empty());
+    bench.write(&sent[0], 1);
+    assert_eq!(bases(&bench.sent()), [6]);
+}
+
+#[test]
+fn no_batch_passes_an_earlier_one_into_a_recreated_topic() {
+    let mut bench = Bench::new(1, true);
+    bench.establish();
+    bench.append(1);
+    let sent = bench.sent();
+    bench.machine.on_recreated("t");
+    bench.append(1);
+    assert!(bench.sent().is_empty());
+    bench.fail(&sent[0], ErrorCode::UnknownTopicId);
+    bench.pass_ms(100);
+    assert_eq!(bases(&bench.sent()), [1]);
+}
+
+#[test]
+fn a_forgotten_topic_does_not_repeat_a_sequence() {
+    let mut bench = Bench::new(1, true);
+    bench.establish();
+    assert!(bench.machine.forget_topic("t"));
+    bench.append(1);
+    assert_eq!(epochs(&bench.sent()), [1]);
+    assert!(!bench.machine.forget_topic("t"));
+}
+
+#[test]
+fn the_oldest_batch_gets_the_room_in_a_request() {
+    let mut bench = Bench::new(1, true);
+    bench.machine.config.request_bytes_max = bench.machine.config.batch_bytes;
+    bench.machine.append(&tp(9), &record(0), || bench.now);
+    bench.append(1);
+    assert_eq!(bench.machine.plan(bench.now, |_| Some(LEADER), |_| 1).requests[0].1[0].tp, tp(9));
 }
 
 /// Goal: a batch that fails for good does not take those behind it along. Method: the first of three is refused,
@@ -320,7 +397,7 @@ fn a_batch_too_large_is_halved_until_the_one_record_at_fault_remains() {
         rounds += 1;
         assert!(rounds < 20);
         for batch in sent {
-            if batch.records.iter().any(|record| record.value.as_deref() == Some(b"0002")) {
+            if batch.records.decode().unwrap().iter().any(|record| record.value.as_deref() == Some(b"0002")) {
                 bench.fail(&batch, ErrorCode::MessageTooLarge);
             } else {
                 bench.write(&batch, 0);
@@ -391,7 +468,7 @@ fn a_request_stays_below_its_limit_and_holds_a_partition_once() {
     bench.machine.config.request_bytes_max = 2 * size;
     for partition in 0..3 {
         for _ in 0..2 {
-            bench.machine.append(&tp(partition), record(0), bench.now);
+            bench.machine.append(&tp(partition), &record(0), || bench.now);
         }
     }
     let plan = bench.machine.plan(bench.now, |_| Some(LEADER), |_| 5);
@@ -444,10 +521,10 @@ fn an_expired_batch_or_a_missing_topic_stops_the_transaction() {
     assert!(matches!(bench.machine.failure(), Some(ClientError::DeliveryTimedOut { .. })));
 
     let mut bench = transactional(1);
-    bench.machine.fail_topic("t", &ClientError::Closed);
+    bench.machine.fail_waiting(|_| true, &ClientError::Closed);
     assert_eq!(bench.machine.failure(), None);
     bench.append(1);
-    bench.machine.fail_topic("t", &ClientError::Closed);
+    bench.machine.fail_waiting(|_| true, &ClientError::Closed);
     assert_eq!(bench.machine.failure(), Some(&ClientError::Closed));
 }
 

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_model::{MonoTime, ProducerEpoch, ProducerId, TopicPartition};
+use thalweg_model::{ErrorCode, MonoTime, ProducerEpoch, ProducerId, TopicPartition};
 
 use super::delivery::{Fate, Outcome};
+use super::encode::EncodedRecords;
 use super::record::{BATCH_HEADER_BYTES, BatchRecord};
+use super::stats::ProducerStats;
 use crate::error::ClientError;
 
 /// Records that are sent, retried and acknowledged together.
@@ -15,18 +17,20 @@ pub(super) struct Batch {
     pub(super) id: BatchId,
     /// Ids from `id` on that are free for the pieces of this batch.
     pub(super) id_room: u64,
-    pub(super) records: Arc<Vec<BatchRecord>>,
+    pub(super) records: EncodedRecords,
     /// At most, uncompressed.
     pub(super) bytes: usize,
     pub(super) charged_bytes: usize,
     pub(super) created: MonoTime,
-    pub(super) closed: bool,
+    pub(super) was_sent: bool,
     pub(super) sequence: Option<Sequence>,
     pub(super) maybe_written: bool,
     /// It got an error that a leader can give before or after the append. A later refusal of its content is still reported as that.
     pub(super) maybe_appended: bool,
     /// An earlier batch was unacknowledged when this one was last sent.
     pub(super) was_pipelined: bool,
+    /// A later batch was acknowledged first.
+    pub(super) is_overtaken: bool,
     pub(super) last_error: Option<ClientError>,
     pub(super) outcome: Arc<Outcome>,
 }
@@ -36,27 +40,31 @@ impl Batch {
         Batch {
             id,
             id_room: ID_ROOM,
-            records: Arc::default(),
+            records: EncodedRecords::new(),
             bytes: BATCH_HEADER_BYTES,
             charged_bytes: 0,
             created: now,
-            closed: false,
+            was_sent: false,
             sequence: None,
             maybe_written: false,
             maybe_appended: false,
             was_pipelined: false,
+            is_overtaken: false,
             last_error: None,
             outcome: Arc::default(),
         }
     }
 
-    pub(super) fn push(&mut self, record: BatchRecord, bytes: usize) -> usize {
+    pub(super) fn push(&mut self, record: &BatchRecord) -> usize {
+        let bytes = record.bytes_max();
         self.bytes += bytes;
         self.charged_bytes += bytes;
-        // Open batches are not shared, so this never copies.
-        let records = Arc::make_mut(&mut self.records);
-        records.push(record);
-        records.len() - 1
+        self.records.push(record);
+        self.records.len() - 1
+    }
+
+    pub(super) fn is_surely_unwritten(&self) -> bool {
+        !self.maybe_written && !self.maybe_appended
     }
 
     pub(super) fn timed_out(&self, tp: &TopicPartition, after: Duration, last: Option<ClientError>) -> ClientError {
@@ -64,16 +72,54 @@ impl Batch {
             topic: tp.topic.as_str().to_owned(),
             partition: tp.partition.0,
             after,
-            unknown: self.maybe_written || self.maybe_appended,
+            unknown: !self.is_surely_unwritten(),
             last: last.map(|error| error.to_string()),
         }
     }
 
-    /// Tells whoever waits; returns the bytes to give back.
-    pub(super) fn finish(self, fate: Fate) -> usize {
-        self.outcome.set(fate);
-        self.charged_bytes
+    /// Ends the batch with `error`, or with an unknown outcome if an earlier attempt may have written it.
+    pub(super) fn fail(self, tp: &TopicPartition, mut error: ClientError, totals: &mut Totals) {
+        let is_unknown = self.maybe_written || (self.maybe_appended && concerns_producer(&error));
+        if is_unknown && !error.is_outcome_unknown() {
+            let (topic, partition) = (tp.topic.to_string(), tp.partition.0);
+            error = ClientError::UnknownOutcome { topic, partition, cause: error.to_string() };
+        }
+        self.finish(Fate::Failed(error), totals);
     }
+
+    pub(super) fn finish(self, fate: Fate, totals: &mut Totals) {
+        self.report(fate, totals);
+        totals.freed_bytes += self.charged_bytes;
+        totals.stats.buffered_bytes -= self.charged_bytes;
+    }
+
+    /// Tells whoever waits, unless they have been told.
+    pub(super) fn report(&self, fate: Fate, totals: &mut Totals) {
+        if self.outcome.get().is_none() {
+            match fate {
+                Fate::Written { .. } => totals.stats.acknowledged_count += self.records.len() as u64,
+                Fate::Failed(_) => totals.stats.failed_count += self.records.len() as u64,
+                Fate::Split { .. } => {}
+            }
+            self.outcome.set(fate);
+        }
+    }
+}
+
+/// Whether the error is about the producer's state or rights, and so says nothing about an earlier attempt.
+fn concerns_producer(error: &ClientError) -> bool {
+    use ErrorCode::{InvalidProducerEpoch, TopicAuthorizationFailed, UnknownProducerId};
+    matches!(error.code(), Some(InvalidProducerEpoch | TopicAuthorizationFailed | UnknownProducerId))
+        || error.is_refused_login()
+        || *error == ClientError::Closed
+}
+
+/// Sums over all batches of a producer.
+#[derive(Debug, Default)]
+pub(super) struct Totals {
+    /// Bytes of finished batches that the buffer has not got back yet.
+    pub(super) freed_bytes: usize,
+    pub(super) stats: ProducerStats,
 }
 
 /// A producer id and the epoch under which a partition's sequences count.
@@ -81,6 +127,14 @@ impl Batch {
 pub(crate) struct Identity {
     pub(crate) producer_id: ProducerId,
     pub(crate) epoch: ProducerEpoch,
+}
+
+impl Identity {
+    /// `None` when the producer id has no epoch left.
+    pub(super) fn next_epoch(self) -> Option<Identity> {
+        let epoch = self.epoch.0.checked_add(1).filter(|epoch| *epoch < i16::MAX)?;
+        Some(Identity { epoch: ProducerEpoch(epoch), ..self })
+    }
 }
 
 /// What makes a batch recognisable to the broker.

@@ -48,7 +48,11 @@ pub(crate) enum Fate {
 }
 
 impl Delivery {
-    /// Waits until the record is acknowledged as `acks` demands.
+    /// Waits until the record is acknowledged as `acks` demands, at most for the producer's `delivery_timeout`.
+    /// With [`Acks::None`](super::Acks::None), success only means that the record was written to a socket.
+    ///
+    /// # Cancel safety
+    /// Dropping the future does not withdraw the record. Wait on a clone to be able to wait again.
     ///
     /// # Errors
     /// The record was not, or may not have been, written: see [`ClientError::is_outcome_unknown`].
@@ -79,7 +83,6 @@ impl Outcome {
     }
 
     /// `None` while it is open.
-    #[cfg(test)]
     pub(crate) fn get(&self) -> Option<&Fate> {
         self.value.get()
     }

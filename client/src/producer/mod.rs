@@ -4,39 +4,43 @@ mod accumulator;
 mod batch;
 mod delivery;
 mod encode;
+mod lane;
 mod partitioner;
 mod queue;
 mod record;
 mod sender;
+mod stats;
+mod topics;
 mod transaction;
 
-use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use thalweg_model::{PartitionIndex, TopicName, TopicPartition};
-use tokio::sync::{Notify, Semaphore};
+use thalweg_model::{Timestamp, TopicName};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::task::JoinHandle;
 
 pub use delivery::{Delivered, Delivery};
-pub use partitioner::{murmur2, partition_of_key};
+pub use partitioner::{Partitioner, murmur2, partition_of_key};
 pub use record::{Header, ProducerRecord};
+pub use stats::ProducerStats;
 pub use transaction::{TransactionConfig, TransactionError, TransactionalProducer};
 
-use crate::client::{Client, OwnerId};
+use crate::client::{Client, MetadataWatch, OwnerId};
 use crate::config::Compression;
 use crate::error::{ClientError, Result};
-use crate::metadata::TopicInfo;
+use crate::metadata::Metadata;
 use accumulator::{Accumulator, AccumulatorConfig};
-use partitioner::StickyPartitioner;
 use record::BatchRecord;
 use sender::Sender;
+use topics::{Lacking, Topics};
 use transaction::Session;
 
 /// What it takes for a record to count as written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// Nobody says anything: fast, and losses stay unknown.
+    /// The record is written to a socket. The broker confirms nothing, so losses stay unknown.
     None,
     /// The leader has it.
     Leader,
@@ -118,22 +122,15 @@ pub(crate) struct Shared {
     room: Semaphore,
     /// Something new to plan.
     changed: Notify,
+    sent_bytes: AtomicU64,
 }
 
 #[derive(Debug)]
 struct State {
     accumulator: Accumulator,
-    topics: BTreeMap<String, TopicState>,
-    closing: bool,
-}
-
-/// What `send` needs of a topic, found by the name that the caller uses.
-#[derive(Debug)]
-struct TopicState {
-    name: TopicName,
-    partition_count: i32,
-    sendable: Vec<i32>,
-    sticky: StickyPartitioner,
+    topics: Topics,
+    /// Holds the names of `topics`.
+    watch: MetadataWatch,
 }
 
 impl Producer {
@@ -158,45 +155,56 @@ impl Producer {
             room: Semaphore::new(config.buffer_bytes),
             config,
             session,
-            state: Mutex::new(State { accumulator, topics: BTreeMap::new(), closing: false }),
+            state: Mutex::new(State { accumulator, topics: Topics::default(), watch: client.watch_metadata() }),
+            sent_bytes: AtomicU64::new(0),
             changed: Notify::new(),
         });
         let task = tokio::spawn(Sender::new(Arc::clone(&shared)).run());
         Producer { shared, task }
     }
 
+    /// Replaces the default, [`Partitioner::Murmur2`].
+    #[must_use]
+    pub fn with_partitioner(self, partitioner: Partitioner) -> Producer {
+        self.shared.state().topics.partitioner = partitioner;
+        self
+    }
+
     /// Hands a record over and returns its fate. Waits for the topic's metadata and for room in the buffer.
     ///
     /// Records of one caller that go to the same partition keep their order.
     ///
+    /// # Cancel safety
+    /// If the future is dropped, the record is not sent.
+    ///
     /// # Errors
     /// The record can never be sent as it is (too large, no such topic or partition), or there is no room in time.
-    pub async fn send(&self, record: ProducerRecord) -> Result<Delivery> {
-        let ProducerRecord { topic, partition, key, value, headers, timestamp } = record;
-        let timestamp = timestamp.unwrap_or_else(|| self.shared.client.clock().wall());
-        let record = BatchRecord { timestamp, key, value, headers };
-        let bytes = record.bytes_max();
-        self.check_size(&topic, bytes)?;
-        if !self.shared.state().topics.contains_key(&topic) {
-            self.learn_topic(&topic).await?;
+    pub async fn send(&self, mut record: ProducerRecord) -> Result<Delivery> {
+        // A loop of sends would otherwise keep the sender off its thread until the buffer is full.
+        tokio::task::coop::consume_budget().await;
+        let timestamp = record.timestamp.unwrap_or_else(|| self.shared.client.clock().wall());
+        let bytes = self.check_size(&record)?;
+        if let Ok(room) = self.shared.room.try_acquire_many(bytes)
+            && let Ok(delivery) = self.append(&mut record, timestamp, room)
+        {
+            return Ok(delivery);
         }
-        if partition.is_some_and(|p| self.shared.state().topics.get(&topic).is_some_and(|t| p >= t.partition_count)) {
-            // It may have got more partitions since.
-            self.learn_topic(&topic).await?;
-        }
-        self.acquire(&topic, bytes).await?;
-        let appended = self.append(&topic, partition, record, bytes);
-        if appended.is_err() {
-            self.shared.room.add_permits(bytes);
-        }
-        let (delivery, wake) = appended?;
-        if wake {
-            self.shared.changed.notify_one();
-        }
-        Ok(delivery)
+
+        // Boxed, so that the future of the usual path stays small.
+        let (waited, mut obstacle) = (self.shared.config.block_timeout, None);
+        let waiting =
+            Box::pin(tokio::time::timeout(waited, self.wait_and_append(&mut record, timestamp, bytes, &mut obstacle)));
+        let result = waiting.await;
+        let limit = self.shared.config.buffer_bytes;
+        result
+            .unwrap_or_else(|_| Err(obstacle.unwrap_or(ClientError::BufferFull { topic: record.topic, limit, waited })))
     }
 
-    /// Sends all that was handed over so far, now, and waits until each has its fate.
+    /// Sends all that was handed over so far, now, and waits until each has its fate: at most `delivery_timeout`.
+    /// Failures are reported by each [`Delivery`] and counted in [`Producer::stats`].
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the records are still sent.
     pub async fn flush(&self) {
         let outcomes = self.shared.state().accumulator.flush();
         self.shared.changed.notify_one();
@@ -211,52 +219,99 @@ impl Producer {
         self.shared.state().accumulator.retry_cause(self.shared.client.clock().mono())
     }
 
-    /// Flushes and ends.
-    pub async fn close(mut self) {
-        self.flush().await;
-        self.shared.state().closing = true;
-        self.shared.changed.notify_one();
-        // It has nothing left to do and ends by itself.
-        let _ = (&mut self.task).await;
+    /// The producer's counters at this moment.
+    pub fn stats(&self) -> ProducerStats {
+        let mut stats = self.shared.state().accumulator.stats().clone();
+        stats.sent_bytes = self.shared.sent_bytes.load(Ordering::Relaxed);
+        if self.shared.config.acks == Acks::None {
+            stats.unacknowledged_count = std::mem::take(&mut stats.acknowledged_count);
+        }
+        stats
     }
 
+    /// Flushes and ends.
+    ///
+    /// # Cancel safety
+    /// Dropping the future drops the producer. Unsent records then fail with [`ClientError::Closed`], and those in
+    /// flight with [`ClientError::UnknownOutcome`].
+    pub async fn close(self) {
+        self.flush().await;
+    }
+
+    /// Takes the record's contents and keeps `room`, unless it fails.
     fn append(
         &self,
-        topic: &str,
-        partition: Option<i32>,
-        record: BatchRecord,
-        bytes: usize,
-    ) -> Result<(Delivery, bool)> {
-        let now = self.shared.client.clock().mono();
+        record: &mut ProducerRecord,
+        timestamp: Timestamp,
+        room: SemaphorePermit<'_>,
+    ) -> Result<Delivery, Lacking> {
         let mut state = self.shared.state();
-        let State { accumulator, topics, closing } = &mut *state;
-        if *closing {
-            return Err(ClientError::Closed);
-        }
-        let known = topics.get_mut(topic).ok_or_else(|| ClientError::UnknownTopic { topic: topic.to_owned() })?;
-        let partition = match (partition, &record.key) {
-            (Some(partition), _) if (0..known.partition_count).contains(&partition) => partition,
-            (Some(partition), _) => {
-                let (topic, partition_count) = (topic.to_owned(), known.partition_count);
-                return Err(ClientError::UnknownPartition { topic, partition, partition_count });
-            }
-            (None, Some(key)) => partition_of_key(key, known.partition_count),
-            (None, None) => known
-                .sticky
-                .pick(&known.sendable, bytes, self.shared.config.batch_bytes, rand::random)
-                .ok_or_else(|| ClientError::NoLeader { topic: topic.to_owned(), partition: 0 })?,
-        };
-        let tp = TopicPartition::new(known.name.clone(), PartitionIndex(partition));
+        let tp = state.topics.place(record, self.shared.config.batch_bytes, rand::random)?;
         if let Some(session) = &self.shared.session {
             session.machine().on_record(&tp);
         }
-        Ok(accumulator.append(&tp, record, now))
+        let headers = std::mem::take(&mut record.headers);
+        let contents = BatchRecord { timestamp, key: record.key.take(), value: record.value.take(), headers };
+        let (delivery, wake) = state.accumulator.append(&tp, &contents, || self.shared.client.clock().mono());
+        drop(state);
+
+        room.forget();
+        if wake {
+            self.shared.changed.notify_one();
+        }
+        Ok(delivery)
     }
 
-    fn check_size(&self, topic: &str, bytes: usize) -> Result<()> {
+    /// The caller limits the time. `obstacle` has the error to report then, or `None` during a wait for room.
+    async fn wait_and_append(
+        &self,
+        record: &mut ProducerRecord,
+        timestamp: Timestamp,
+        bytes: u32,
+        obstacle: &mut Option<ClientError>,
+    ) -> Result<Delivery> {
+        let Shared { client, config, room, .. } = &*self.shared;
+        let (mut backoff, mut last_error, mut has_asked) = (client.backoff(), None, false);
+        loop {
+            *obstacle = None;
+            let appended = if let Ok(room) = room.try_acquire_many(bytes) {
+                self.append(record, timestamp, room)
+            } else {
+                self.shared.end_linger();
+                let room = room.acquire_many(bytes).await.map_err(|_| ClientError::Closed)?;
+                // The next caller in line may need this record's room.
+                self.append(record, timestamp, room).inspect(|_| self.shared.end_linger())
+            };
+            let lacking = match appended {
+                Ok(delivery) => return Ok(delivery),
+                Err(lacking) => lacking,
+            };
+
+            let (address, after) = (client.config().bootstrap.join(","), config.block_timeout);
+            *obstacle =
+                last_error.take().or(Some(ClientError::TimedOut { what: "metadata of the topic", address, after }));
+            if std::mem::replace(&mut has_asked, true) {
+                tokio::time::sleep(backoff.next(rand::random())).await;
+            }
+            let found = match lacking {
+                Lacking::Topic => client.fetch_topic(&record.topic, config.create_topics).await,
+                Lacking::Partition(partition) => client.topic_with_partition(&record.topic, partition).await,
+            };
+            let may_return = |error: &ClientError| matches!(error, ClientError::UnknownTopic { topic } if self.shared.state().topics.contains(topic));
+            match found {
+                Ok(_) => self.shared.add_topic(&record.topic)?,
+                Err(error) if error.is_retriable() || may_return(&error) => last_error = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Returns the room that the record needs in the buffer, in bytes.
+    fn check_size(&self, record: &ProducerRecord) -> Result<u32> {
+        let bytes = record.bytes_max();
         let config = &self.shared.config;
         let over = |limit: usize, limit_name, remedy| ClientError::RecordTooLarge {
-            topic: topic.to_owned(),
+            topic: record.topic.clone(),
             size: bytes,
             limit,
             limit_name,
@@ -269,42 +324,7 @@ impl Producer {
         if bytes > config.buffer_bytes {
             return Err(over(config.buffer_bytes, "buffer_bytes", "raise it"));
         }
-        Ok(())
-    }
-
-    async fn learn_topic(&self, topic: &str) -> Result<()> {
-        let waited = self.shared.config.block_timeout;
-        let asking = self.shared.client.fetch_topic(topic, self.shared.config.create_topics);
-        let info = match tokio::time::timeout(waited, asking).await {
-            Ok(info) => info?,
-            Err(_) => {
-                let address = self.shared.client.config().bootstrap.join(",");
-                return Err(ClientError::TimedOut { what: "metadata of the topic", address, after: waited });
-            }
-        };
-        self.shared.learn(&info)
-    }
-
-    async fn acquire(&self, topic: &str, bytes: usize) -> Result<()> {
-        let count = u32::try_from(bytes).unwrap_or(u32::MAX);
-        if let Ok(permits) = self.shared.room.try_acquire_many(count) {
-            permits.forget();
-            return Ok(());
-        }
-        // Whoever waits for room wants the open batches to leave.
-        self.shared.changed.notify_one();
-        let waited = self.shared.config.block_timeout;
-        match tokio::time::timeout(waited, self.shared.room.acquire_many(count)).await {
-            Ok(Ok(permits)) => {
-                permits.forget();
-                Ok(())
-            }
-            Ok(Err(_)) => Err(ClientError::Closed),
-            Err(_) => {
-                let limit = self.shared.config.buffer_bytes;
-                Err(ClientError::BufferFull { topic: topic.to_owned(), limit, waited })
-            }
-        }
+        Ok(u32::try_from(bytes).expect("request_bytes_max fits a frame's length"))
     }
 }
 
@@ -312,39 +332,49 @@ impl Drop for Producer {
     fn drop(&mut self) {
         self.task.abort();
         self.shared.state().accumulator.fail_all(&ClientError::Closed);
-        self.shared.client.release(self.shared.owner);
+    }
+}
+
+impl Drop for Shared {
+    /// The tasks have ended, so none can open another connection.
+    fn drop(&mut self) {
+        self.client.release(self.owner);
     }
 }
 
 impl Shared {
+    /// Locks the state and brings it up to the latest snapshot.
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(metadata) = state.watch.try_changed() {
+            self.apply_snapshot(&mut state, metadata);
+        }
+        state
     }
 
-    /// Takes up what is known of a topic now.
-    fn learn(&self, info: &TopicInfo) -> Result<()> {
-        let name = TopicName::new(&info.name).map_err(|error| ClientError::InvalidUse {
-            what: format!("topic name \"{}\": {error}", info.name.escape_debug()),
+    fn apply_snapshot(&self, state: &mut State, metadata: Arc<Metadata>) {
+        for topic in
+            state.topics.on_snapshot(metadata, self.client.clock().mono(), self.client.config().request_timeout)
+        {
+            state.accumulator.on_recreated(topic.as_str());
+        }
+    }
+
+    fn add_topic(&self, name: &str) -> Result<()> {
+        let name = TopicName::new(name).map_err(|error| ClientError::InvalidUse {
+            what: format!("topic name \"{}\": {error}", name.escape_debug()),
             remedy: "choose another name".to_owned(),
         })?;
-        let mut state = self.state();
-        let known = state.topics.entry(info.name.clone()).or_insert_with(|| TopicState {
-            name,
-            partition_count: 0,
-            sendable: Vec::new(),
-            sticky: StickyPartitioner::default(),
-        });
-        known.partition_count = info.partition_count();
-        known.sendable = info.sendable();
+        let state = &mut *self.state();
+        state.topics.add(name);
+        state.watch.set_topics(state.topics.names());
+        self.apply_snapshot(state, self.client.metadata());
         Ok(())
     }
 
-    /// Gives the memory of finished records back.
-    fn release(&self) {
-        let freed = self.state().accumulator.take_freed_bytes();
-        if freed > 0 {
-            self.room.add_permits(freed);
-        }
+    fn end_linger(&self) {
+        self.state().accumulator.end_linger();
+        self.changed.notify_one();
     }
 }
 
@@ -367,6 +397,7 @@ fn checked(mut config: ProducerConfig) -> Result<ProducerConfig> {
     if config.in_flight_max == 0 || config.batch_bytes == 0 {
         return invalid("in_flight_max and batch_bytes must not be 0", "leave them at their defaults");
     }
+    config.request_bytes_max = config.request_bytes_max.min(i32::MAX as usize);
     config.batch_bytes = config.batch_bytes.min(config.request_bytes_max);
     config.buffer_bytes = config.buffer_bytes.min(Semaphore::MAX_PERMITS);
     Ok(config)

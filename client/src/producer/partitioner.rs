@@ -1,5 +1,70 @@
 //! Which partition a record goes to.
 
+use std::fmt;
+use std::sync::Arc;
+
+use super::ProducerRecord;
+use crate::metadata::TopicInfo;
+
+/// Chooses the partition of a record that names none. Producers that write the same keys need the same partitioner.
+///
+/// Records without a key fill a batch for one partition that has a leader, and then move to another.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub enum Partitioner {
+    /// The default of the Java client; `murmur2_random` in librdkafka.
+    #[default]
+    Murmur2,
+    /// The default of librdkafka, `consistent_random`. An empty key counts as no key.
+    Crc32,
+    /// The default of Sarama; `fnv1a_random` in librdkafka.
+    Fnv1a,
+    /// Made by [`Partitioner::custom`].
+    #[non_exhaustive]
+    Custom(Arc<Choose>),
+}
+
+type Choose = dyn Fn(&ProducerRecord, &TopicInfo) -> Option<i32> + Send + Sync;
+
+impl Partitioner {
+    /// `choose` gets the topic's current metadata. Where it returns `None`, the record is placed like one without a key.
+    ///
+    /// It runs inside `send` while the producer is locked, so it must be quick and must not call the producer.
+    pub fn custom(choose: impl Fn(&ProducerRecord, &TopicInfo) -> Option<i32> + Send + Sync + 'static) -> Partitioner {
+        Partitioner::Custom(Arc::new(choose))
+    }
+
+    /// The partition that this partitioner chooses, or `None` if any will do. Ignores `record.partition`.
+    pub fn partition(&self, record: &ProducerRecord, topic: &TopicInfo) -> Option<i32> {
+        let key = record.key.as_deref();
+        let hash = match self {
+            Partitioner::Murmur2 => return Some(partition_of_key(key?, topic.partition_count())),
+            Partitioner::Crc32 => crc_fast::crc32_iso_hdlc(key.filter(|key| !key.is_empty())?),
+            // Sarama takes the absolute value, where Java clears the sign bit.
+            Partitioner::Fnv1a => fnv1a(key?).cast_signed().unsigned_abs(),
+            Partitioner::Custom(choose) => return choose(record, topic),
+        };
+        hash.checked_rem(topic.partition_count().unsigned_abs()).map(u32::cast_signed)
+    }
+}
+
+impl fmt::Debug for Partitioner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Partitioner::Murmur2 => "Murmur2",
+            Partitioner::Crc32 => "Crc32",
+            Partitioner::Fnv1a => "Fnv1a",
+            Partitioner::Custom(_) => "Custom",
+        })
+    }
+}
+
+fn fnv1a(data: &[u8]) -> u32 {
+    const BASIS: u32 = 0x811c_9dc5;
+    const PRIME: u32 = 0x0100_0193;
+    data.iter().fold(BASIS, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(PRIME))
+}
+
 /// Kafka's default hash of keys: MurmurHash2, 32 bit, seed 0x9747b28c. librdkafka and Sarama default to others.
 pub fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
@@ -37,7 +102,7 @@ pub(crate) struct StickyPartitioner {
 }
 
 impl StickyPartitioner {
-    /// `candidates` are the partitions that have a leader, or all if none has; `random` picks among them.
+    /// `candidates` are the sorted partitions that have a leader, or all if none has; `random` picks among them.
     ///
     /// `None` only if there are no candidates.
     pub(crate) fn pick(
@@ -49,7 +114,7 @@ impl StickyPartitioner {
     ) -> Option<i32> {
         if let Some(partition) = self.current
             && self.bytes_left >= record_bytes
-            && candidates.contains(&partition)
+            && candidates.binary_search(&partition).is_ok()
         {
             self.bytes_left -= record_bytes;
             return Some(partition);

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_model::{MonoTime, ProducerEpoch, TopicPartition};
+use thalweg_model::{MonoTime, TopicPartition};
 
 use super::accumulator::{AccumulatorConfig, Outbound};
-use super::batch::{Batch, BatchId, Identity, Sequence};
+use super::batch::{Batch, BatchId, Identity, Sequence, Totals};
 use super::delivery::Fate;
 use super::record::BatchRecord;
 use crate::error::ClientError;
@@ -33,19 +33,29 @@ pub(super) enum Sendable {
 }
 
 impl Queue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.in_flight.is_empty()
+    }
+
     /// Whether nothing would be lost by forgetting the partition. Sequences must be remembered.
     pub(super) fn is_idle(&self) -> bool {
-        self.waiting.is_empty() && self.in_flight.is_empty() && self.identity.is_none()
+        self.is_empty() && self.identity.is_none()
     }
 
     /// The batch to send next: the first; but when there is a gap, first those that have a sequence of before it.
     /// The broker only says of them whether it has them: it takes nothing new behind a gap.
     pub(super) fn next_index(&self) -> usize {
-        let before_gap = self.waiting.iter().position(|batch| self.gap && batch.sequence.is_some());
-        before_gap.unwrap_or(0)
+        if self.gap { self.waiting.iter().position(|batch| batch.sequence.is_some()).unwrap_or(0) } else { 0 }
     }
 
-    pub(super) fn sendable(&self, config: &AccumulatorConfig, identity: Option<Identity>, now: MonoTime) -> Sendable {
+    /// Batches with an id below `linger_from` do not wait for more records.
+    pub(super) fn sendable(
+        &self,
+        config: &AccumulatorConfig,
+        identity: Option<Identity>,
+        linger_from: BatchId,
+        now: MonoTime,
+    ) -> Sendable {
         let Some(next) = self.waiting.get(self.next_index()) else { return Sendable::No };
         let in_flight_max = if config.idempotent { IN_FLIGHT_MAX } else { 1 };
         if self.in_flight.len() >= in_flight_max {
@@ -55,7 +65,7 @@ impl Queue {
             return Sendable::At(retry_at);
         }
         let linger_ends = next.created.plus(config.linger);
-        if !next.closed && linger_ends > now {
+        if !next.records.is_sealed() && next.id >= linger_from && linger_ends > now {
             return Sendable::At(linger_ends);
         }
         if config.idempotent {
@@ -71,7 +81,11 @@ impl Queue {
             if !is_alone && (self.gap || !self.established) {
                 return Sendable::No;
             }
-            if identity.is_none() && (self.identity.is_none() || self.gap) {
+            // Further batches would push it out of the five among which the broker recognizes a retry.
+            if self.in_flight.iter().any(|batch| batch.is_overtaken) {
+                return Sendable::No;
+            }
+            if self.next_identity(identity).is_none() && (self.identity.is_none() || self.gap) {
                 return Sendable::NeedsIdentity;
             }
         }
@@ -81,23 +95,27 @@ impl Queue {
     /// Moves the next batch into flight and gives it a sequence if it has none.
     pub(super) fn take(&mut self, tp: &TopicPartition, producer: &mut Option<Identity>, idempotent: bool) -> Outbound {
         let mut batch = self.waiting.remove(self.next_index()).expect("sendable says there is one");
-        batch.closed = true;
+        batch.records.seal();
+        batch.was_sent = true;
         batch.was_pipelined = self.is_anything_before(batch.id);
         if idempotent && batch.sequence.is_none() {
             batch.sequence = self.next_sequence(producer, batch.records.len());
         }
         let outbound =
-            Outbound { tp: tp.clone(), id: batch.id, records: Arc::clone(&batch.records), sequence: batch.sequence };
+            Outbound { tp: tp.clone(), id: batch.id, records: batch.records.clone(), sequence: batch.sequence };
         self.retry_at = None;
         self.in_flight.push(batch);
         outbound
     }
 
+    /// The producer's identity, with the next epoch if this partition has a gap under the current one.
+    fn next_identity(&self, producer: Option<Identity>) -> Option<Identity> {
+        if self.gap && self.identity == producer { producer?.next_epoch() } else { producer }
+    }
+
     fn next_sequence(&mut self, producer: &mut Option<Identity>, record_count: usize) -> Option<Sequence> {
         if self.gap {
-            if self.identity == *producer {
-                bump(producer);
-            }
+            *producer = self.next_identity(*producer);
             self.gap = false;
             self.identity = None;
         }
@@ -114,7 +132,7 @@ impl Queue {
 
     /// Whether an earlier batch than `id` has not got its answer.
     pub(super) fn is_anything_before(&self, id: BatchId) -> bool {
-        let waiting = self.waiting.iter().filter(|batch| batch.sequence.is_some());
+        let waiting = self.waiting.iter().take_while(|batch| batch.id < id).filter(|batch| batch.sequence.is_some());
         self.in_flight.iter().chain(waiting).any(|batch| batch.id < id)
     }
 
@@ -126,16 +144,28 @@ impl Queue {
             return;
         }
         let after = sequence_after(sequence.base, batch.records.len());
-        if after == self.next_sequence && !batch.maybe_written && !batch.maybe_appended {
+        if after == self.next_sequence && batch.is_surely_unwritten() {
             self.next_sequence = sequence.base;
         } else {
             self.gap = true;
         }
     }
 
-    /// Behind a gap: what waits and was surely not written will get a new sequence.
-    pub(super) fn strip_sequences(&mut self) {
-        for batch in self.waiting.iter_mut().filter(|batch| !batch.maybe_written) {
+    /// The broker has acknowledged `batch`.
+    pub(super) fn note_written(&mut self, batch: &Batch) {
+        self.established |= batch.sequence.is_some_and(|sequence| Some(sequence.identity) == self.identity);
+        let waiting = self.waiting.iter_mut().take_while(|other| other.id < batch.id);
+        for other in self.in_flight.iter_mut().chain(waiting) {
+            other.is_overtaken |= other.id < batch.id;
+        }
+    }
+
+    /// Queues `batch`, which is not in the log, for the next epoch. So are the waiting ones that surely are not.
+    pub(super) fn resequence(&mut self, mut batch: Batch) {
+        self.gap = true;
+        batch.sequence = None;
+        self.put_back(batch);
+        for batch in self.waiting.iter_mut().filter(|batch| batch.is_surely_unwritten()) {
             batch.sequence = None;
         }
     }
@@ -147,53 +177,67 @@ impl Queue {
     }
 
     /// Puts two halves in the place of a batch that is too large. They share the range that starts at `sequence`.
-    pub(super) fn split(&mut self, batch: &Batch, sequence: Option<Sequence>) {
+    pub(super) fn split(&mut self, batch: &Batch, records: &[BatchRecord], sequence: Option<Sequence>) {
         let at = batch.records.len() / 2;
         let id_room = batch.id_room / 2;
         let half = |id, records: &[BatchRecord], skipped_count| {
-            let charged_bytes = records.iter().map(BatchRecord::bytes_max).sum::<usize>();
             let mut half = Batch::new(id, batch.created);
             half.id_room = id_room;
-            half.records = Arc::new(records.to_vec());
-            half.bytes += charged_bytes;
-            half.charged_bytes = charged_bytes;
-            half.closed = true;
+            for record in records {
+                half.push(record);
+            }
+            half.records.seal();
             half.sequence = sequence.map(|whole| Sequence { base: sequence_after(whole.base, skipped_count), ..whole });
             half
         };
-        let first = half(batch.id, &batch.records[..at], 0);
-        let second = half(batch.id + id_room, &batch.records[at..], at);
+        let first = half(batch.id, &records[..at], 0);
+        let second = half(batch.id + id_room, &records[at..], at);
         batch.outcome.set(Fate::Split { at, first: Arc::clone(&first.outcome), second: Arc::clone(&second.outcome) });
         self.put_back(second);
         self.put_back(first);
     }
 
-    /// Fails what waited too long; returns its bytes and the first error.
+    /// Fails what waited too long; returns the first error.
     pub(super) fn expire(
         &mut self,
         tp: &TopicPartition,
         now: MonoTime,
-        delivery_timeout: Duration,
-    ) -> (usize, Option<ClientError>) {
-        let (mut freed, mut first_error) = (0, None);
-        while self.waiting.front().is_some_and(|batch| now.since(batch.created) >= delivery_timeout) {
+        timeout: Duration,
+        totals: &mut Totals,
+    ) -> Option<ClientError> {
+        let mut first_error = None;
+        while self.waiting.front().is_some_and(|batch| now.since(batch.created) >= timeout) {
             let Some(batch) = self.waiting.pop_front() else { break };
             self.note_sequence_free(&batch);
-            let last = batch.last_error.clone();
-            let error = batch.timed_out(tp, delivery_timeout, last);
+            let error = batch.timed_out(tp, timeout, batch.last_error.clone());
             first_error.get_or_insert_with(|| error.clone());
-            freed += batch.finish(Fate::Failed(error));
+            batch.fail(tp, error, totals);
         }
-        (freed, first_error)
+        first_error
     }
-}
 
-/// The next epoch of the same producer id; `None` when there is none left.
-fn bump(producer: &mut Option<Identity>) {
-    *producer = producer.and_then(|identity| {
-        let epoch = identity.epoch.0.checked_add(1).filter(|epoch| *epoch < i16::MAX)?;
-        Some(Identity { epoch: ProducerEpoch(epoch), ..identity })
-    });
+    /// Reports the timeout of batches in flight, and returns when the next is due. They keep their memory and their
+    /// sequences until their requests end.
+    pub(super) fn expire_in_flight(
+        &mut self,
+        tp: &TopicPartition,
+        now: MonoTime,
+        timeout: Duration,
+        totals: &mut Totals,
+    ) -> Option<MonoTime> {
+        for batch in self.in_flight.iter_mut().filter(|batch| now.since(batch.created) >= timeout) {
+            batch.maybe_written = true;
+            batch.report(Fate::Failed(batch.timed_out(tp, timeout, batch.last_error.clone())), totals);
+        }
+        self.in_flight.iter().map(|batch| batch.created.plus(timeout)).filter(|at| *at > now).min()
+    }
+
+    pub(super) fn fail_waiting(&mut self, tp: &TopicPartition, error: &ClientError, totals: &mut Totals) {
+        for batch in std::mem::take(&mut self.waiting) {
+            self.note_sequence_free(&batch);
+            batch.fail(tp, error.clone(), totals);
+        }
+    }
 }
 
 /// Sequences run from 0 to 2^31-1 and then start again at 0.

@@ -7,7 +7,7 @@ use thalweg_model::Timestamp;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerRecord {
     pub topic: String,
-    /// `None`: by the key, or any if there is no key.
+    /// `None`: the producer's [`Partitioner`](super::Partitioner) chooses.
     pub partition: Option<i32>,
     pub key: Option<Bytes>,
     /// `None` is a tombstone in a compacted topic.
@@ -58,6 +58,10 @@ impl ProducerRecord {
         self.headers.push(Header { key: key.into(), value: Some(value.into()) });
         self
     }
+
+    pub(super) fn bytes_max(&self) -> usize {
+        bytes_max([&self.key, &self.value], &self.headers)
+    }
 }
 
 /// A record that knows its partition: what a batch is made of.
@@ -70,12 +74,16 @@ pub(crate) struct BatchRecord {
 }
 
 impl BatchRecord {
-    /// At least what the record takes in an uncompressed batch.
     pub(crate) fn bytes_max(&self) -> usize {
-        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-        let headers: usize = self.headers.iter().map(|h| h.key.len() + length(&h.value) + 2 * VARINT_BYTES_MAX).sum();
-        RECORD_OVERHEAD_MAX + length(&self.key) + length(&self.value) + headers
+        bytes_max([&self.key, &self.value], &self.headers)
     }
+}
+
+/// At least what a record takes in an uncompressed batch.
+fn bytes_max([key, value]: [&Option<Bytes>; 2], headers: &[Header]) -> usize {
+    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let headers: usize = headers.iter().map(|h| h.key.len() + length(&h.value) + 2 * VARINT_BYTES_MAX).sum();
+    RECORD_OVERHEAD_MAX + length(key) + length(value) + headers
 }
 
 /// Length, attributes, timestamp and offset deltas, and three counts, each as long as it can be.

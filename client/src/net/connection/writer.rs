@@ -14,7 +14,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    Outgoing, Pending, Waiting, close, decode, describe_io, disconnected, encode, lock, throttled_until,
+    Completion, Outgoing, Pending, Waiting, close, decode, describe_io, disconnected, encode, lock, throttled_until,
     timeout_unthrottled,
 };
 use crate::cause::NO_TOKEN;
@@ -99,27 +99,39 @@ impl Writer {
 
     async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response> {
         let (version, correlation_id) = (SASL_VERSION, i32::MAX);
-        let frame = encode(request, version, correlation_id, &self.client_id)?;
+        let frame = encode(request, version, correlation_id, &self.client_id, 0)?;
         let (reply, response) = oneshot::channel();
-        let waiting = Waiting { correlation_id, key: R::API, version, reply, _permit: None };
-        self.write(Outgoing { frame, waiting: Some(waiting) }).await?;
+        let (queued_at, timeout) = (tokio::time::Instant::now(), self.request_timeout);
+        let waiting = Waiting { correlation_id, key: R::API, version, reply, queued_at, timeout, _permit: None };
+        self.write(Outgoing { frame, completion: Completion::Answered(waiting) }).await?;
         let body = response.await.map_err(|_| disconnected(&self.address, "closed here"))??;
         decode(&body, version, R::API.name(), &self.address)
     }
 
-    async fn write(&mut self, Outgoing { frame, waiting }: Outgoing) -> Result<()> {
-        if let Some(waiting) = waiting {
+    async fn write(&mut self, Outgoing { frame, completion }: Outgoing) -> Result<()> {
+        let written = {
             let mut pending = lock(&self.pending);
             if let Some(error) = &pending.closed {
-                let _ = waiting.reply.send(Err(error.clone()));
-                return Ok(());
+                return Err(error.clone());
             }
-            // Before the bytes leave, for the answer may be faster than we are.
-            pending.waiting.push_back(waiting);
-        }
+            match completion {
+                // Before the bytes leave, for the answer may be faster than we are.
+                Completion::Answered(waiting) => {
+                    pending.waiting.push_back(waiting);
+                    None
+                }
+                Completion::Written(reply) => Some(reply),
+            }
+        };
+
         let broken = |error: std::io::Error| disconnected(&self.address, describe_io(&error));
         self.stream.write_all(&frame).await.map_err(broken)?;
-        self.stream.flush().await.map_err(broken)
+        self.stream.flush().await.map_err(broken)?;
+        if let Some(reply) = written {
+            // The producer may have gone.
+            let _ = reply.send(());
+        }
+        Ok(())
     }
 }
 

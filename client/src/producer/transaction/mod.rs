@@ -13,7 +13,7 @@ use thalweg_model::{Offset, TopicPartition};
 pub use error::TransactionError;
 pub(super) use session::Session;
 
-use super::{Delivery, Producer, ProducerConfig, ProducerRecord, checked};
+use super::{Delivery, Partitioner, Producer, ProducerConfig, ProducerRecord, ProducerStats, checked};
 use crate::client::Client;
 use crate::consumer::GroupMetadata;
 use crate::error::{ClientError, Result};
@@ -79,6 +79,9 @@ impl TransactionConfig {
 impl TransactionalProducer {
     /// Fences earlier producers with this transactional id and aborts their open transaction.
     ///
+    /// # Cancel safety
+    /// If the future is dropped, earlier producers may or may not be fenced. Call `init` again.
+    ///
     /// # Errors
     /// A setting is invalid, the cluster has no transactions, or no coordinator responds within the request timeout.
     pub async fn init(
@@ -103,6 +106,17 @@ impl TransactionalProducer {
         Ok(TransactionalProducer { producer, session })
     }
 
+    /// As [`Producer::with_partitioner`].
+    #[must_use]
+    pub fn with_partitioner(self, partitioner: Partitioner) -> TransactionalProducer {
+        TransactionalProducer { producer: self.producer.with_partitioner(partitioner), session: self.session }
+    }
+
+    /// As [`Producer::stats`]. Acknowledged records include those of aborted transactions.
+    pub fn stats(&self) -> ProducerStats {
+        self.producer.stats()
+    }
+
     /// Whether every transaction gets its own epoch (KIP-890). Fixed at [`TransactionalProducer::init`].
     pub fn uses_protocol_v2(&self) -> bool {
         self.session.is_v2()
@@ -118,6 +132,7 @@ impl TransactionalProducer {
 
     /// Adds a record. The [`Delivery`] need not be awaited: the commit fails if the record does.
     ///
+    /// # Cancel safety
     /// If the future is dropped, the record has not been added.
     ///
     /// # Errors
@@ -129,7 +144,8 @@ impl TransactionalProducer {
 
     /// Adds a group's offsets: for each partition, the next record to read. Turn the consumer's auto-commit off.
     ///
-    /// If the future is dropped, the transaction can only abort.
+    /// # Cancel safety
+    /// If the future is dropped, the transaction can only abort, so its records are never committed without the offsets.
     ///
     /// # Errors
     /// [`TransactionError::Abortable`] if the group has rebalanced since `group` was taken.
@@ -151,6 +167,9 @@ impl TransactionalProducer {
 
     /// Waits until all records so far are acknowledged. They stay invisible to `read_committed` consumers.
     ///
+    /// # Cancel safety
+    /// If the future is dropped, the records are still sent.
+    ///
     /// # Errors
     /// A record has failed.
     pub async fn flush(&self) -> Result<(), TransactionError> {
@@ -158,7 +177,10 @@ impl TransactionalProducer {
         self.check_open()
     }
 
-    /// Flushes and commits. If the future is dropped, the outcome is unknown: call `commit` again.
+    /// Flushes and commits.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the outcome is unknown: call `commit` again.
     ///
     /// # Errors
     /// The variant of [`TransactionError`] names the next step.
@@ -166,7 +188,10 @@ impl TransactionalProducer {
         self.end(Decision::Commit).await
     }
 
-    /// Discards unsent records, waits for requests in flight and aborts. If the future is dropped, call `abort` again.
+    /// Discards unsent records, waits for requests in flight and aborts.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, call `abort` again.
     ///
     /// # Errors
     /// The variant of [`TransactionError`] names the next step.

@@ -22,7 +22,7 @@ use crate::consumer::GroupMetadata;
 use crate::error::{ClientError, Result};
 use crate::net::Connection;
 use crate::producer::batch::Identity;
-use crate::producer::sender::millis;
+use crate::producer::lane::millis;
 
 /// One initialization of a transactional id. Each request is retried until the request timeout.
 #[derive(Debug)]
