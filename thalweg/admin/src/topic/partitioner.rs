@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use thalweg_client::producer::partition_of_key;
+use thalweg_client::Partitioner as ClientPartitioner;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Partitioner {
@@ -15,18 +15,15 @@ pub enum Partitioner {
 }
 
 impl Partitioner {
-    /// `None` for a record without a key, which may go to any partition.
-    pub fn partition(self, key: Option<&[u8]>, partition_count: i32) -> Option<i32> {
-        let hash = match self {
-            Partitioner::Murmur2 => return Some(partition_of_key(key?, partition_count)),
-            Partitioner::Crc32 => crc_fast::crc32_iso_hdlc(key?),
-            Partitioner::Fnv1a => {
-                let step = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(FNV_PRIME);
-                // Sarama takes the absolute value, where Java clears the sign bit.
-                key?.iter().fold(FNV_BASIS, step).cast_signed().unsigned_abs()
-            }
-        };
-        hash.checked_rem(partition_count.unsigned_abs()).map(u32::cast_signed)
+    pub fn for_producer(self) -> ClientPartitioner {
+        match self {
+            Partitioner::Murmur2 => ClientPartitioner::Murmur2,
+            // An empty key goes to partition 0, which is right for both `consistent` and `consistent_random`.
+            Partitioner::Crc32 => ClientPartitioner::custom(|record, topic| {
+                record.key.is_some().then(|| ClientPartitioner::Crc32.partition(record, topic).unwrap_or(0))
+            }),
+            Partitioner::Fnv1a => ClientPartitioner::Fnv1a,
+        }
     }
 }
 
@@ -47,6 +44,3 @@ impl FromStr for Partitioner {
 /// For a tombstone in a topic with several partitions, if neither a partition nor a partitioner was chosen.
 pub const TOMBSTONE_WARNING: &str = "warning: a tombstone deletes its key in one partition only; choose the \
     --partitioner of the client that wrote the key: murmur2 (Java; used now), crc32 (librdkafka, kcat) or fnv1a (Sarama)";
-
-const FNV_BASIS: u32 = 0x811c_9dc5;
-const FNV_PRIME: u32 = 0x0100_0193;

@@ -133,7 +133,7 @@ impl Produce {
         let input = self.open_input().await?;
         let encoder = self.encoding.open(&self.topic, &self.registry, &self.connection).await?;
         let client = self.connection.open().await?;
-        let partition_count = self.announce(&client).await?;
+        self.announce(&client).await?;
         let acks = acks.unwrap_or(AcksName::All).acks();
         let request_bytes_max = self.max_record_bytes.saturating_add(REQUEST_OVERHEAD_BYTES).max(1 << 20);
         let config = ProducerConfig {
@@ -146,7 +146,8 @@ impl Produce {
             create_topics: !self.no_create,
             ..ProducerConfig::default()
         };
-        let producer = Producer::new(&client, config)?;
+        let producer = Producer::new(&client, config)?
+            .with_partitioner(self.partitioner.map(Partitioner::for_producer).unwrap_or_default());
         let started = Instant::now();
         let (deliveries, queue) = mpsc::channel(DELIVERIES_MAX);
         let is_shown = std::io::stderr().is_terminal();
@@ -158,7 +159,7 @@ impl Produce {
         let sent = tokio::select! {
             biased;
             () = stop.asked() => Err(End::Interrupted),
-            sent = self.send_all(&producer, partition_count, &mut records, &deliveries) => sent,
+            sent = self.send_all(&producer, &client, &mut records, &deliveries) => sent,
             never = tell_retries(&producer, &mut told) => match never {},
         };
         if matches!(sent, Err(End::Interrupted)) {
@@ -176,7 +177,7 @@ impl Produce {
         producer.close().await;
         drop(deliveries);
         let tally = tally.await.unwrap_or_default();
-        self.report(tally, sent, started, is_shown)
+        self.report(tally, sent, acks, started, is_shown)
     }
 
     fn reads_saved(&self) -> bool {
@@ -249,15 +250,15 @@ impl Produce {
         })
     }
 
-    /// Says that the topic is new before the first record makes it. Returns its number of partitions.
-    async fn announce(&self, client: &Client) -> Result<i32, Failure> {
+    /// Says that the topic is new before the first record makes it.
+    async fn announce(&self, client: &Client) -> Result<(), Failure> {
         match client.topic(&self.topic, false).await {
             Err(ClientError::UnknownTopic { .. }) if !self.no_create && !self.same_partitions => {
                 let topic = client.fetch_topic(&self.topic, true).await?;
                 note(&format!("created topic {} with {} partition(s)", topic.name, topic.partition_count()));
-                Ok(topic.partition_count())
+                Ok(())
             }
-            result => Ok(result?.partition_count()),
+            result => Ok(result.map(drop)?),
         }
     }
 
@@ -265,17 +266,16 @@ impl Produce {
     async fn send_all(
         &self,
         producer: &Producer,
-        partition_count: i32,
+        client: &Client,
         records: &mut Records,
         deliveries: &mpsc::Sender<(Place, Delivery)>,
     ) -> Result<(), End> {
         // Saved tombstones come with the records that they delete.
-        let mut may_warn = self.partition.is_none() && !self.reads_saved();
+        let mut may_warn = self.partition.is_none() && self.partitioner.is_none() && !self.reads_saved();
+        let is_partitioned = || client.metadata().topic(&self.topic).is_some_and(|topic| topic.partition_count() > 1);
         while let Some(chunk) = records.recv().await {
-            for (place, mut record) in chunk.map_err(End::Failed)? {
-                if let Some(partitioner) = self.partitioner {
-                    record.partition = partitioner.partition(record.key.as_deref(), partition_count);
-                } else if may_warn && partition_count > 1 && record.key.is_some() && record.value.is_none() {
+            for (place, record) in chunk.map_err(End::Failed)? {
+                if may_warn && record.key.is_some() && record.value.is_none() && is_partitioned() {
                     may_warn = false;
                     note(TOMBSTONE_WARNING);
                 }
@@ -338,15 +338,23 @@ impl Produce {
         }
     }
 
-    fn report(&self, tally: Tally, sent: Result<(), End>, started: Instant, is_shown: bool) -> Result<(), Failure> {
+    fn report(
+        &self,
+        tally: Tally,
+        sent: Result<(), End>,
+        acks: Acks,
+        started: Instant,
+        is_shown: bool,
+    ) -> Result<(), Failure> {
         let took = started.elapsed();
         let rate = tally.written_count as f64 / took.as_secs_f64().max(1e-9);
         if self.verbose || self.reads_saved() || is_shown || tally.failed_count > 0 || sent.is_err() {
             if is_shown {
                 show("\r\x1b[K");
             }
+            let outcome = if acks == Acks::None { "sent without confirmation" } else { "acknowledged" };
             let line = format!(
-                "{} record(s) acknowledged in {:.1} s ({}/s)",
+                "{} record(s) {outcome} in {:.1} s ({}/s)",
                 grouped(tally.written_count),
                 took.as_secs_f64(),
                 grouped(rate as u64)

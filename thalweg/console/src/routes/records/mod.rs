@@ -237,13 +237,14 @@ pub async fn produce(call: &mut Call) -> Result<Reply> {
         return Ok(line.reply(Value::Null, Vec::from_iter(warns.then(|| TOMBSTONE_WARNING.to_owned()))));
     }
     // The link's metadata may be older than the topic's partition count.
-    let partition_count = call.admin().topic(&record.topic).await?.partition_count();
+    let topic = call.admin().topic(&record.topic).await?;
     if let Some(partitioner) = partitioner {
-        record.partition = partitioner.partition(record.key.as_deref(), partition_count);
+        record.partition = partitioner.for_producer().partition(&record, &topic);
     }
     let config = ProducerConfig {
         create_topics: false,
         linger: Duration::ZERO,
+        block_timeout: DELIVERY_TIMEOUT,
         delivery_timeout: DELIVERY_TIMEOUT,
         ..ProducerConfig::default()
     };
