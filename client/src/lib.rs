@@ -1,46 +1,65 @@
-//! A Kafka client in pure Rust: producer, consumer with groups, admin.
+//! A Kafka client for Tokio, without librdkafka. It works with Thalweg and with Apache Kafka.
 //!
-//! Works against Thalweg and against Apache Kafka. Start with [`Client::connect`]; whatever is made from it shares its
-//! connections. For TLS and SASL see [`Security`].
+//! # A producer
 //!
-//! Writing. Records of one partition keep their order; [`Producer::send`] waits only for room, and the [`Delivery`] tells
-//! what became of the record:
+//! [`Producer::send`] waits only for room in the buffer, and [`Producer::close`] sends what is left.
 //!
 //! ```no_run
-//! # async fn example() -> thalweg_client::Result<()> {
 //! use thalweg_client::{Client, ClientConfig, Producer, ProducerConfig, ProducerRecord};
 //!
-//! let client = Client::connect(ClientConfig::new("127.0.0.1:9092")).await?;
-//! let producer = Producer::new(&client, ProducerConfig::default())?;
-//! let delivery = producer.send(ProducerRecord::new("orders").key("customer-7").value("3 apples")).await?;
-//! let delivered = delivery.wait().await?;
-//! println!("partition {}, offset {}", delivered.partition, delivered.offset);
-//! producer.close().await;
-//! # Ok(())
-//! # }
+//! #[tokio::main]
+//! async fn main() -> thalweg_client::Result<()> {
+//!     let client = Client::connect(ClientConfig::new("127.0.0.1:9092")).await?;
+//!     let producer = Producer::new(&client, ProducerConfig::default())?;
+//!     let mut deliveries = Vec::new();
+//!     for order in ["3 apples", "2 pears"] {
+//!         deliveries.push(producer.send(ProducerRecord::new("orders").key("customer-7").value(order)).await?);
+//!     }
+//!
+//!     producer.close().await;
+//!     for delivery in deliveries {
+//!         println!("written at offset {}", delivery.wait().await?.offset);
+//!     }
+//!     Ok(())
+//! }
 //! ```
 //!
-//! Reading as a member of a group, with positions stored when the work is done:
+//! # A group member
+//!
+//! It reads until Ctrl-C. [`Consumer::close`] then commits the records that it took, and hands its partitions to the
+//! other members. Every future of a consumer is safe in `select!`.
 //!
 //! ```no_run
-//! # async fn example(client: thalweg_client::Client) -> thalweg_client::Result<()> {
-//! use std::time::Duration;
-//! use thalweg_client::{Consumer, ConsumerConfig, OffsetReset};
+//! use thalweg_client::{Client, ClientConfig, Consumer, ConsumerConfig, OffsetReset};
 //!
-//! let config = ConsumerConfig { auto_commit: None, ..ConsumerConfig::group("billing") };
-//! let mut consumer = Consumer::new(&client, config.offset_reset(OffsetReset::Earliest))?;
-//! consumer.subscribe_pattern("orders|returns-.*").await?;
-//! while let Some(records) = consumer.poll(Duration::from_secs(10)).await? {
-//!     for record in records {
-//!         let record = record?;
-//!         println!("{}: {:?}", record.offset, record.value);
-//!     }
-//!     consumer.commit().await?;
+//! #[tokio::main]
+//! async fn main() -> thalweg_client::Result<()> {
+//!     let client = Client::connect(ClientConfig::new("127.0.0.1:9092")).await?;
+//!     let config = ConsumerConfig::group("billing").offset_reset(OffsetReset::Earliest);
+//!     let mut consumer = Consumer::new(&client, config)?;
+//!     consumer.subscribe(["orders"])?;
+//!
+//!     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
+//!     let result = loop {
+//!         tokio::select! {
+//!             biased;
+//!             _ = &mut interrupt => break Ok(()),
+//!             received = consumer.recv() => match received {
+//!                 Ok(order) => println!("{}: {:?}", order.tp(), order.record.value),
+//!                 Err(error) => break Err(error),
+//!             },
+//!         }
+//!     };
+//!     result.and(consumer.close().await)
 //! }
-//! consumer.close().await?;
-//! # Ok(())
-//! # }
 //! ```
+//!
+//! [`Consumer::stream`] gives the records as a `Stream`. For work that finishes later, see [`ConsumerRecord::mark_done`]
+//! and [`Consumer::next_event`].
+//!
+//! # Further types
+//!
+//! Whatever is made from one [`Client`] shares its metadata. For TLS and SASL see [`Security`].
 //!
 //! Managing topics, groups and their offsets:
 //!
@@ -61,7 +80,8 @@
 //!
 //! [`Consumer::with_protocol`] lets the coordinator assign partitions. [`ShareConsumer`] reads a topic as a queue.
 //!
-//! Whole programs are in `examples/`: `write_lines`, `work_in_group`, `work_on_queue`, `copy_exactly_once` and `look_after_topic`.
+//! Whole programs are in `examples/`: `write_lines`, `work_in_group`, `work_in_batches`,
+//! `work_on_queue`, `copy_exactly_once` and `look_after_topic`.
 
 mod backoff;
 mod client;
@@ -85,7 +105,10 @@ pub mod producer;
 pub use admin::{Admin, NewTopic};
 pub use client::Client;
 pub use config::{ClientConfig, Compression};
-pub use consumer::{Consumer, ConsumerConfig, GroupMetadata, GroupProtocol, OffsetReset, RecordSet, StartAt};
+pub use consumer::{
+    Consumer, ConsumerConfig, ConsumerEvent, ConsumerOptions, ConsumerRecord, ConsumerStats, GroupMetadata,
+    GroupProtocol, OffsetReset, RecordSet, StartAt,
+};
 pub use error::{ClientError, Result};
 pub use metadata::{BrokerInfo, Metadata, PartitionInfo, TopicInfo};
 pub use offsets::{Isolation, ListedOffset, OffsetSpec};

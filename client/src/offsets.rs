@@ -45,7 +45,7 @@ pub struct ListedOffset {
 }
 
 impl OffsetSpec {
-    fn code(self) -> i64 {
+    pub(crate) fn code(self) -> i64 {
         match self {
             OffsetSpec::Latest => -1,
             OffsetSpec::Earliest => -2,

@@ -101,6 +101,21 @@ fn a_queue_worker_finishes_its_jobs_and_stops_at_an_interrupt() {
     assert_eq!(cli.ok(&format!("topic consume dlq.{topic} -c 1")).out.lines().count(), 1);
 }
 
+#[test]
+fn a_batch_worker_commits_what_it_wrote_at_an_interrupt() {
+    let target = target();
+    let (topic, cli) = (unique("batches"), Cli::at(target.addr()));
+    cli.ok_with(&format!("topic produce {topic}"), b"a\n");
+
+    let mut worker = start("work_in_batches", target.addr(), &[&topic, &topic]);
+    let mut lines = BufReader::new(worker.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "a");
+    kill_process(Pid::from_child(&worker), Signal::INT).unwrap();
+    assert!(worker.wait().unwrap().success());
+
+    assert_eq!(cli.ok(&format!("topic consume {topic} -G {topic} -e")).out, "");
+}
+
 /// Goal: the code in the manual compiles and works. Method: each block is an excerpt of an example that the tests above run.
 #[test]
 fn the_code_in_the_manual_comes_from_the_examples() {

@@ -8,7 +8,6 @@ use std::time::Duration;
 use thalweg_model::TopicPartition;
 
 use super::assignor::Assignor;
-use super::fetcher::FETCH_WAIT;
 use crate::offsets::{Isolation, OffsetSpec};
 
 /// Where to start without a committed offset, and where to go on when the position is not in the log any more.
@@ -31,7 +30,7 @@ pub struct ConsumerConfig {
     /// Silence after which the group expels a member.
     pub session_timeout: Duration,
     pub heartbeat_interval: Duration,
-    /// Without a poll for this long the member leaves: the application is stuck.
+    /// The member leaves if the application neither polls nor takes a record for this long.
     pub max_poll_interval: Duration,
     /// Commit positions this often, and before partitions are given up. `None`: only by hand.
     pub auto_commit: Option<Duration>,
@@ -40,12 +39,21 @@ pub struct ConsumerConfig {
     /// How long the broker waits for `fetch_bytes_min`.
     pub fetch_wait: Duration,
     pub fetch_bytes_min: i32,
-    /// Of one answer. A larger batch still comes, alone.
+    /// Of one answer, within [`ConsumerOptions::buffer_bytes_max`]. A larger batch still comes, alone.
     pub fetch_bytes_max: i32,
     /// Of one partition in one answer.
     pub partition_bytes_max: i32,
     /// Told when partitions come and go.
     pub on_rebalance: Option<RebalanceListener>,
+}
+
+/// Further settings, for [`super::Consumer::with_options`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ConsumerOptions {
+    pub(super) protocol: GroupProtocol,
+    pub(super) buffer_bytes_max: Option<usize>,
+    pub(super) commits_marked_only: bool,
 }
 
 /// How a group assigns partitions; see [`super::Consumer::with_protocol`].
@@ -64,7 +72,7 @@ pub enum GroupProtocol {
     },
 }
 
-/// Called within [`super::Consumer::poll`].
+/// Called within the methods that take records. To commit before partitions go, use [`super::Consumer::next_event`].
 #[derive(Clone)]
 pub struct RebalanceListener(pub Arc<dyn Fn(&Rebalance) + Send + Sync>);
 
@@ -96,7 +104,7 @@ impl Default for ConsumerConfig {
             auto_commit: Some(Duration::from_secs(5)),
             offset_reset: OffsetReset::Latest,
             isolation: Isolation::ReadUncommitted,
-            fetch_wait: FETCH_WAIT,
+            fetch_wait: Duration::from_millis(500),
             fetch_bytes_min: 1,
             fetch_bytes_max: 50 << 20,
             partition_bytes_max: 1 << 20,
@@ -115,6 +123,31 @@ impl ConsumerConfig {
     pub fn offset_reset(mut self, reset: OffsetReset) -> ConsumerConfig {
         self.offset_reset = reset;
         self
+    }
+}
+
+impl ConsumerOptions {
+    /// The default is [`GroupProtocol::Classic`].
+    #[must_use]
+    pub fn protocol(self, protocol: GroupProtocol) -> ConsumerOptions {
+        ConsumerOptions { protocol, ..self }
+    }
+
+    /// Limits buffered responses and fetches in flight together, for any number of partitions and brokers. The default
+    /// is 32 MiB, or twice [`ConsumerConfig::partition_bytes_max`] if that is more.
+    ///
+    /// A batch above a fetch's limit still arrives. Records that the application holds, and the one batch that is
+    /// decompressed at a time, do not count.
+    #[must_use]
+    pub fn buffer_bytes_max(self, bytes: usize) -> ConsumerOptions {
+        ConsumerOptions { buffer_bytes_max: Some(bytes), ..self }
+    }
+
+    /// Automatic commits, `commit` and `close` store only what [`super::ConsumerRecord::mark_done`] has marked. Such a
+    /// consumer refuses [`super::Consumer::poll`], whose records cannot be marked.
+    #[must_use]
+    pub fn commit_marked_only(self) -> ConsumerOptions {
+        ConsumerOptions { commits_marked_only: true, ..self }
     }
 }
 

@@ -1,493 +1,224 @@
-//! A consumer's membership: joining in the background, heartbeats, giving partitions up in order.
+//! The application's side of a group: subscribing, and carrying out the changes that the member's task asks for.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
 
-use thalweg_model::{ErrorCode, NodeId, TopicPartition};
-use thalweg_wire::codec::Request;
-use thalweg_wire::messages::leave_group::MemberIdentity;
-use thalweg_wire::messages::{HeartbeatRequest, LeaveGroupRequest};
-use tokio::sync::Notify;
-use tokio::task::JoinHandle;
-use tracing::{debug, info, warn};
+use thalweg_model::{MonoTime, TopicPartition};
+use tokio::sync::oneshot::{self, error::TryRecvError};
+use tracing::warn;
 
-use super::config::{GroupProtocol, Rebalance};
-use super::membership::{Generation, Membership, Next, State};
-use super::pattern::TopicPattern;
-use super::positions::Start;
-use super::protocol::{Held, TopicPartitions};
-use super::{Assignor, Consumer, ConsumerConfig, topic_partition};
-use crate::client::{Client, Lane, OwnerId};
-use crate::error::{ClientError, Result};
-use crate::member::{Member, MemberConfig, MemberKind, Subscription};
+use super::{Consumer, ConsumerConfig, ConsumerEvent, GroupProtocol, Rebalance, StartAt, invalid_use, topic_name};
+use crate::client::Client;
+use crate::error::Result;
+use crate::member::{
+    Assignment, Change, ChangeKind, ClassicConfig, Generation, Member, MemberConfig, MemberKind, Pattern, ServerGroup,
+    Subscription, new_member_id,
+};
 
-/// What a consumer holds of its group.
 #[derive(Debug)]
 pub(super) struct Group {
-    pub(super) shared: Arc<Shared>,
-    pub(super) topics: Option<BTreeSet<String>>,
-    /// What `topics` are the matches of; `None` if they were named.
-    pub(super) pattern: Option<TopicPattern>,
-    /// The generation of the last assignment that a poll applied.
+    pub(super) member: Member,
+    is_classic: bool,
+    pub(super) subscription: Option<Subscription>,
+    /// The generation under which records were last handed out.
     pub(super) assigned_in: Option<Generation>,
-    joining: Option<JoinHandle<Result<Joined>>>,
-    /// Partition counts that the last assignment was made from, if we made it.
-    counts: Option<BTreeMap<String, i32>>,
-    counts_checked: Instant,
-    heartbeats: JoinHandle<()>,
-    config: ConsumerConfig,
+    pub(super) auto_commit_at: Option<MonoTime>,
+    /// No record is handed out during a change. It is kept here, so a dropped future loses no step.
+    change: Option<(Change, Stage)>,
 }
 
-/// What the consumer, its heartbeats and its joins share.
+/// How far giving up partitions has come.
 #[derive(Debug)]
-pub(super) struct Shared {
-    pub(super) client: Client,
-    pub(super) owner: OwnerId,
-    pub(super) group_id: String,
-    pub(super) instance_id: Option<String>,
-    /// Replaces `membership` if the coordinator assigns partitions.
-    pub(super) member: Option<Arc<Member>>,
-    membership: Mutex<Membership>,
-    coordinator: Mutex<Option<NodeId>>,
-    /// The last assignment that was taken up.
-    held: Mutex<Held>,
-    /// The consumer should look at the membership.
-    changed: Notify,
-    /// The heartbeats should.
-    stirred: Notify,
-    /// What ended the membership for good.
-    fatal: Mutex<Option<ClientError>>,
-}
-
-/// The outcome of a join.
-#[derive(Debug)]
-pub(super) struct Joined {
-    pub(super) partitions: TopicPartitions,
-    pub(super) assignor: Assignor,
-    pub(super) counts: Option<BTreeMap<String, i32>>,
+enum Stage {
+    New,
+    /// The application has had its chance to commit.
+    Announced,
+    Committing(oneshot::Receiver<Result<()>>),
 }
 
 impl Group {
-    pub(super) fn new(
-        client: &Client,
-        owner: OwnerId,
-        config: &ConsumerConfig,
-        group_id: String,
-        protocol: GroupProtocol,
-    ) -> Group {
-        let member = match protocol {
-            GroupProtocol::Classic => None,
+    pub(super) fn new(client: &Client, config: &ConsumerConfig, group_id: String, protocol: GroupProtocol) -> Group {
+        let is_classic = protocol == GroupProtocol::Classic;
+        let kind = match protocol {
+            GroupProtocol::Classic => MemberKind::Classic(ClassicConfig {
+                assignors: config.assignors.clone(),
+                session_timeout: config.session_timeout,
+                heartbeat_interval: config.heartbeat_interval,
+            }),
             GroupProtocol::Consumer { assignor, rack } => {
-                let kind = MemberKind::Consumer { instance_id: config.group_instance_id.clone(), assignor, rack };
-                let (group_id, max_poll_interval) = (group_id.clone(), config.max_poll_interval);
-                Some(Member::new(client, owner, MemberConfig { group_id, kind, max_poll_interval }))
+                let rack = rack.or_else(|| Some(client.rack()).filter(|rack| !rack.is_empty()));
+                MemberKind::ServerAssigned {
+                    member_id: new_member_id(),
+                    group: ServerGroup::Consumer { assignor, rack },
+                }
             }
         };
-        let now = client.clock().mono();
-        let membership =
-            Membership::new(config.session_timeout, config.heartbeat_interval, config.max_poll_interval, now);
-        let shared = Arc::new(Shared {
-            client: client.clone(),
-            owner,
-            group_id,
-            instance_id: config.group_instance_id.clone(),
-            member: member.clone(),
-            membership: Mutex::new(membership),
-            coordinator: Mutex::new(None),
-            held: Mutex::default(),
-            changed: Notify::new(),
-            stirred: Notify::new(),
-            fatal: Mutex::new(None),
-        });
+        let (instance_id, max_poll_interval) = (config.group_instance_id.clone(), config.max_poll_interval);
         Group {
-            heartbeats: match member {
-                Some(member) => tokio::spawn(member.keep_alive()),
-                None => tokio::spawn(beat(Arc::clone(&shared))),
-            },
-            shared,
-            topics: None,
-            pattern: None,
+            member: Member::start(client, MemberConfig { group_id, instance_id, kind, max_poll_interval }),
+            is_classic,
+            subscription: None,
             assigned_in: None,
-            joining: None,
-            counts: None,
-            counts_checked: Instant::now(),
-            config: config.clone(),
+            auto_commit_at: config.auto_commit.map(|interval| client.clock().mono().plus(interval)),
+            change: None,
         }
     }
 
-    /// The generation that the assignment is of; `None` while there is none or another is being joined.
-    pub(super) fn generation_id(&self) -> Option<i32> {
-        if let Some(member) = &self.shared.member {
-            let state = &member.lock().state;
-            return (state.epoch > 0 && !state.is_lost && state.owned == state.target).then_some(state.epoch);
-        }
-        let membership = self.shared.membership();
-        (self.joining.is_none() && membership.is_stable()).then(|| membership.generation().generation_id)
-    }
-
-    pub(super) fn is_subscribed(&self) -> bool {
-        self.topics.is_some()
-    }
-
-    /// `server_pattern` is for the coordinator to match; empty for none.
-    pub(super) fn subscribe(&mut self, topics: BTreeSet<String>, server_pattern: &str) {
-        if let Some(member) = &self.shared.member {
-            member.subscribe(Subscription {
-                topics: topics.iter().cloned().collect(),
-                pattern: server_pattern.to_owned(),
-            });
-        }
-        self.pattern = None;
-        if self.topics.as_ref() != Some(&topics) {
-            self.topics = Some(topics);
-            self.shared.membership().request_rejoin();
-        }
-    }
-
-    /// Leaves, unless the member is static: it may come back.
-    pub(super) async fn leave(&mut self) {
-        if let Some(joining) = self.joining.take() {
-            joining.abort();
-        }
-        self.heartbeats.abort();
-        if let Some(member) = &self.shared.member {
-            member.leave().await;
-        } else if self.shared.instance_id.is_none() {
-            self.shared.leave("the consumer is being closed").await;
-        }
-    }
-
-    /// Members keep partitions during a rebalance only if every assignor that may be chosen allows it.
-    fn is_cooperative(&self) -> bool {
-        self.config.assignors.iter().all(|assignor| assignor.is_cooperative())
-    }
-
-    /// As the one who made the assignment: makes a new one when topics came or grew.
-    async fn watch_topics(&mut self) {
-        let Some(counts) = &self.counts else { return };
-        let has_missing = counts.values().any(|count| *count == 0);
-        let pause = if has_missing { MISSING_TOPIC_PAUSE } else { self.shared.client.config().metadata_max_age };
-        if self.counts_checked.elapsed() < pause {
-            return;
-        }
-        self.counts_checked = Instant::now();
-        let names = counts.keys().cloned().collect();
-        match self.shared.client.ask_topics(names).await {
-            Ok(metadata) => {
-                let now = super::join::partition_counts(&metadata, counts.keys());
-                if now != *counts {
-                    info!(group = self.shared.group_id, "topics changed, rebalancing");
-                    self.shared.membership().request_rejoin();
-                }
-            }
-            Err(error) => debug!(%error, "no fresh metadata"),
-        }
-    }
-}
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        self.heartbeats.abort();
-        if let Some(joining) = &self.joining {
-            joining.abort();
-        }
-    }
-}
-
-impl Shared {
-    pub(super) fn membership(&self) -> MutexGuard<'_, Membership> {
-        self.membership.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn held(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn fatal(&self) -> MutexGuard<'_, Option<ClientError>> {
-        self.fatal.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Who coordinates the group; asked for if it is not known.
-    pub(super) async fn coordinator(&self) -> Result<NodeId> {
-        let known = *self.coordinator.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(node) = known {
-            return Ok(node);
-        }
-        let node = self.client.find_group_coordinator(&self.group_id).await?;
-        *self.coordinator.lock().unwrap_or_else(PoisonError::into_inner) = Some(node);
-        Ok(node)
-    }
-
-    pub(super) fn forget_coordinator(&self) {
-        *self.coordinator.lock().unwrap_or_else(PoisonError::into_inner) = None;
-    }
-
-    /// Calls the coordinator; one that does not answer is looked for again next time.
-    pub(super) async fn call<R: Request>(
-        &self,
-        lane: Lane,
-        request: &R,
-        version_max: i16,
-        extra: Duration,
-    ) -> Result<R::Response> {
-        let node = self.coordinator().await?;
-        let called = async {
-            let connection = self.client.connection(node, lane).await?;
-            connection.call_at_most(request, version_max, extra).await
-        };
-        let result = called.await;
-        if matches!(result, Err(ClientError::Disconnected { .. } | ClientError::TimedOut { .. })) {
-            self.forget_coordinator();
-        }
-        result
-    }
-
-    /// What an answer's [`Next`] asks for besides the membership's own change.
-    pub(super) fn follow(&self, next: Next, code: ErrorCode) {
-        match next {
-            Next::Proceed => {}
-            Next::FindCoordinator => self.forget_coordinator(),
-            Next::JoinAgain | Next::JoinLater => self.changed.notify_one(),
-            Next::Fail => {
-                *self.fatal() = Some(self.error(code));
-                self.changed.notify_one();
-            }
-        }
-    }
-
-    pub(super) fn error(&self, code: ErrorCode) -> ClientError {
-        match (code, &self.instance_id) {
-            (ErrorCode::FencedInstanceId, Some(instance)) => {
-                ClientError::FencedInstance { group: self.group_id.clone(), instance: instance.clone() }
-            }
-            _ => ClientError::from_code(code as i16, format!("group {}", self.group_id), None),
-        }
-    }
-
-    /// The member is in its generation: heartbeats begin.
-    pub(super) fn joined(&self) {
-        self.stirred.notify_one();
-        self.changed.notify_one();
-    }
-
-    async fn leave(&self, reason: &str) {
-        let member_id = self.membership().member_id().to_owned();
-        if member_id.is_empty() {
-            return;
-        }
-        let request = LeaveGroupRequest {
-            group_id: self.group_id.clone(),
-            member_id: member_id.clone(),
-            members: vec![MemberIdentity {
-                member_id,
-                group_instance_id: self.instance_id.clone(),
-                reason: Some(reason.to_owned()),
-            }],
-        };
-        // Without it the group expels us when the session ends.
-        let leaving = self.call(Lane::Group(self.owner), &request, i16::MAX, Duration::ZERO);
-        if let Ok(Err(error)) = tokio::time::timeout(LEAVE_TIMEOUT, leaving).await {
-            debug!(group = self.group_id, %error, "could not leave");
-        }
-    }
-
-    async fn heartbeat(&self, of: &Generation) {
-        let request = HeartbeatRequest {
-            group_id: self.group_id.clone(),
-            generation_id: of.generation_id,
-            member_id: of.member_id.clone(),
-            group_instance_id: self.instance_id.clone(),
-        };
-        match self.call(Lane::Group(self.owner), &request, i16::MAX, Duration::ZERO).await {
-            Ok(answer) => {
-                let code = ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
-                let next = self.membership().on_heartbeat_answer(code, of, self.client.clock().mono());
-                if code != ErrorCode::None {
-                    debug!(group = self.group_id, code = code.name(), "heartbeat answered");
-                }
-                self.follow(next, code);
-            }
-            Err(error) => debug!(group = self.group_id, %error, "heartbeat failed"),
-        }
-    }
-}
-
-/// Resolves when the membership needs the consumer; never without a group.
-pub(super) async fn changed(group: Option<&Group>) {
-    match group {
-        Some(group) => {
-            group.shared.member.as_ref().map_or(&group.shared.changed, |member| &member.changed).notified().await
-        }
-        None => std::future::pending().await,
-    }
-}
-
-/// Keeps the member alive while it is in a generation and its application polls.
-async fn beat(shared: Arc<Shared>) {
-    loop {
-        let due = shared.membership().heartbeat_due();
-        let Some(due) = due else {
-            shared.stirred.notified().await;
-            continue;
-        };
-        let now = shared.client.clock().mono();
-        if due > now {
-            tokio::time::sleep(due.since(now)).await;
-            continue;
-        }
-        if shared.membership().is_poll_overdue(now) {
-            warn!(group = shared.group_id, "the application did not poll within max_poll_interval, leaving the group");
-            shared.leave("max_poll_interval has passed without a poll").await;
-            shared.membership().reset(true);
-            shared.changed.notify_one();
-            continue;
-        }
-        if shared.membership().is_session_expired(now) {
-            shared.forget_coordinator();
-        }
-        let generation = {
-            let mut membership = shared.membership();
-            membership.note_heartbeat_sent(now);
-            membership.generation()
-        };
-        shared.heartbeat(&generation).await;
+    #[inline]
+    pub(super) fn is_changing(&self) -> bool {
+        self.change.is_some()
     }
 }
 
 impl Consumer {
-    /// Brings the membership on: until the member is in a generation with its partitions, or until `deadline`.
-    pub(super) async fn drive_group(&mut self, deadline: Instant) -> Result<()> {
-        loop {
-            let Some(group) = &mut self.group else { return Ok(()) };
-            if !group.is_subscribed() {
-                return Ok(());
-            }
-            if let Some(member) = group.shared.member.clone() {
-                return self.reconcile(&member).await;
-            }
-            group.shared.membership().note_poll(self.client.clock().mono());
-            let fatal = group.shared.fatal().take();
-            if let Some(error) = fatal {
-                self.lose_all();
-                return Err(error);
-            }
-            if group.joining.is_none() {
-                group.watch_pattern().await;
-                group.watch_topics().await;
-                let state = group.shared.membership().state();
-                match state {
-                    State::Stable => return Ok(()),
-                    State::Fenced => {
-                        let error = group.shared.error(ErrorCode::FencedInstanceId);
-                        self.lose_all();
-                        return Err(error);
-                    }
-                    State::Unjoined | State::Joining | State::Syncing => self.begin_join().await,
-                }
-            }
-            let Some(joining) = self.group.as_mut().and_then(|group| group.joining.as_mut()) else { continue };
-            match tokio::time::timeout_at(deadline.into(), joining).await {
-                Err(_) => return Ok(()),
-                Ok(joined) => {
-                    if let Some(group) = &mut self.group {
-                        group.joining = None;
-                    }
-                    // The task neither panics nor is it aborted while we hold it.
-                    let joined = joined.unwrap_or(Err(ClientError::Closed))?;
-                    self.apply(joined).await?;
-                }
-            }
-        }
+    /// Reads the topics as a member of the group: the next polls join it. Replaces an earlier subscription.
+    ///
+    /// # Errors
+    /// There is no group, or a name is not valid.
+    pub fn subscribe<T: AsRef<str>>(&mut self, topics: impl IntoIterator<Item = T>) -> Result<()> {
+        let topics: BTreeSet<String> = topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect();
+        topics.iter().try_for_each(|topic| topic_name(topic).map(drop))?;
+        self.set_subscription(Subscription { topics, pattern: None })
     }
 
-    /// Gives up what must be given up before a join, and starts it.
-    async fn begin_join(&mut self) {
-        let Some(group) = &self.group else { return };
-        let is_cooperative = group.is_cooperative();
-        let is_lost = group.shared.membership().take_lost();
-        if is_lost {
-            self.lose_all();
-        } else if !is_cooperative {
-            let all = self.positions.assigned();
-            self.revoke(all).await;
-        }
-        let owned = self.positions.assigned();
-        if let Some(group) = &mut self.group {
-            let topics = group.topics.clone().unwrap_or_default();
-            let joining = super::join::join(Arc::clone(&group.shared), group.config.clone(), topics, owned);
-            group.joining = Some(tokio::spawn(joining));
-        }
+    /// Reads every topic whose whole name matches, as a member of the group. Topics that appear later are taken up
+    /// within [`crate::ClientConfig::metadata_max_age`], and those that go are given up. Internal topics never match.
+    /// With [`GroupProtocol::Consumer`] the brokers do the matching, in RE2 syntax. Otherwise a pattern has the syntax of
+    /// the `regex` crate, and is read as RE2 if the crate refuses it.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves the subscription unchanged.
+    ///
+    /// # Errors
+    /// The pattern cannot be read, there is no group, or no broker answers.
+    pub async fn subscribe_pattern(&mut self, pattern: &str) -> Result<()> {
+        let pattern = Pattern::new(pattern)?;
+        let topics = match self.group.as_ref().is_some_and(|group| group.is_classic) {
+            true => pattern.matches_in(&self.client.fetch_all_metadata().await?),
+            false => BTreeSet::new(),
+        };
+        self.set_subscription(Subscription { topics, pattern: Some(pattern) })
     }
 
-    /// Takes up a new assignment. A cooperative member that must give something up joins again afterwards.
-    async fn apply(&mut self, joined: Joined) -> Result<()> {
-        let mut wanted = BTreeSet::new();
-        for (topic, partitions) in &joined.partitions {
-            for partition in partitions {
-                wanted.insert(topic_partition(topic, *partition)?);
-            }
-        }
-        let Some(group) = &mut self.group else { return Ok(()) };
-        debug!(group = group.shared.group_id, assignor = joined.assignor.name(), ?wanted, "assigned");
-        let generation = group.shared.membership().generation();
-        let generation_id = generation.generation_id;
-        *group.shared.held() = Held { partitions: joined.partitions, generation_id };
-        group.counts = joined.counts;
-        group.counts_checked = Instant::now();
-        let had = self.positions.assigned();
-        let gone: BTreeSet<TopicPartition> = had.difference(&wanted).cloned().collect();
-        if !gone.is_empty() {
-            self.revoke(gone).await;
-            if let Some(group) = &self.group {
-                group.shared.membership().request_rejoin();
-            }
-        }
-        let added: BTreeSet<TopicPartition> = wanted.difference(&had).cloned().collect();
-        self.positions.assign(wanted.into_iter().map(|tp| (tp, Start::Committed)));
-        if let Some(group) = self.group.as_mut().filter(|_| generation_id >= 0) {
-            group.assigned_in = Some(generation);
-        }
-        self.tell(Rebalance::Assigned(added));
+    /// The group's generation that [`Consumer::assignment`] is of; `None` for one that is no member, and while the
+    /// group rebalances. With [`GroupProtocol::Consumer`] it is the member's epoch.
+    pub fn generation_id(&self) -> Option<i32> {
+        let status = self.group.as_ref().filter(|group| !group.is_changing())?.member.status();
+        status.generation.as_ref().filter(|_| status.change.is_none()).map(|generation| generation.generation_id)
+    }
+
+    fn set_subscription(&mut self, subscription: Subscription) -> Result<()> {
+        let Some(group) = &mut self.group else {
+            return Err(invalid_use("subscribing needs a group", "set group_id, or assign partitions"));
+        };
+        group.member.subscribe(subscription.clone());
+        group.subscription = Some(subscription);
+        self.on_topics_changed();
         Ok(())
     }
 
-    /// Commits and gives up partitions, in this order.
-    pub(super) async fn revoke(&mut self, gone: BTreeSet<TopicPartition>) {
-        if gone.is_empty() {
-            return;
+    /// Takes the group's change as far as it goes without waiting.
+    pub(super) fn follow_group(&mut self) -> Result<()> {
+        let Some(group) = &mut self.group else { return Ok(()) };
+        let mut status = group.member.attend();
+        let newer = status.change.take().map(|change| (change, Stage::New));
+        let Some((mut change, mut stage)) = newer.or(group.change.take()) else {
+            if status.generation.is_some() && status.generation != group.assigned_in {
+                group.assigned_in.clone_from(&status.generation);
+            }
+            return Ok(());
+        };
+        drop(status);
+
+        let is_done = match &change.kind {
+            ChangeKind::PrepareJoin { keeps_partitions } => {
+                *keeps_partitions || self.revoke_all_but(&Assignment::new(), &mut stage)
+            }
+            ChangeKind::Assign(assignment, generation) => {
+                let is_revoked = self.revoke_all_but(assignment, &mut stage);
+                if is_revoked {
+                    self.take_up(assignment, generation);
+                }
+                is_revoked
+            }
+            ChangeKind::Lose(_) => {
+                self.give_up(self.assignment(), Rebalance::Lost);
+                true
+            }
+        };
+
+        let result = change.report();
+        match &mut self.group {
+            Some(group) if is_done && result.is_ok() => group.member.confirm(&change),
+            Some(group) => group.change = Some((change, stage)),
+            None => {}
         }
-        if let (Some(_), Some(group)) = (self.config.auto_commit, &self.group) {
-            let mut positions = self.positions.positions();
-            positions.retain(|tp, _| gone.contains(tp));
-            if let Err(error) = group.commit(&positions).await {
-                warn!(%error, "positions not committed before giving partitions up; records will come again");
+        result
+    }
+
+    /// Announces, commits and gives up, in this order. Returns `false` until all of that is done.
+    fn revoke_all_but(&mut self, kept: &Assignment, stage: &mut Stage) -> bool {
+        let metadata = self.client.metadata();
+        let (mut revoked, mut deleted) = (BTreeSet::new(), BTreeSet::new());
+        for (tp, partition) in self.positions.partitions() {
+            match kept.get(tp) {
+                Some(id) if id.is_zero() || *id == partition.topic_id => continue,
+                None if !partition.is_obsolete(&metadata) => revoked.insert(tp.clone()),
+                Some(_) | None => deleted.insert(tp.clone()),
+            };
+        }
+        self.give_up(deleted, Rebalance::Lost);
+        if revoked.is_empty() {
+            return true;
+        }
+
+        match (&mut *stage, &mut self.events) {
+            (Stage::New, Some(events)) => {
+                events.push_back(ConsumerEvent::Revoking(revoked));
+                *stage = Stage::Announced;
+            }
+            (Stage::New | Stage::Announced, _) => {
+                let Ok(reply) = self.commit_last() else { return true };
+                *stage = Stage::Committing(reply);
+            }
+            (Stage::Committing(reply), _) => {
+                match reply.try_recv() {
+                    Err(TryRecvError::Empty) => return false,
+                    Ok(Err(error)) => {
+                        warn!(%error, "positions not committed before giving partitions up; records will come again");
+                    }
+                    Ok(Ok(())) | Err(TryRecvError::Closed) => {}
+                }
+                self.give_up(revoked, Rebalance::Revoked);
+                return true;
             }
         }
-        self.drop_partitions(&gone);
-        self.tell(Rebalance::Revoked(gone));
+        false
     }
 
-    pub(super) fn lose_all(&mut self) {
-        let all = self.positions.assigned();
-        if !all.is_empty() {
-            self.drop_partitions(&all);
-            self.tell(Rebalance::Lost(all));
+    fn take_up(&mut self, assignment: &Assignment, generation: &Generation) {
+        let added = assignment.iter().filter(|(tp, id)| self.positions.add(tp, StartAt::Committed, Some(**id)));
+        let added = added.map(|(tp, _)| tp.clone()).collect();
+        if let Some(group) = &mut self.group {
+            group.assigned_in = Some(generation.clone());
+        }
+        self.positions.context.stats.rebalance_count += 1;
+        self.on_topics_changed();
+        self.tell(Rebalance::Assigned(added));
+    }
+
+    fn give_up(&mut self, gone: BTreeSet<TopicPartition>, how: fn(BTreeSet<TopicPartition>) -> Rebalance) {
+        if !gone.is_empty() {
+            self.positions.remove(&gone);
+            self.tell(how(gone));
         }
     }
 
-    pub(super) fn drop_partitions(&mut self, gone: &BTreeSet<TopicPartition>) {
-        self.positions.unassign(gone);
-        self.ready.retain(|fetched| !gone.contains(&fetched.tp));
-    }
-
-    pub(super) fn tell(&self, rebalance: Rebalance) {
+    fn tell(&mut self, rebalance: Rebalance) {
         if let Some(listener) = &self.config.on_rebalance {
             (listener.0)(&rebalance);
         }
+        if let Some(events) = &mut self.events {
+            events.push_back(ConsumerEvent::Rebalanced(rebalance));
+        }
     }
 }
-
-/// A topic that does not exist yet is looked for this often.
-pub(super) const MISSING_TOPIC_PAUSE: Duration = Duration::from_secs(3);
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);

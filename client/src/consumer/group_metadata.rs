@@ -35,8 +35,8 @@ impl Consumer {
     /// The consumer has no group, or is subscribed and has not joined yet.
     pub fn group_metadata(&self) -> Result<GroupMetadata> {
         let group = self.need_group()?;
-        let group_id = group.shared.group_id.clone();
-        if !group.is_subscribed() {
+        let group_id = group.member.coordinator.group_id.clone();
+        if group.subscription.is_none() {
             return Ok(GroupMetadata::without_member(group_id));
         }
         // Not the current membership: that of an expelled member has generation -1, which no coordinator checks.
@@ -48,7 +48,7 @@ impl Consumer {
             group_id,
             generation_id: generation.generation_id,
             member_id: generation.member_id,
-            group_instance_id: group.shared.instance_id.clone(),
+            group_instance_id: group.member.coordinator.instance_id.clone(),
         })
     }
 }

@@ -1,60 +1,65 @@
 //! Reading records: by partition, or as a member of a group.
 
 pub mod assignor;
+mod budget;
 mod commit;
+mod committed;
 mod config;
+mod epochs;
+mod fetch;
 mod fetcher;
 mod group;
 mod group_metadata;
-mod join;
-mod membership;
-mod pattern;
+mod lookup;
+mod partition;
 mod positions;
-mod prefetch;
+mod progress;
 pub mod protocol;
-mod reconcile;
+mod receive;
 pub(crate) mod records;
 mod route;
+mod session;
+mod stats;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use thalweg_model::{ErrorCode, MonoTime, NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
+use thalweg_model::{ErrorCode, MonoTime, Offset, PartitionIndex, TopicName, TopicPartition};
 
 pub use assignor::Assignor;
-pub use commit::CommittedOffset;
-pub(crate) use commit::committed_of;
-pub use config::{ConsumerConfig, GroupProtocol, OffsetReset, Rebalance, RebalanceListener};
+pub use committed::CommittedOffset;
+pub(crate) use committed::{commit_topics, committed_of};
+pub use config::{ConsumerConfig, ConsumerOptions, GroupProtocol, OffsetReset, Rebalance, RebalanceListener};
 pub use group_metadata::GroupMetadata;
+pub use receive::{ConsumerEvent, ConsumerRecord};
 pub use records::{RecordSet, collect};
+pub use stats::ConsumerStats;
 
-use crate::client::{Client, OwnerId};
+use crate::client::Client;
 use crate::error::{ClientError, Result};
 use crate::offsets::OffsetSpec;
-pub(crate) use commit::commit_topics;
+use fetcher::Fetcher;
 use group::Group;
-use positions::{Positions, Start};
-use prefetch::FetchDone;
-use records::Fetched;
+use partition::Partition;
+use positions::Positions;
 
-/// Reads records. One task owns it and polls it; heartbeats and fetches run in the background.
+/// Reads records, with [`Consumer::recv`], [`Consumer::stream`] or [`Consumer::poll`].
+///
+/// Heartbeats, commits and fetches run in the background, but the assignment and the positions change only within the
+/// consumer's methods. End with [`Consumer::close`]: a dropped consumer makes no last commit, and its group waits for
+/// the session timeout.
 #[derive(Debug)]
 pub struct Consumer {
     client: Client,
-    owner: OwnerId,
     config: ConsumerConfig,
+    commits_marked_only: bool,
     positions: Positions,
-    /// Fetched and not yet given out, oldest first.
-    ready: VecDeque<Fetched>,
-    fetches: JoinSet<()>,
-    /// Brokers with a fetch under way.
-    fetching: BTreeSet<NodeId>,
-    fetched: mpsc::UnboundedReceiver<FetchDone>,
-    fetched_sender: mpsc::UnboundedSender<FetchDone>,
+    fetcher: Fetcher,
     group: Option<Group>,
-    next_auto_commit: Option<Instant>,
+    /// `None` unless the application takes its records with [`Consumer::next_event`].
+    events: Option<VecDeque<ConsumerEvent>>,
+    /// Until when a poll waits for new positions. The first poll after an assignment or a seek sets it.
+    start_deadline: Option<MonoTime>,
 }
 
 /// Where to read a partition from.
@@ -77,10 +82,17 @@ impl Consumer {
     ///
     /// # Errors
     /// Also if a setting of the classic protocol is given for the other one.
-    pub fn with_protocol(client: &Client, config: ConsumerConfig, mut protocol: GroupProtocol) -> Result<Consumer> {
-        let invalid = |what: &str, remedy: &str| {
-            Err(ClientError::InvalidUse { what: what.to_owned(), remedy: remedy.to_owned() })
-        };
+    pub fn with_protocol(client: &Client, config: ConsumerConfig, protocol: GroupProtocol) -> Result<Consumer> {
+        Consumer::with_options(client, config, ConsumerOptions::default().protocol(protocol))
+    }
+
+    /// As [`Consumer::new`], with further settings.
+    ///
+    /// # Errors
+    /// As [`Consumer::with_protocol`].
+    pub fn with_options(client: &Client, config: ConsumerConfig, options: ConsumerOptions) -> Result<Consumer> {
+        let ConsumerOptions { protocol, buffer_bytes_max, commits_marked_only } = options;
+        let invalid = |what, remedy| Err(invalid_use(what, remedy));
         let classic = |of: &ConsumerConfig| (of.assignors.clone(), of.session_timeout, of.heartbeat_interval);
         if protocol != GroupProtocol::Classic && classic(&config) != classic(&ConsumerConfig::default()) {
             return invalid(
@@ -94,24 +106,19 @@ impl Consumer {
         if config.assignors.is_empty() {
             return invalid("a group member needs an assignor", "leave assignors at its default");
         }
-        if let GroupProtocol::Consumer { rack: rack @ None, .. } = &mut protocol {
-            *rack = Some(client.rack()).filter(|rack| !rack.is_empty());
-        }
-        let (fetched_sender, fetched) = mpsc::unbounded_channel();
-        let owner = client.new_owner();
-        let group = config.group_id.clone().map(|group_id| Group::new(client, owner, &config, group_id, protocol));
+
+        let group = config.group_id.clone().map(|group_id| Group::new(client, &config, group_id, protocol));
+        let activity = group.as_ref().map(|group| group.member.activity().clone()).unwrap_or_default();
+        let coordinator = group.as_ref().map(|group| group.member.coordinator.clone());
         Ok(Consumer {
             client: client.clone(),
-            owner,
-            next_auto_commit: config.auto_commit.map(|every| Instant::now() + every),
+            commits_marked_only,
+            positions: Positions::new(config.offset_reset, activity),
+            fetcher: Fetcher::new(client, &config, coordinator, buffer_bytes_max),
             config,
-            positions: Positions::default(),
-            ready: VecDeque::new(),
-            fetches: JoinSet::new(),
-            fetching: BTreeSet::new(),
-            fetched,
-            fetched_sender,
             group,
+            events: None,
+            start_deadline: None,
         })
     }
 
@@ -120,46 +127,23 @@ impl Consumer {
     /// # Errors
     /// The consumer is subscribed, or [`StartAt::Committed`] is asked of one without a group.
     pub fn assign(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>) -> Result<()> {
-        if self.group.as_ref().is_some_and(Group::is_subscribed) {
-            return Err(ClientError::InvalidUse {
-                what: "a subscribed consumer cannot be assigned".to_owned(),
-                remedy: "use one or the other".to_owned(),
-            });
+        if self.group.as_ref().is_some_and(|group| group.subscription.is_some()) {
+            return Err(invalid_use("a subscribed consumer cannot be assigned", "use one or the other"));
         }
-        let partitions = partitions.into_iter().map(|(tp, start)| Ok((tp, self.start(start)?)));
-        let partitions: Vec<(TopicPartition, Start)> = partitions.collect::<Result<_>>()?;
-        self.positions.assign(partitions);
-        Ok(())
-    }
+        let wanted: BTreeMap<TopicPartition, StartAt> = partitions.into_iter().collect();
+        wanted.values().try_for_each(|start| self.check_start(*start))?;
 
-    /// Reads the topics as a member of the group: the next polls join it.
-    ///
-    /// # Errors
-    /// There is no group, partitions are assigned by hand, or a name is not valid.
-    pub fn subscribe<T: AsRef<str>>(&mut self, topics: impl IntoIterator<Item = T>) -> Result<()> {
-        let topics: BTreeSet<String> = topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect();
-        for topic in &topics {
-            topic_name(topic)?;
+        self.positions.remove(&self.assignment().into_iter().filter(|tp| !wanted.contains_key(tp)).collect());
+        for (tp, start) in wanted {
+            self.positions.add(&tp, start, None);
         }
-        let Some(group) = &mut self.group else {
-            return Err(ClientError::InvalidUse {
-                what: "subscribing needs a group".to_owned(),
-                remedy: "set group_id, or assign partitions".to_owned(),
-            });
-        };
-        group.subscribe(topics, "");
+        self.on_topics_changed();
         Ok(())
     }
 
     /// Partitions that are read now.
     pub fn assignment(&self) -> BTreeSet<TopicPartition> {
-        self.positions.assigned()
-    }
-
-    /// The group's generation that [`Consumer::assignment`] is of; `None` for one that is no member, and while the
-    /// group rebalances. With [`GroupProtocol::Consumer`] it is the member's epoch.
-    pub fn generation_id(&self) -> Option<i32> {
-        self.group.as_ref().and_then(Group::generation_id)
+        self.positions.partitions().keys().cloned().collect()
     }
 
     /// Goes on elsewhere; takes effect with the next poll.
@@ -167,181 +151,71 @@ impl Consumer {
     /// # Errors
     /// The partition is not assigned.
     pub fn seek(&mut self, tp: &TopicPartition, start: StartAt) -> Result<()> {
-        let start = self.start(start)?;
-        self.ready.retain(|fetched| fetched.tp != *tp);
-        if self.positions.seek(tp, start) { Ok(()) } else { Err(not_assigned(tp)) }
+        self.check_start(start)?;
+        self.assigned(tp)?.seek(start);
+        self.positions.polled.take_if(|polled| polled.tp == *tp);
+        self.start_deadline = None;
+        Ok(())
     }
 
     /// The next record to be given out; `None` until it is known.
     pub fn position(&self, tp: &TopicPartition) -> Option<Offset> {
-        self.positions.position(tp)
+        self.positions.offset(tp)
     }
 
     /// All known positions, as a commit stores them.
     pub fn positions(&self) -> BTreeMap<TopicPartition, Offset> {
-        self.positions.positions()
+        self.positions.partitions().keys().filter_map(|tp| Some((tp.clone(), self.position(tp)?))).collect()
     }
 
     /// The log's end as of the last fetch; exclusive.
     pub fn high_watermark(&self, tp: &TopicPartition) -> Option<Offset> {
-        self.positions.high_watermark(tp)
+        self.positions.partitions().get(tp)?.high_watermark
     }
 
-    /// Gives no records of the partition until [`Consumer::resume`]. It stays assigned.
+    /// Gives no records of the partition until [`Consumer::resume`]. It stays assigned. The next poll drops its buffered
+    /// records, to leave the byte budget to the others.
     ///
     /// # Errors
     /// The partition is not assigned.
     pub fn pause(&mut self, tp: &TopicPartition) -> Result<()> {
-        if self.positions.set_paused(tp, true) { Ok(()) } else { Err(not_assigned(tp)) }
+        self.assigned(tp)?.is_paused = true;
+        Ok(())
     }
 
     /// # Errors
     /// The partition is not assigned.
     pub fn resume(&mut self, tp: &TopicPartition) -> Result<()> {
-        if self.positions.set_paused(tp, false) { Ok(()) } else { Err(not_assigned(tp)) }
+        self.assigned(tp)?.is_paused = false;
+        Ok(())
     }
 
-    /// The next records, of one partition; `None` if none come within `timeout`. The set is empty if the position only
-    /// moved over transaction markers, aborted records or compacted batches.
-    ///
-    /// A group member must poll at least once in `max_poll_interval`: joining, committing and giving up partitions
-    /// happens here. What an earlier poll gave counts as processed. Dropping the future loses nothing.
-    ///
-    /// # Errors
-    /// What the application must decide: no valid position, data that fails its checks, not authorized, fenced.
-    pub async fn poll(&mut self, timeout: Duration) -> Result<Option<RecordSet>> {
-        let deadline = Instant::now() + timeout;
-        loop {
-            self.drive_group(deadline).await?;
-            self.auto_commit();
-            self.find_starts().await?;
-            while let Ok(done) = self.fetched.try_recv() {
-                self.take_up(done)?;
-            }
-            // Last, because a finished fetch frees its broker. If that fetch brought nothing, as after a seek, the wait
-            // below would begin with no fetch under way.
-            self.start_fetches();
-            if let Some(set) = self.next_ready() {
-                // What comes next travels while the application works.
-                self.start_fetches();
-                return Ok(Some(set));
-            }
-            let now = Instant::now();
-            if now >= deadline {
-                return Ok(None);
-            }
-            let wait = self.wait_max().min(deadline - now);
-            // The branches commute: each only ends the wait.
-            tokio::select! {
-                Some(done) = self.fetched.recv() => self.take_up(done)?,
-                () = group::changed(self.group.as_ref()) => {}
-                () = tokio::time::sleep(wait) => {}
-            }
+    fn assigned(&mut self, tp: &TopicPartition) -> Result<&mut Partition> {
+        self.positions.edit().get_mut(tp).ok_or_else(|| {
+            let what = format!("{tp} is not assigned to this consumer");
+            invalid_use(&what, "assign it first, or wait for the group to do so")
+        })
+    }
+
+    fn check_start(&self, start: StartAt) -> Result<()> {
+        if start == StartAt::Committed && self.group.is_none() {
+            return Err(invalid_use(
+                "without a group there are no committed offsets",
+                "set group_id, or start elsewhere",
+            ));
         }
+        Ok(())
     }
 
-    /// Commits, leaves the group and stops.
-    ///
-    /// # Errors
-    /// The commit failed; the consumer has left all the same.
-    pub async fn close(mut self) -> Result<()> {
-        let Some(mut group) = self.group.take() else { return Ok(()) };
-        let result = match self.config.auto_commit {
-            Some(_) => group.commit(&self.positions.positions()).await,
-            None => Ok(()),
-        };
-        group.leave().await;
-        result
-    }
-
-    fn start(&self, start: StartAt) -> Result<Start> {
-        match start {
-            StartAt::Committed if self.group.is_none() => Err(ClientError::InvalidUse {
-                what: "without a group there are no committed offsets".to_owned(),
-                remedy: "set group_id, or start elsewhere".to_owned(),
-            }),
-            StartAt::Committed => Ok(Start::Committed),
-            StartAt::Offset(offset) => Ok(Start::At(offset)),
-            StartAt::Spec(spec) => Ok(Start::Reset(spec)),
+    /// After a new assignment or subscription.
+    fn on_topics_changed(&mut self) {
+        let subscription = self.group.as_ref().and_then(|group| group.subscription.as_ref());
+        let named = subscription.filter(|subscription| subscription.pattern.is_none());
+        for (tp, partition) in self.positions.edit() {
+            partition.is_unsubscribed = named.is_some_and(|named| !named.topics.contains(tp.topic.as_str()));
         }
-    }
-
-    fn now(&self) -> MonoTime {
-        self.client.clock().mono()
-    }
-
-    /// Finds where partitions start that do not know it yet.
-    async fn find_starts(&mut self) -> Result<()> {
-        let now = self.now();
-        let retry_at = now.plus(RETRY_PAUSE);
-        let wanted = self.positions.want_committed(now);
-        if let (false, Some(group)) = (wanted.is_empty(), &self.group) {
-            match group.shared.committed_or_unstable(&wanted).await {
-                Ok((committed, unstable)) => {
-                    for tp in &wanted {
-                        if unstable.contains(tp) {
-                            self.positions.on_start_failed(tp, retry_at);
-                            continue;
-                        }
-                        let offset = committed.get(tp).map(|committed| committed.offset);
-                        let policy = self.config.offset_reset.spec();
-                        if offset.is_none() && policy.is_none() {
-                            return Err(ClientError::NoOffset {
-                                topic: tp.topic.as_str().to_owned(),
-                                partition: tp.partition.0,
-                            });
-                        }
-                        self.positions.on_committed(tp, offset, policy);
-                    }
-                }
-                Err(error) if error.is_retriable() => {
-                    wanted.iter().for_each(|tp| self.positions.on_start_failed(tp, retry_at));
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        let wanted = self.positions.want_reset(now);
-        if wanted.is_empty() {
-            return Ok(());
-        }
-        match self.client.list_offsets(&wanted, self.config.isolation).await {
-            Ok(mut found) => {
-                let missing: BTreeMap<TopicPartition, OffsetSpec> = wanted
-                    .iter()
-                    .filter(|(tp, _)| found.get(*tp).is_none_or(|listed| listed.offset < Offset::ZERO))
-                    .map(|(tp, _)| (tp.clone(), OffsetSpec::Latest))
-                    .collect();
-                if !missing.is_empty() {
-                    // Nothing is as late as the time asked for: what comes next is.
-                    found.extend(self.client.list_offsets(&missing, self.config.isolation).await?);
-                }
-                for (tp, spec) in wanted {
-                    if let Some(listed) = found.get(&tp) {
-                        self.positions.on_listed(&tp, spec, listed.offset);
-                    }
-                }
-                Ok(())
-            }
-            Err(error) if error.is_retriable() => {
-                wanted.keys().for_each(|tp| self.positions.on_start_failed(tp, retry_at));
-                Ok(())
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    /// How long to wait at most before looking around again.
-    fn wait_max(&self) -> Duration {
-        let retry = self.positions.next_retry(self.now()).unwrap_or(WAIT_MAX);
-        let commit = self.next_auto_commit.map_or(WAIT_MAX, |at| at.saturating_duration_since(Instant::now()));
-        // A commit that is due but has nothing to commit must not make us spin.
-        retry.min(commit.max(RETRY_PAUSE)).min(WAIT_MAX)
-    }
-}
-
-impl Drop for Consumer {
-    fn drop(&mut self) {
-        self.client.release(self.owner);
+        self.fetcher.watch.set_topics(self.positions.partitions().keys().map(|tp| tp.topic.to_string()));
+        self.start_deadline = None;
     }
 }
 
@@ -358,12 +232,8 @@ pub(crate) fn topic_name(topic: &str) -> Result<TopicName> {
     })
 }
 
-fn not_assigned(tp: &TopicPartition) -> ClientError {
-    ClientError::InvalidUse {
-        what: format!("{tp} is not assigned to this consumer"),
-        remedy: "assign it first, or wait for the group to do so".to_owned(),
-    }
+fn invalid_use(what: &str, remedy: &str) -> ClientError {
+    ClientError::InvalidUse { what: what.to_owned(), remedy: remedy.to_owned() }
 }
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-const WAIT_MAX: Duration = Duration::from_secs(1);

@@ -1,12 +1,14 @@
 //! What a poll gives: records of one partition, unpacked as they are asked for.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_model::{LeaderEpoch, Offset, ProducerId, TopicPartition};
 use thalweg_wire::batch::{BatchHeader, Batches, verify_crc};
 use thalweg_wire::records::{ControlRecord, Record, Records};
 
+use super::progress::Progress;
 use crate::error::{ClientError, Result};
 
 /// Records of one partition, in order. An iterator; the consumer's position is already behind the last.
@@ -27,15 +29,16 @@ pub struct RecordSet {
     is_aborted: bool,
     includes_aborted: bool,
     failed: bool,
+    /// Exclusive end of the records that were returned.
+    taken_end: Offset,
+    progress: Option<Arc<Progress>>,
 }
 
 /// What a fetch brought for one partition.
 #[derive(Debug)]
 pub(crate) struct Fetched {
     pub(crate) tp: TopicPartition,
-    pub(crate) life: u64,
     pub(crate) from: Offset,
-    pub(crate) next: Offset,
     pub(crate) high_watermark: Offset,
     pub(crate) data: Bytes,
     /// Producer and first offset of each aborted transaction, when only committed records are wanted.
@@ -51,14 +54,14 @@ struct Aborted {
 }
 
 impl RecordSet {
-    pub(crate) fn new(fetched: Fetched) -> RecordSet {
+    pub(crate) fn new(fetched: Fetched, next_offset: Offset) -> RecordSet {
         let mut coming: Vec<(Offset, ProducerId)> =
             fetched.aborted.into_iter().map(|(id, first)| (first, id)).collect();
         coming.sort_unstable();
         RecordSet {
             tp: fetched.tp,
             high_watermark: fetched.high_watermark,
-            next_offset: fetched.next,
+            next_offset,
             data: fetched.data,
             position: 0,
             from: fetched.from,
@@ -67,6 +70,25 @@ impl RecordSet {
             is_aborted: false,
             includes_aborted: false,
             failed: false,
+            taken_end: fetched.from,
+            progress: None,
+        }
+    }
+
+    /// `None` before the first record.
+    pub(super) fn taken_end(&self) -> Option<Offset> {
+        (self.taken_end > self.from).then_some(self.taken_end)
+    }
+
+    /// Makes the set begin at `progress`, and raises that with each record.
+    pub(super) fn report_to(&mut self, progress: Arc<Progress>) {
+        (self.from, self.progress) = (progress.offset(), Some(progress));
+    }
+
+    #[inline]
+    fn report(&self, offset: Offset) {
+        if let Some(progress) = &self.progress {
+            progress.raise_alone(offset);
         }
     }
 
@@ -137,11 +159,16 @@ impl Iterator for RecordSet {
     type Item = Result<Record>;
 
     /// The first error is the last item: what follows cannot be trusted.
+    #[inline]
     fn next(&mut self) -> Option<Result<Record>> {
         while !self.failed {
             match self.current.as_mut().and_then(Iterator::next) {
                 Some(Ok(record)) if record.offset < self.from => {}
-                Some(Ok(record)) => return Some(Ok(record)),
+                Some(Ok(record)) => {
+                    self.taken_end = record.offset.plus(1);
+                    self.report(self.taken_end);
+                    return Some(Ok(record));
+                }
                 Some(Err(error)) => {
                     self.failed = true;
                     return Some(Err(ClientError::CorruptBatch {
@@ -153,7 +180,10 @@ impl Iterator for RecordSet {
                 }
                 None => match self.open_next() {
                     Ok(true) => {}
-                    Ok(false) => return None,
+                    Ok(false) => {
+                        self.report(self.next_offset);
+                        return None;
+                    }
                     Err(error) => {
                         self.failed = true;
                         return Some(Err(error));
@@ -181,11 +211,6 @@ impl Aborted {
         }
         header.is_transactional() && self.open.contains(&header.producer_id)
     }
-}
-
-/// The offset after the last whole batch in `data`; `None` if there is none.
-pub(crate) fn next_offset(data: &[u8]) -> Option<Offset> {
-    Batches::new(data).map_while(std::result::Result::ok).last().map(|(header, _)| header.next_offset())
 }
 
 /// Records of several partitions, by partition; for tests and small jobs.
@@ -234,15 +259,15 @@ mod tests {
 
     fn set(parts: &[Bytes], from: i64, aborted: &[(i64, i64)]) -> RecordSet {
         let data = Bytes::from(parts.concat());
-        RecordSet::new(Fetched {
+        let next_offset = Batches::new(&data).map_while(Result::ok).last().unwrap().0.next_offset();
+        let fetched = Fetched {
             tp: TopicPartition::new(TopicName::new("t").unwrap(), PartitionIndex(0)),
-            life: 1,
             from: Offset(from),
-            next: next_offset(&data).unwrap_or(Offset(from)),
             high_watermark: Offset(100),
             data,
             aborted: aborted.iter().map(|(id, first)| (ProducerId(*id), Offset(*first))).collect(),
-        })
+        };
+        RecordSet::new(fetched, next_offset)
     }
 
     fn values(set: RecordSet) -> Vec<String> {

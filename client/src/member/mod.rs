@@ -1,271 +1,180 @@
-//! Membership of a consumer group (KIP-848) or a share group (KIP-932): heartbeats in the background.
+//! Membership of a group, and its commits. One task owns both; a consumer holds a [`Member`] to talk to it.
 
-mod machine;
+mod classic;
+mod commit_request;
+mod commits;
+mod coordinator;
+mod handover;
+mod heartbeat;
+mod join;
+mod server_assigned;
+mod subscription;
+mod task;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName, TopicPartition};
-use thalweg_wire::messages::consumer_group_heartbeat::TopicPartitions;
-use thalweg_wire::messages::{ConsumerGroupHeartbeatRequest, ShareGroupHeartbeatRequest};
-use tokio::sync::Notify;
-use tracing::{debug, warn};
+use tokio::sync::{Notify, mpsc, oneshot};
 
-use crate::client::{Client, Lane, OwnerId};
+use crate::client::Client;
 use crate::error::{ClientError, Result};
-use machine::{Heartbeat, MemberState};
-pub(crate) use machine::{PartitionIds, Subscription, by_topic};
+pub(crate) use classic::ClassicConfig;
+pub(crate) use commits::{Commit, CommitKind, Position};
+pub(crate) use coordinator::Coordinator;
+pub(crate) use handover::{Assignment, Change, ChangeKind, Generation};
+pub(crate) use heartbeat::ServerGroup;
+pub(crate) use server_assigned::{PartitionIds, by_topic};
+pub(crate) use subscription::{Pattern, Subscription};
 
-/// Shared by a consumer and the task that runs [`Member::keep_alive`].
+/// After it is dropped, the task finishes its commits and ends without leaving the group.
 #[derive(Debug)]
 pub(crate) struct Member {
-    client: Client,
-    owner: OwnerId,
-    config: MemberConfig,
-    pub(crate) id: String,
-    inner: Mutex<Inner>,
-    /// Wakes the consumer's poll.
-    pub(crate) changed: Notify,
-    /// Sends the next heartbeat at once.
-    pub(crate) due: Notify,
+    pub(crate) coordinator: Arc<Coordinator>,
+    /// The task reads these without ever waiting for a broker, so they do not accumulate.
+    commands: mpsc::UnboundedSender<Command>,
+    mailbox: Arc<Mailbox>,
 }
 
 #[derive(Debug)]
 pub(crate) struct MemberConfig {
     pub(crate) group_id: String,
+    pub(crate) instance_id: Option<String>,
     pub(crate) kind: MemberKind,
     pub(crate) max_poll_interval: Duration,
 }
 
 #[derive(Debug)]
 pub(crate) enum MemberKind {
-    Consumer { instance_id: Option<String>, assignor: Option<String>, rack: Option<String> },
-    Share,
+    Classic(ClassicConfig),
+    ServerAssigned { member_id: String, group: ServerGroup },
+}
+
+/// What the task publishes.
+#[derive(Debug, Default)]
+pub(crate) struct Status {
+    /// The application takes this, and answers with [`Member::confirm`].
+    pub(crate) change: Option<Change>,
+    /// `None` outside the group and during a rebalance.
+    pub(crate) generation: Option<Generation>,
+    pub(crate) commit_count: u64,
+    pub(crate) failed_commit_count: u64,
+}
+
+/// The application sets this flag and the task samples it, so that taking a record needs no clock.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Activity(Arc<AtomicBool>);
+
+#[derive(Debug, Default)]
+struct Mailbox {
+    status: Mutex<Status>,
+    activity: Activity,
+    /// Set with each change and at each tick, for an application that is too busy to wait for `wake`.
+    needs_attention: AtomicBool,
+    wake: Notify,
 }
 
 #[derive(Debug)]
-pub(crate) struct Inner {
-    pub(crate) state: MemberState,
-    names: BTreeMap<TopicId, TopicName>,
-    coordinator: Option<NodeId>,
-    last_poll: Instant,
-    failure: Option<ClientError>,
-}
-
-struct Response {
-    epoch: i32,
-    interval_ms: i32,
-    assignment: Option<PartitionIds>,
+enum Command {
+    Subscribe(Subscription),
+    Confirm { change_number: u64 },
+    Commit(Commit, oneshot::Sender<Result<()>>),
+    Leave(oneshot::Sender<()>),
 }
 
 impl Member {
-    pub(crate) fn new(client: &Client, owner: OwnerId, config: MemberConfig) -> Arc<Member> {
-        let inner = Inner {
-            state: MemberState::default(),
-            names: BTreeMap::new(),
-            coordinator: None,
-            last_poll: Instant::now(),
-            failure: None,
-        };
-        Arc::new(Member {
-            client: client.clone(),
-            owner,
-            config,
-            // Kafka wants a UUID in the form of a topic id (KIP-1082).
-            id: TopicId(rand::random()).to_base64(),
-            inner: Mutex::new(inner),
-            changed: Notify::new(),
-            due: Notify::new(),
-        })
+    pub(crate) fn start(client: &Client, config: MemberConfig) -> Member {
+        let coordinator = Arc::new(Coordinator::new(client, &config));
+        let (commands, receiver) = mpsc::unbounded_channel();
+        let mailbox = Arc::<Mailbox>::default();
+        tokio::spawn(task::Task::new(config, Arc::clone(&coordinator), Arc::clone(&mailbox)).run(receiver));
+        Member { coordinator, commands, mailbox }
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn activity(&self) -> &Activity {
+        &self.mailbox.activity
+    }
+
+    pub(crate) fn status(&self) -> MutexGuard<'_, Status> {
+        self.mailbox.status()
+    }
+
+    #[inline]
+    pub(crate) fn needs_attention(&self) -> bool {
+        self.mailbox.needs_attention.load(Ordering::Relaxed)
+    }
+
+    /// Notes a poll, which must act on the status.
+    pub(crate) fn attend(&self) -> MutexGuard<'_, Status> {
+        self.mailbox.activity.note();
+        self.mailbox.needs_attention.store(false, Ordering::Relaxed);
+        self.status()
+    }
+
+    /// Resolves when [`Member::attend`] is due.
+    pub(crate) async fn woken(&self) {
+        self.mailbox.wake.notified().await;
     }
 
     pub(crate) fn subscribe(&self, subscription: Subscription) {
-        let mut inner = self.lock();
-        inner.last_poll = Instant::now();
-        inner.state.subscribe(subscription);
-        self.due.notify_one();
+        self.mailbox.activity.note();
+        self.send(Command::Subscribe(subscription));
     }
 
-    /// Notes a poll. If the membership was lost, calls `drop_partitions` and joins again.
-    ///
-    /// # Errors
-    /// The coordinator refused a heartbeat. The next poll tries again, unless another instance has replaced this one.
-    pub(crate) fn on_poll(&self, drop_partitions: impl FnOnce()) -> Result<()> {
-        let mut inner = self.lock();
-        inner.last_poll = Instant::now();
-        if !inner.state.is_lost {
-            return Ok(());
-        }
-        let failure = inner.failure.clone();
-        inner.failure.take_if(|error| !matches!(error, ClientError::FencedInstance { .. }));
-        drop(inner);
-        drop_partitions();
-        failure.map_or(Ok(()), Err)?;
-        self.lock().state.rejoin();
-        self.due.notify_one();
-        Ok(())
+    pub(crate) fn confirm(&self, change: &Change) {
+        self.send(Command::Confirm { change_number: change.number });
     }
 
-    /// Sends heartbeats until the task is aborted.
-    pub(crate) async fn keep_alive(self: Arc<Member>) {
-        let mut backoff = self.client.backoff();
-        loop {
-            let heartbeat = self.lock().state.next_heartbeat();
-            let Some(heartbeat) = heartbeat else {
-                self.due.notified().await;
-                continue;
-            };
-            if self.lock().last_poll.elapsed() > self.config.max_poll_interval {
-                warn!(group = self.config.group_id, "no poll within max_poll_interval, leaving the group");
-                self.lock().state.lose();
-                self.leave().await;
-                continue;
-            }
-            match self.send(heartbeat).await {
-                Ok(response) => {
-                    self.lock().state.on_response(response.epoch, response.assignment);
-                    let mut pause =
-                        Duration::from_millis(response.interval_ms.max(INTERVAL_MS_MIN).unsigned_abs().into());
-                    match tokio::time::timeout(CALL_TIMEOUT, self.resolve_names()).await {
-                        Ok(Ok(true)) => backoff.reset(),
-                        _ => pause = pause.min(backoff.next(rand::random())),
-                    }
-                    self.changed.notify_one();
-                    let _ = tokio::time::timeout(pause, self.due.notified()).await;
-                }
-                Err(error) => {
-                    self.on_error(error);
-                    tokio::time::sleep(backoff.next(rand::random())).await;
-                }
-            }
-        }
+    /// Queues the commit at once. The receiver may be dropped.
+    pub(crate) fn commit(&self, commit: Commit) -> oneshot::Receiver<Result<()>> {
+        let (reply, receiver) = oneshot::channel();
+        self.send(Command::Commit(commit, reply));
+        receiver
     }
 
-    /// A static member keeps its partitions until its session ends.
+    /// Finishes the queued commits and leaves. The task goes on with both if the future is dropped.
     pub(crate) async fn leave(&self) {
-        if self.lock().state.subscription().is_none() {
-            return;
-        }
-        let epoch = if self.instance_id().is_some() { -2 } else { -1 };
-        if let Ok(Err(error)) = tokio::time::timeout(CALL_TIMEOUT, self.send(Heartbeat { epoch, full: None })).await {
-            debug!(group = self.config.group_id, %error, "could not leave");
-        }
+        let (reply, receiver) = oneshot::channel();
+        self.send(Command::Leave(reply));
+        let _ = receiver.await;
     }
 
-    fn instance_id(&self) -> Option<&String> {
-        match &self.config.kind {
-            MemberKind::Consumer { instance_id, .. } => instance_id.as_ref(),
-            MemberKind::Share => None,
+    fn send(&self, command: Command) {
+        if self.commands.send(command).is_err() {
+            // The task's runtime has shut down.
+            self.status().change = Some(Change { number: 0, kind: ChangeKind::Lose(Some(ClientError::Closed)) });
         }
-    }
-
-    fn on_error(&self, error: ClientError) {
-        debug!(group = self.config.group_id, %error, "heartbeat failed");
-        let mut inner = self.lock();
-        inner.coordinator = None;
-        if !inner.state.on_error(error.code()) && !error.is_retriable() {
-            inner.state.lose();
-            inner.failure = Some(match (error.code(), self.instance_id()) {
-                (Some(ErrorCode::FencedInstanceId), Some(instance)) => {
-                    ClientError::FencedInstance { group: self.config.group_id.clone(), instance: instance.clone() }
-                }
-                _ => error,
-            });
-        }
-        self.changed.notify_one();
-    }
-
-    async fn send(&self, heartbeat: Heartbeat) -> Result<Response> {
-        let (group_id, member_id, member_epoch) = (self.config.group_id.clone(), self.id.clone(), heartbeat.epoch);
-        let known = self.lock().coordinator;
-        let node = match known {
-            Some(node) => node,
-            None => self.client.find_group_coordinator(&group_id).await?,
-        };
-        self.lock().coordinator = Some(node);
-        // The two responses have the same fields.
-        macro_rules! call {
-            ($request:expr) => {{
-                let response = self.client.call_node(node, Lane::Group(self.owner), &$request, Duration::ZERO).await?;
-                let subject = || format!("group {}", self.config.group_id);
-                ClientError::check(response.error_code, subject, response.error_message)?;
-                let assignment = response.assignment.map(|assignment| {
-                    let topics = assignment.topic_partitions.iter();
-                    topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index))).collect()
-                });
-                Ok(Response { epoch: response.member_epoch, interval_ms: response.heartbeat_interval_ms, assignment })
-            }};
-        }
-        let MemberKind::Consumer { instance_id, assignor, rack } = &self.config.kind else {
-            let subscribed_topic_names = heartbeat.full.map(|(subscription, _)| subscription.topics);
-            let request =
-                ShareGroupHeartbeatRequest { group_id, member_id, member_epoch, rack_id: None, subscribed_topic_names };
-            return call!(request);
-        };
-        let instance_id = instance_id.clone();
-        let mut request =
-            ConsumerGroupHeartbeatRequest { group_id, member_id, member_epoch, instance_id, ..Default::default() };
-        if let Some((subscription, owned)) = heartbeat.full {
-            let owned = by_topic(owned).map(|(topic_id, partitions)| TopicPartitions { topic_id, partitions });
-            request.rebalance_timeout_ms = i32::try_from(self.config.max_poll_interval.as_millis()).unwrap_or(i32::MAX);
-            request.subscribed_topic_names = Some(subscription.topics);
-            request.subscribed_topic_regex = Some(subscription.pattern);
-            request.topic_partitions = Some(owned.collect());
-            (request.server_assignor, request.rack_id) = (assignor.clone(), rack.clone());
-        }
-        call!(request)
-    }
-
-    /// Looks up the names of newly assigned topics. Returns whether all are known.
-    async fn resolve_names(&self) -> Result<bool> {
-        let unknown = self.lock().unknown_topics();
-        if unknown.is_empty() {
-            return Ok(true);
-        }
-        let Subscription { mut topics, pattern } = self.lock().state.subscription().cloned().unwrap_or_default();
-        if !pattern.is_empty() {
-            let all = self.client.fetch_all_metadata().await?.topics.into_values();
-            topics.extend(all.filter(|topic| unknown.contains(&topic.id)).map(|topic| topic.name));
-        }
-        let found = self.client.ask_topics(topics).await?.topics.into_values();
-        let inner = &mut *self.lock();
-        inner.names.extend(found.filter_map(|topic| Some((topic.id, TopicName::new(&topic.name).ok()?))));
-        let used: BTreeSet<TopicId> = inner.state.target.union(&inner.state.owned).map(|(id, _)| *id).collect();
-        inner.names.retain(|id, _| used.contains(id));
-        Ok(inner.unknown_topics().is_empty())
     }
 }
 
-impl Inner {
-    /// Leaves out the partitions of topics whose name is not known yet.
-    pub(crate) fn named(&self, ids: &PartitionIds) -> BTreeMap<(TopicId, i32), TopicPartition> {
-        let named = |&(id, index): &(TopicId, i32)| {
-            Some(((id, index), TopicPartition::new(self.names.get(&id)?.clone(), PartitionIndex(index))))
-        };
-        ids.iter().filter_map(named).collect()
+impl Activity {
+    #[inline]
+    pub(crate) fn note(&self) {
+        self.0.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn owned_topic_ids(&self) -> BTreeMap<String, TopicId> {
-        let is_owned = |id: TopicId| self.state.owned.range((id, 0)..=(id, i32::MAX)).next().is_some();
-        self.names.iter().filter(|(id, _)| is_owned(**id)).map(|(id, name)| (name.to_string(), *id)).collect()
-    }
-
-    pub(crate) fn set_owned(&mut self, owned: BTreeMap<(TopicId, i32), TopicPartition>) {
-        self.state.set_owned(owned.keys().copied().collect());
-        // A newer assignment may have removed these names meanwhile, and the next revocation needs them.
-        self.names.extend(owned.into_iter().map(|((id, _), tp)| (id, tp.topic)));
-    }
-
-    fn unknown_topics(&self) -> BTreeSet<TopicId> {
-        self.state.target.iter().map(|(id, _)| *id).filter(|id| !self.names.contains_key(id)).collect()
+    fn take(&self) -> bool {
+        self.0.swap(false, Ordering::Relaxed)
     }
 }
 
-const INTERVAL_MS_MIN: i32 = 10;
-/// For calls that must not delay a heartbeat or a close for long.
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+impl Mailbox {
+    fn status(&self) -> MutexGuard<'_, Status> {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn request_attention(&self) {
+        self.needs_attention.store(true, Ordering::Relaxed);
+        self.wake.notify_one();
+    }
+}
+
+/// Kafka wants a UUID in the form of a topic id (KIP-1082).
+pub(crate) fn new_member_id() -> String {
+    thalweg_model::TopicId(rand::random()).to_base64()
+}
+
+/// A duration as requests carry it.
+pub(crate) fn millis(duration: Duration) -> i32 {
+    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
+}

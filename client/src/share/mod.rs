@@ -4,7 +4,6 @@ mod records;
 mod session;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName, TopicPartition};
@@ -12,13 +11,16 @@ use thalweg_wire::messages::share_fetch::{PartitionData, ShareFetchableTopicResp
 use thalweg_wire::messages::{
     ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
 };
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
-use crate::client::{Client, Lane, OwnerId};
+use crate::client::{Client, Lane, MetadataWatch, OwnerId};
 use crate::consumer::topic_name;
 use crate::error::{ClientError, Result};
-use crate::member::{Member, MemberConfig, MemberKind, PartitionIds, Subscription};
+use crate::member::{
+    Assignment, Change, ChangeKind, Member, MemberConfig, MemberKind, PartitionIds, ServerGroup, Subscription, millis,
+    new_member_id,
+};
 use records::Source;
 pub use records::{Acknowledge, ShareRecord};
 use session::Session;
@@ -46,8 +48,11 @@ pub struct ShareConsumer {
     client: Client,
     owner: OwnerId,
     config: ShareConfig,
-    member: Arc<Member>,
-    heartbeats: JoinHandle<()>,
+    member: Member,
+    member_id: String,
+    assignment: Assignment,
+    /// A loss whose error a poll has returned. The next poll confirms it.
+    change: Option<Change>,
     sessions: BTreeMap<NodeId, Session>,
     requests: JoinSet<(NodeId, Result<ShareFetchResponse>)>,
     /// Of every topic that was fetched: a response may arrive after the assignment has changed.
@@ -56,7 +61,7 @@ pub struct ShareConsumer {
     retry_at: BTreeMap<NodeId, Instant>,
     /// Rotates the order in which brokers are asked.
     turn: usize,
-    metadata_refresh: JoinSet<()>,
+    watch: MetadataWatch,
     ready: Vec<ShareRecord>,
     lock_duration: Option<Duration>,
     fetch_error: Option<ClientError>,
@@ -78,7 +83,7 @@ pub struct ShareConfig {
     pub fetch_wait: Duration,
     /// Of one response. A larger batch still arrives, alone.
     pub fetch_bytes_max: i32,
-    /// The member leaves the group if there is no poll for this long.
+    /// The member leaves the group if there is no poll and no acknowledgement for this long.
     pub max_poll_interval: Duration,
 }
 
@@ -111,20 +116,27 @@ impl ShareConsumer {
         config.topics.iter().try_for_each(|topic| topic_name(topic).map(drop))?;
         let owner = client.new_owner();
         let (group_id, max_poll_interval) = (config.group_id.clone(), config.max_poll_interval);
-        let member = Member::new(client, owner, MemberConfig { group_id, kind: MemberKind::Share, max_poll_interval });
-        member.subscribe(Subscription { topics: config.topics.clone(), pattern: String::new() });
+        let member_id = new_member_id();
+        let kind = MemberKind::ServerAssigned { member_id: member_id.clone(), group: ServerGroup::Share };
+        let member = Member::start(client, MemberConfig { group_id, instance_id: None, kind, max_poll_interval });
+        member.subscribe(Subscription { topics: config.topics.iter().cloned().collect(), pattern: None });
+        let mut watch = client.watch_metadata();
+        watch.set_topics(config.topics.iter().cloned());
+
         Ok(ShareConsumer {
             client: client.clone(),
             owner,
             config,
-            heartbeats: tokio::spawn(Arc::clone(&member).keep_alive()),
             member,
+            member_id,
+            assignment: Assignment::new(),
+            change: None,
             sessions: BTreeMap::new(),
             requests: JoinSet::new(),
             names: BTreeMap::new(),
             retry_at: BTreeMap::new(),
             turn: rand::random::<u16>().into(),
-            metadata_refresh: JoinSet::new(),
+            watch,
             ready: Vec::new(),
             lock_duration: None,
             fetch_error: None,
@@ -142,15 +154,17 @@ impl ShareConsumer {
         self.config.record_count_max = count.max(1);
     }
 
-    /// Sends the acknowledgements made so far and acquires records; none if `timeout` passes. Dropping the future loses nothing.
+    /// Sends the acknowledgements made so far and acquires records; none if `timeout` passes.
+    ///
+    /// # Cancel safety
+    /// Dropping the future loses nothing. A later poll returns the records that were acquired meanwhile.
     ///
     /// # Errors
     /// The group refuses the member, a topic may not be read, or a batch is corrupt.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<ShareRecord>> {
         let started = Instant::now();
         loop {
-            // Locks belong to the sessions, which outlive a lost membership.
-            self.member.on_poll(|| {})?;
+            self.follow_group()?;
             while let Some(Ok((node, response))) = self.requests.try_join_next() {
                 self.on_response(node, response);
             }
@@ -166,7 +180,8 @@ impl ShareConsumer {
             tokio::select! {
                 biased;
                 Some(Ok((node, response))) = self.requests.join_next() => self.on_response(node, response),
-                () = self.member.changed.notified() => {}
+                () = self.member.woken() => {}
+                _ = self.watch.changed() => {}
                 () = tokio::time::sleep(left.min(RETRY_PAUSE)) => {}
             }
         }
@@ -174,6 +189,7 @@ impl ShareConsumer {
 
     /// Notes the outcome of a record. The next poll, commit or close sends it.
     pub fn acknowledge(&mut self, record: &ShareRecord, outcome: Acknowledge) {
+        self.member.activity().note();
         let (Source { node, session_number, topic_id }, offset) = (record.source, record.record.offset);
         match self.sessions.get_mut(&node).filter(|session| session.number == session_number) {
             Some(session) => session.acknowledge((topic_id, record.tp.partition.0), offset..=offset, outcome as i8),
@@ -190,6 +206,9 @@ impl ShareConsumer {
 
     /// Waits until the brokers have confirmed all acknowledgements since the last commit, including those sent by a poll.
     ///
+    /// # Cancel safety
+    /// Dropping the future loses nothing. The next commit sends what is left, and reports the outcome of both.
+    ///
     /// # Errors
     /// At least one was not confirmed, for example because its lock had expired or its leader changed. Those records may be
     /// delivered again. The consumer remains usable.
@@ -203,13 +222,19 @@ impl ShareConsumer {
 
     /// Commits, releases the records that were not acknowledged, and leaves the group.
     ///
+    /// # Cancel safety
+    /// Once polled, all of this goes on if the future is dropped.
+    ///
     /// # Errors
     /// As [`ShareConsumer::commit`]; the consumer is closed all the same.
-    pub async fn close(mut self) -> Result<()> {
+    pub async fn close(self) -> Result<()> {
+        tokio::spawn(self.shut_down()).await.unwrap_or(Err(ClientError::Closed))
+    }
+
+    async fn shut_down(mut self) -> Result<()> {
         let committed = self.commit().await;
         // Otherwise the brokers release the records when the connections close.
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.close_sessions()).await;
-        self.heartbeats.abort();
         self.member.leave().await;
         committed
     }
@@ -233,19 +258,30 @@ impl ShareConsumer {
         Ok(())
     }
 
-    fn assignment_by_leader(&mut self) -> BTreeMap<NodeId, PartitionIds> {
-        let assigned = {
-            let inner = self.member.lock();
-            inner.named(&inner.state.target)
+    fn follow_group(&mut self) -> Result<()> {
+        let Some(mut change) = self.member.attend().change.take().or(self.change.take()) else { return Ok(()) };
+        self.assignment = match &change.kind {
+            ChangeKind::Assign(assignment, _) => assignment.clone(),
+            // Locks belong to the sessions, which outlive a lost membership.
+            ChangeKind::Lose(_) | ChangeKind::PrepareJoin { .. } => Assignment::new(),
         };
+        let result = change.report();
+        match result {
+            Ok(()) => self.member.confirm(&change),
+            Err(_) => self.change = Some(change),
+        }
+        result
+    }
+
+    fn assignment_by_leader(&mut self) -> BTreeMap<NodeId, PartitionIds> {
         let metadata = self.client.metadata();
         let mut by_leader: BTreeMap<NodeId, PartitionIds> = BTreeMap::new();
-        for (id, tp) in assigned {
+        for (tp, topic_id) in &self.assignment {
             if let Some((leader, _)) = metadata.leader(tp.topic.as_str(), tp.partition.0) {
-                by_leader.entry(leader).or_default().insert(id);
-                self.names.entry(id.0).or_insert(tp.topic);
+                by_leader.entry(leader).or_default().insert((*topic_id, tp.partition.0));
+                self.names.entry(*topic_id).or_insert_with(|| tp.topic.clone());
             } else {
-                self.refresh_metadata();
+                self.client.request_refresh();
             }
         }
         by_leader
@@ -274,8 +310,8 @@ impl ShareConsumer {
             let (client, lane) = (self.client.clone(), Lane::Fetch(self.owner));
             let request = ShareFetchRequest {
                 group_id: Some(self.config.group_id.clone()),
-                member_id: Some(self.member.id.clone()),
-                max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
+                member_id: Some(self.member_id.clone()),
+                max_wait_ms: millis(wait),
                 min_bytes: 1,
                 max_bytes: self.config.fetch_bytes_max,
                 max_records: self.config.record_count_max,
@@ -296,7 +332,7 @@ impl ShareConsumer {
     }
 
     fn send_acknowledge(&mut self, node: NodeId, mut request: ShareAcknowledgeRequest) {
-        (request.group_id, request.member_id) = (Some(self.config.group_id.clone()), Some(self.member.id.clone()));
+        (request.group_id, request.member_id) = (Some(self.config.group_id.clone()), Some(self.member_id.clone()));
         let (client, lane) = (self.client.clone(), Lane::Fetch(self.owner));
         self.requests.spawn(async move {
             (node, client.call_node(node, lane, &request, Duration::ZERO).await.map(as_fetch_response))
@@ -362,30 +398,15 @@ impl ShareConsumer {
         self.retry_at.insert(node, Instant::now() + RETRY_PAUSE);
         if error.is_retriable() || error.code() == Some(ErrorCode::FencedStateEpoch) {
             debug!(%node, %error, "share request failed, trying again");
-            self.refresh_metadata();
+            self.client.request_refresh();
         } else {
             self.fetch_error.get_or_insert(error);
-        }
-    }
-
-    /// In the background, at most once in [`RETRY_PAUSE`].
-    fn refresh_metadata(&mut self) {
-        while self.metadata_refresh.try_join_next().is_some() {}
-        if self.metadata_refresh.is_empty() {
-            let (client, topics) = (self.client.clone(), self.config.topics.clone());
-            self.metadata_refresh.spawn(async move {
-                if let Err(error) = client.ask_topics(topics).await {
-                    debug!(%error, "no fresh metadata");
-                }
-                tokio::time::sleep(RETRY_PAUSE).await;
-            });
         }
     }
 }
 
 impl Drop for ShareConsumer {
     fn drop(&mut self) {
-        self.heartbeats.abort();
         self.client.release(self.owner);
     }
 }

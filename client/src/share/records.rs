@@ -53,14 +53,12 @@ pub(super) fn unpack(
     let Some(first) = data.acquired_records.first() else { return Ok(()) };
     let fetched = Fetched {
         tp: tp.clone(),
-        life: 0,
         from: Offset(first.first_offset),
-        next: Offset::NONE,
         high_watermark: Offset::NONE,
         data: data.records,
         aborted: Vec::new(),
     };
-    let mut records = RecordSet::new(fetched).peekable();
+    let mut records = RecordSet::new(fetched, Offset::NONE).peekable();
     let partition = (source.topic_id, tp.partition.0);
     for range in data.acquired_records {
         let (mut next, last) = (Offset(range.first_offset), Offset(range.last_offset));

@@ -1,5 +1,7 @@
 //! The consumer.
 
+mod changes;
+
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Consumer, ConsumerConfig, OffsetReset, StartAt};
 use thalweg_model::{LeaderEpoch, Timestamp};
@@ -28,7 +30,11 @@ fn fetched(header: &Header, body: &Bytes, answer: impl Fn(i64) -> PartitionData)
 }
 
 fn batch_at(offset: i64) -> Bytes {
-    let mut builder = RecordBatchBuilder::new(Compression::None).at(Offset(offset), LeaderEpoch(3));
+    batch_in(offset, LeaderEpoch(3))
+}
+
+fn batch_in(offset: i64, epoch: LeaderEpoch) -> Bytes {
+    let mut builder = RecordBatchBuilder::new(Compression::None).at(Offset(offset), epoch);
     builder.append(Timestamp(1), None, Some(offset.to_string().as_bytes()), &[]);
     builder.build().unwrap()
 }
@@ -102,6 +108,9 @@ async fn a_batch_with_a_wrong_checksum_is_an_error_that_names_its_offset() {
     match set.next() {
         Some(Err(ClientError::CorruptBatch { offset, .. })) => assert_eq!(offset, Offset(7)),
         other => panic!("{other:?}"),
+    }
+    for _ in 0..2 {
+        assert!(matches!(consumer.recv().await, Err(ClientError::CorruptBatch { offset: Offset(8), .. })));
     }
 }
 
