@@ -132,11 +132,7 @@ impl Fetcher {
         let now = self.client.clock().mono();
         match done {
             Ok(Done::Fetch(FetchDone { node, session_id, record_bytes, results })) => {
-                let session = self.sessions.entry(node).or_default();
-                match session_id {
-                    Some(id) => session.on_response(id),
-                    None => session.restart(),
-                }
+                self.sessions.entry(node).or_default().on_response(session_id, &results);
                 positions.context.stats.fetch_count += 1;
                 positions.context.stats.fetched_bytes += record_bytes as u64;
                 positions.on_fetch(results, &self.budget.on_response(node, record_bytes), now);

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_model::TopicPartition;
+use thalweg_model::{Offset, TopicPartition};
 use thalweg_wire::messages::FetchRequest;
 use thalweg_wire::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
 
-use super::fetch::ToFetch;
+use super::fetch::{FetchResult, ToFetch};
 use crate::member::by_topic;
 
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ impl Session {
         // A session neither follows a name to another topic id, nor repeats a high watermark.
         let is_new = |want: &ToFetch, known: &ToFetch| want.topic_id != known.topic_id || want.is_first;
         if self.epoch == 0 || wanted.iter().any(|want| old.get(&want.tp).is_some_and(|known| is_new(want, known))) {
-            self.restart();
+            self.epoch = 0;
             old.clear();
         }
 
@@ -52,13 +52,19 @@ impl Session {
         FetchRequest { session_id, session_epoch, topics, forgotten_topics_data, ..FetchRequest::default() }
     }
 
-    /// `id` is 0 if the broker keeps no session.
-    pub(super) fn on_response(&mut self, id: i32) {
-        (self.id, self.epoch) = (id, if id == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) });
-    }
+    /// `id` is 0 if the broker keeps no session, and `None` if the request failed.
+    pub(super) fn on_response(&mut self, id: Option<i32>, results: &[(ToFetch, FetchResult)]) {
+        self.id = id.unwrap_or(self.id);
+        self.epoch = if id.is_some_and(|id| id != 0) { self.epoch.checked_add(1).unwrap_or(1) } else { 0 };
 
-    pub(super) fn restart(&mut self) {
-        self.epoch = 0;
+        // A partition that was refused or redirected is named again, so that the broker looks at it anew.
+        for (want, result) in results {
+            if !matches!(result, FetchResult::Data(_) | FetchResult::Unchanged)
+                && let Some(known) = self.partitions.get_mut(&want.tp)
+            {
+                known.offset = Offset::NONE;
+            }
+        }
     }
 
     /// Frees the broker's slot.
