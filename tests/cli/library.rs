@@ -511,3 +511,66 @@ async fn a_groups_offsets_are_moved_from_outside_also_under_a_member() {
     consumer.close().await.unwrap();
     assert_eq!(admin.group_offsets(&group).await.unwrap()[&tp].offset, Offset(10));
 }
+
+/// Goal: a static leader that returns without assigning (KIP-814) still follows its topics. Method: the topic grows
+/// after one return, and before the next.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_static_leader_that_returns_assigns_added_partitions() {
+    let often = |config| ClientConfig { metadata_max_age: Duration::from_millis(200), ..config };
+    let (_target, client) = connect(often).await;
+    let topic = new_topic(&client, "grown", 1).await;
+    let member = async |partition_count| {
+        let config = ConsumerConfig { group_instance_id: Some("i".into()), ..ConsumerConfig::group(&topic) };
+        let mut consumer = Consumer::new(&client, config).unwrap();
+        consumer.subscribe([&topic]).unwrap();
+        join(&mut consumer, partition_count).await;
+        consumer
+    };
+    member(1).await.close().await.unwrap();
+
+    let mut returned = member(1).await;
+    client.admin().add_partitions(&topic, 2).await.unwrap();
+    join(&mut returned, 2).await;
+    returned.close().await.unwrap();
+
+    client.admin().add_partitions(&topic, 3).await.unwrap();
+    member(3).await.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_topic_does_not_fail_the_commit_of_another() {
+    let (_target, client) = cluster().await;
+    let [deleted, kept] = [new_topic(&client, "deleted", 1).await, new_topic(&client, "kept", 1).await];
+    fill(&client, &deleted, numbered(0..3)).await;
+    fill(&client, &kept, numbered(0..3)).await;
+    let config = ConsumerConfig::group(&kept).offset_reset(OffsetReset::Earliest);
+    let mut consumer = Consumer::new(&cluster().await.1, config).unwrap();
+    consumer.subscribe([&deleted, &kept]).unwrap();
+    read(&mut consumer, 6).await;
+
+    client.admin().delete_topic(&deleted).await.unwrap();
+    consumer.commit().await.unwrap();
+    let stored = client.admin().group_offsets(&kept).await.unwrap();
+    assert_eq!(stored[&topic_partition(&kept, 0).unwrap()].offset, Offset(3));
+    join(&mut consumer, 1).await;
+    consumer.close().await.unwrap();
+}
+
+/// Goal: taking records keeps a member in its group, and stopping ends that. Method: one set lasts for longer than
+/// `max_poll_interval`. The runtime has one thread, so a stall of the machine stops the member's task as well.
+#[tokio::test]
+async fn a_member_stays_for_as_long_as_it_takes_records() {
+    let (_target, client) = cluster().await;
+    let topic = new_topic(&client, "slow", 1).await;
+    fill(&client, &topic, numbered(0..40)).await;
+    let config = ConsumerConfig { max_poll_interval: Duration::from_secs(3), ..ConsumerConfig::group(&topic) };
+    let mut consumer = Consumer::new(&client, config.offset_reset(OffsetReset::Earliest)).unwrap();
+    consumer.subscribe([&topic]).unwrap();
+    for _ in consumer.poll(DEADLINE).await.unwrap().unwrap() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    consumer.commit().await.unwrap();
+
+    until_async("the member leaves", async || consumer.generation_id().is_none()).await;
+    assert_eq!(consumer.commit().await.unwrap_err().code(), Some(ErrorCode::UnknownMemberId));
+}
