@@ -330,11 +330,7 @@ impl Client {
         request: &R,
         extra: Duration,
     ) -> Result<R::Response> {
-        let result = async { self.connection(node, lane).await?.call(request, extra).await }.await;
-        if result.as_ref().is_err_and(ClientError::is_stale_metadata) {
-            self.request_refresh();
-        }
-        result
+        self.connection(node, lane).await?.call(request, extra).await
     }
 
     /// Who coordinates a group; its address is in the snapshot afterwards.

@@ -184,9 +184,13 @@ fn reply_all(replies: Vec<Reply>, result: Result<Metadata>) {
 
 async fn refresh(client: &Client) -> Result<Metadata> {
     let handle = &client.inner.metadata;
-    let names = handle.with_tracker(|tracker| tracker.start_refresh(client.clock().mono()));
-    // The snapshot may be stale because its broker is cut off from the coordinators.
-    *client.last_asked() = None;
+    let now = client.clock().mono();
+    let (is_stale, names) = handle.with_tracker(|tracker| (tracker.is_stale(), tracker.start_refresh(now)));
+    if is_stale {
+        // Its broker may be cut off from the coordinators.
+        *client.last_asked() = None;
+    }
+
     let result = request(client, Some(names), false).await;
     handle.with_tracker(|tracker| tracker.end_refresh(result.is_ok(), client.clock().mono(), rand::random()));
     result.inspect_err(|error| debug!(%error, "no fresh metadata"))

@@ -72,6 +72,10 @@ impl Tracker {
         self.is_stale |= self.topics.values().any(|tracked| tracked.holder_count > 0);
     }
 
+    pub(crate) fn is_stale(&self) -> bool {
+        self.is_stale
+    }
+
     /// When the next refresh is due.
     pub(crate) fn refresh_at(&self) -> Option<MonoTime> {
         let due =
