@@ -185,6 +185,7 @@ verify: lint
 	cargo fmt --all --check
 	cargo fmt --manifest-path $(PEER_LOAD) --check
 	cargo clippy --workspace --all-targets --features thalweg-sim/mutants -- -D warnings
+	tests/releases/client-docs
 	cargo clippy --locked --manifest-path $(PEER_LOAD) --all-targets -- -D warnings
 	tests/harness/build --bin thalweg-tidy >/dev/null
 	$(TARGET)/debug/thalweg-tidy .

@@ -1,4 +1,4 @@
-"""Gets rustdoc's JSON of the library crates from the files that a check has left. `cargo doc` would check them all again."""
+"""Runs rustdoc on the library crates with the files that a check has left. `cargo doc` would check them all again."""
 
 import json
 import os
@@ -6,13 +6,21 @@ import subprocess
 import sys
 from pathlib import Path
 
+# The command of `make verify`. With other arguments, Cargo would check again.
+CLIPPY = ["clippy", "--workspace", "--all-targets", "--features", "thalweg-sim/mutants", "--", "-D", "warnings"]
 # These hold tests, or stand in for a dependency.
 NOT_LIBRARIES = ("tests", "benches", "coordinator/histogram")
 FLAGS = ["-Zunstable-options", "--output-format=json", "--document-private-items", "--document-hidden-items", "--cap-lints=allow"]
 
 
 def describe_workspace(source: Path, check: list[str]) -> list[dict]:
-    """`check` is a Cargo subcommand with its arguments. It must check every library."""
+    """Rustdoc's JSON of each library."""
+    libraries = commands(source, check).values()
+    return [json.loads(run([*words, *FLAGS, "--output=-"], source, RUSTC_BOOTSTRAP="1", **variables)) for words, variables in libraries]
+
+
+def commands(source: Path, check: list[str]) -> dict[str, tuple[list[str], dict[str, str]]]:
+    """Rustdoc's command and variables by package. `check` is a Cargo subcommand with its arguments. It must check every library."""
     output = run(["cargo", check[0], "--locked", "--message-format=json-render-diagnostics", *check[1:]], source)
     artifacts, out_dirs = {}, {}
     for message in map(json.loads, output.splitlines()):
@@ -23,20 +31,20 @@ def describe_workspace(source: Path, check: list[str]) -> list[dict]:
     host = run(["rustc", "--print=host-tuple"], source).strip()
     metadata = json.loads(run(["cargo", "metadata", "--locked", "--format-version=1", f"--filter-platform={host}"], source))
     packages = {package["id"]: package for package in metadata["packages"]}
-    described = []
+    found = {}
     for node in metadata["resolve"]["nodes"]:
         package, artifact = packages[node["id"]], artifacts.get(node["id"])
         if package["source"] or not artifact or not has_api(source, Path(artifact["target"]["src_path"])):
             continue
         target = artifact["target"]
         words = ["rustdoc", target["src_path"], f"--crate-name={target['name']}", f"--edition={target['edition']}", "--crate-type=lib"]
-        words += [*FLAGS, "--output=-", f"-Ldependency={Path(artifact['filenames'][0]).parent}"]
+        words.append(f"-Ldependency={Path(artifact['filenames'][0]).parent}")
         for dependency in node["deps"]:
             if dependency["pkg"] in artifacts and any(use["kind"] is None for use in dependency["dep_kinds"]):
                 words.append(f"--extern={dependency['name']}={artifacts[dependency['pkg']]['filenames'][0]}")
-        variables = {"RUSTC_BOOTSTRAP": "1", "CARGO_PKG_VERSION": package["version"], "OUT_DIR": out_dirs.get(node["id"], "")}
-        described.append(json.loads(run(words, source, **variables)))
-    return described
+        variables = {"CARGO_PKG_VERSION": package["version"], "OUT_DIR": out_dirs.get(node["id"], "")}
+        found[package["name"]] = words, variables
+    return found
 
 
 def is_checked_library(artifact: dict) -> bool:
