@@ -164,6 +164,14 @@ compat-full: test-packages build
 	tests/compat/evolving-columns
 	tests/tables/run --exec tests/tables/evolving.py $(OR_SKIP)
 
+# The Rust client beside librdkafka while topics, groups and brokers change. The second needs a JDK of at least 17 and Maven.
+.PHONY: test-client test-client-kafka
+test-client: test-packages build
+	tests/clients/changes/run $(SCENARIOS) $(OR_SKIP)
+
+test-client-kafka: test-packages build
+	tests/clients/changes/run --broker kafka $(SCENARIOS) $(OR_SKIP)
+
 # Needs a JDK of at least 17 and Maven.
 apps: test-packages build
 	tests/compat/apps/run $(APPS) $(OR_SKIP)

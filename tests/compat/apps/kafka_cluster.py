@@ -4,7 +4,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from cluster import NODES, Broken, free_ports
+from cluster import NODES, Broken, free_ports, spawn
 from jvm import FLAGS
 from peers import LIBS, ROOT
 
@@ -112,9 +112,7 @@ class KafkaCluster:
         return subprocess.run(java("kafka.tools.StorageTool", *arguments), check=True, capture_output=True, text=True).stdout
 
     def start(self, node):
-        with self.log_file(node).open("a") as log:
-            command = java("kafka.Kafka", self.config_file(node))
-            self.processes[node] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.processes[node] = spawn(java("kafka.Kafka", self.config_file(node)), self.log_file(node))
 
     def kill(self, *nodes):
         for process in (self.processes.pop(node) for node in nodes if node in self.processes):
