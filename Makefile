@@ -31,8 +31,9 @@ ROLLING_ROUNDS ?= 2
 MOVES_MEGABYTES ?= 200
 # Property tests try the same cases in every run; another seed tries others.
 export PROPTEST_RNG_SEED ?= 1
-# A workspace of its own.
+# Workspaces of their own.
 PEER_LOAD := benches/peers/load/Cargo.toml
+RUST_CLIENTS := benches/peers/rust-clients/Cargo.toml
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/thalweg
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 # Only the command line sets these two, because many environments have an ARCH of their own.
@@ -192,6 +193,7 @@ lint: test-packages
 verify: lint
 	cargo fmt --all --check
 	cargo fmt --manifest-path $(PEER_LOAD) --check
+	cargo fmt --manifest-path $(RUST_CLIENTS) --check
 	cargo clippy --workspace --all-targets --features thalweg-sim/mutants -- -D warnings
 	tests/releases/client-docs
 	cargo clippy --locked --manifest-path $(PEER_LOAD) --all-targets -- -D warnings
@@ -206,6 +208,7 @@ docs: packages
 fix: packages
 	cargo fmt --all
 	cargo fmt --manifest-path $(PEER_LOAD)
+	cargo fmt --manifest-path $(RUST_CLIENTS)
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
 # A `replicated` topic runs only the faults that can truncate records before they are on disk.
@@ -348,6 +351,11 @@ bench bench-full: release
 	cargo build --release -p thalweg-benches --bin thalweg-bench
 	$(TARGET)/release/thalweg-bench --binary $(RELEASE_BIN) --peers benches/peers \
 	    --write docs/reference/benchmarks.md --write docs/internals/measurements.md $(if $(filter bench-full,$@),--all)
+
+# Needs Rust 1.95, a JDK and Maven.
+.PHONY: bench-client
+bench-client: test-packages
+	tests/clients/bench
 
 count: all-packages sim-build
 	benches/instructions
