@@ -33,7 +33,8 @@ impl Consumer {
     /// As [`Consumer::commit`].
     ///
     /// # Errors
-    /// As [`Consumer::commit`], and if a topic was deleted.
+    /// As [`Consumer::commit`], and if a topic was deleted. After an assigned topic was created again, an offset beyond
+    /// the position counts as one of the deleted topic.
     pub async fn commit_offsets(&mut self, offsets: &BTreeMap<TopicPartition, Offset>) -> Result<()> {
         self.positions.on_committed_by_hand(offsets);
         let positions = offsets.iter().map(|(tp, offset)| (tp.clone(), self.positions.position_at(tp, *offset)));

@@ -16,7 +16,7 @@ use super::positions::Positions;
 use super::session::Session;
 use crate::client::{Client, Lane, MetadataWatch, OwnerId};
 use crate::error::{ClientError, Result};
-use crate::member::{Coordinator, millis};
+use crate::member::{Coordinator, millis, share_woken_task};
 
 #[derive(Debug)]
 pub(super) struct Fetcher {
@@ -76,10 +76,10 @@ impl Fetcher {
         }
     }
 
-    /// Sends the requests that are due. Returns whether there were any.
-    pub(super) fn send(&mut self, positions: &mut Positions, now: MonoTime) -> bool {
+    /// Sends the requests that are due.
+    pub(super) fn send(&mut self, positions: &mut Positions, now: MonoTime) {
         if positions.is_planned && self.retry_at.is_none_or(|at| at > now) {
-            return false;
+            return;
         }
         let (plan, request_count) = (positions.plan(now), self.requests.len());
         self.retry_at = plan.retry_at;
@@ -88,7 +88,9 @@ impl Fetcher {
         }
         self.send_lookups(plan.lookups);
         self.send_fetches(plan.fetches, positions);
-        self.requests.len() > request_count
+        if self.requests.len() > request_count {
+            share_woken_task();
+        }
     }
 
     fn send_lookups(&mut self, lookups: Vec<Lookup>) {

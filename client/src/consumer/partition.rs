@@ -1,6 +1,7 @@
 //! Where a consumer stands in one partition, without I/O.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset, TopicId, TopicPartition};
 use thalweg_wire::batch::Batches;
@@ -32,6 +33,8 @@ pub(super) struct Partition {
     pub(super) life: Life,
     /// Zero until it is known.
     pub(super) topic_id: TopicId,
+    /// Of a deleted topic of the same name, whose offsets the application may still hold.
+    previous_topic_id: Option<TopicId>,
     /// The coordinator named the id, and will assign a successor of the topic by itself.
     is_id_assigned: bool,
     /// Kept until a fetch confirms `topic_id`, which may come from an outdated snapshot.
@@ -102,6 +105,7 @@ impl Partition {
             state: State::Committed,
             life: Life { assignment_number, restart_count: 0 },
             topic_id: assigned_id.unwrap_or_default(),
+            previous_topic_id: None,
             is_id_assigned: assigned_id.is_some_and(|id| !id.is_zero()),
             start: Some(start),
             may_not_exist: assigned_id.is_none(),
@@ -130,13 +134,15 @@ impl Partition {
     pub(super) fn position_at(&self, offset: Offset) -> Position {
         let leader_epoch =
             if let State::At { fetched, .. } = &self.state { fetched.below(offset) } else { LeaderEpoch::NONE };
-        Position { topic_id: self.topic_id, leader_epoch, offset }
+        // An offset that the consumer has not reached in a new topic comes from the old one.
+        let previous = self.previous_topic_id.filter(|_| offset > self.offset().unwrap_or(Offset::ZERO));
+        Position { topic_id: previous.unwrap_or(self.topic_id), leader_epoch, offset }
     }
 
     /// Once every record is marked, this also passes the transaction markers after the last.
     pub(super) fn marked_offset(&self) -> Option<Offset> {
         let mark = Some(self.marks.offset()).filter(|mark| *mark >= Offset::ZERO)?;
-        if Some(mark) >= self.handed_end { self.offset() } else { Some(mark) }
+        self.offset().filter(|_| Some(mark) >= self.handed_end).or(Some(mark))
     }
 
     /// Whether the first attempt to find the position is still under way.
@@ -163,12 +169,13 @@ impl Partition {
         if self.start.is_some() || !matches!(start, StartAt::Offset(offset) if offset > Offset::ZERO) {
             self.start = Some(start);
         }
-        self.marks = self.marks.restarted(Offset::NONE);
-        self.handed_end = self.handed_end.and(Some(Offset::NONE));
         match (start, &mut self.state) {
             (StartAt::Committed, _) => self.state = State::Committed,
             (StartAt::Spec(spec), _) => self.state = State::Listing(spec),
-            (StartAt::Offset(offset), State::At { position, .. }) => *position = offset,
+            (StartAt::Offset(offset), State::At { position, .. }) => {
+                *position = offset;
+                self.restart_marks(offset);
+            }
             (StartAt::Offset(offset), _) => self.begin_at(offset, LeaderEpoch::NONE),
         }
         self.refetch();
@@ -202,18 +209,27 @@ impl Partition {
         if self.is_deleted && !was_deleted {
             warn!(%tp, "the topic does not exist, waiting for it");
         }
-        self.may_not_exist &= topic.is_none_or(|topic| topic.partition(tp.partition.0).is_none());
+        let exists = topic.is_some_and(|topic| topic.partition(tp.partition.0).is_some());
+        self.may_not_exist &= !exists;
 
-        self.leader = None;
+        let had_leader = self.leader.take().is_some();
         match metadata.topic_id(tp.topic.as_str()).filter(|id| *id != self.topic_id) {
             Some(id) if self.topic_id.is_zero() => self.topic_id = id,
             Some(_) if self.is_id_assigned => return self.refetch(),
-            Some(id) => self.on_new_topic(id, context),
+            Some(id) => {
+                self.on_new_topic(id, context);
+                if !exists {
+                    warn!(%tp, "the new topic lacks this partition, waiting for it");
+                }
+            }
             None => {}
         }
 
         let Some((leader, leader_epoch)) = metadata.leader(tp.topic.as_str(), tp.partition.0) else { return };
         self.leader = Some(leader);
+        if !had_leader {
+            self.retry_at = MonoTime::ZERO;
+        }
         if std::mem::replace(&mut self.leader_epoch, leader_epoch) != leader_epoch {
             self.is_validated = false;
             self.refetch();
@@ -223,6 +239,7 @@ impl Partition {
     fn on_new_topic(&mut self, topic_id: TopicId, context: &mut Context) {
         if self.start.is_none() {
             warn!(tp = %self.tp(), "the topic was deleted and created again, resetting");
+            self.previous_topic_id = Some(self.topic_id);
             context.stats.reset_count += 1;
         }
         (self.topic_id, self.high_watermark, self.handed_end, self.route) = (topic_id, None, None, Route::Leader);
@@ -261,7 +278,7 @@ impl Partition {
         let topic = metadata.topic(self.tp().topic.as_str())?;
         let Some(code) = topic.error else {
             // The snapshot may predate the partition, or the topic id.
-            (context.needs_metadata, self.retry_at) = (true, now.plus(RETRY_PAUSE));
+            (context.needs_metadata, self.retry_at) = (true, now.plus(LEADER_PAUSE));
             return None;
         };
         let error = ClientError::from_code(code, format!("topic {}", topic.name), None);
@@ -306,10 +323,14 @@ impl Partition {
     fn begin_at(&mut self, offset: Offset, epoch: LeaderEpoch) {
         self.state = State::At { position: offset, fetched: Epochs::new(offset, epoch) };
         self.is_validated = false;
-        // Without a first commit, the next owner could reset to a later offset than an unfinished record's.
-        if self.handed_end.is_none() {
-            (self.marks, self.handed_end) = (self.marks.restarted(offset), Some(offset));
-        }
+        self.restart_marks(offset);
+    }
+
+    /// Keeps the marks below a new position, and ignores further ones of earlier records.
+    fn restart_marks(&mut self, position: Offset) {
+        // The first position counts as marked. Without a commit, the next owner could reset beyond unfinished records.
+        let (mark, end) = self.handed_end.map_or((position, position), |end| (self.marks.offset(), end));
+        (self.marks, self.handed_end) = (self.marks.restarted(mark.min(position)), Some(end.min(position)));
     }
 
     fn validate(&mut self, epoch_end: Found, context: &mut Context) {
@@ -322,8 +343,8 @@ impl Partition {
 
         warn!(tp = %self.tp(), %offset, %divergence, "the log was truncated below the position");
         context.stats.truncation_count += 1;
-        self.marks = self.marks.restarted(self.marks.offset().min(divergence));
-        self.on_handed(divergence);
+        self.restart_marks(divergence);
+        self.advance_to(divergence);
         self.refetch();
         if context.policy == OffsetReset::None {
             self.state = State::Invalid(self.out_of_range(offset, divergence));
@@ -413,3 +434,6 @@ impl Partition {
         &self.marks.tp
     }
 }
+
+/// Between requests for metadata while a partition has no leader. New metadata ends the pause.
+const LEADER_PAUSE: Duration = Duration::from_millis(500);

@@ -10,7 +10,7 @@ use super::fetch::{FetchResult, ToFetch};
 use super::lookup::{Found, Lookup};
 use super::partition::{Context, Life, Need, Partition};
 use super::progress::Progress;
-use super::{ConsumerRecord, ConsumerStats, OffsetReset, RecordSet, StartAt};
+use super::{ConsumerRecord, ConsumerStats, OffsetReset, RETRY_PAUSE, RecordSet, StartAt};
 use crate::error::Result;
 use crate::member::{Activity, Position};
 use crate::metadata::Metadata;
@@ -29,6 +29,7 @@ pub(super) struct Positions {
     assignment_count: u64,
     /// Whether nothing has happened since the last plan that could change it.
     pub(super) is_planned: bool,
+    planned_at: MonoTime,
 }
 
 #[derive(Debug)]
@@ -59,6 +60,7 @@ impl Positions {
             activity,
             assignment_count: 0,
             is_planned: false,
+            planned_at: MonoTime::ZERO,
         }
     }
 
@@ -115,11 +117,14 @@ impl Positions {
         self.partitions.iter().filter_map(processed).collect()
     }
 
-    /// Keeps a later automatic commit from falling below `offsets`, as far as their records were handed out.
-    pub(super) fn on_committed_by_hand(&self, offsets: &BTreeMap<TopicPartition, Offset>) {
+    /// Keeps a later automatic commit from falling below `offsets`. Those beyond the position are left out.
+    pub(super) fn on_committed_by_hand(&mut self, offsets: &BTreeMap<TopicPartition, Offset>) {
+        self.settle();
         for progress in self.partitions.values().map(|partition| &partition.marks).chain(&self.polled) {
-            if let Some((named, position)) = offsets.get(&progress.tp).zip(self.offset(&progress.tp)) {
-                progress.raise(position.min(*named));
+            if let Some((named, position)) = offsets.get(&progress.tp).zip(self.offset(&progress.tp))
+                && *named <= position
+            {
+                progress.raise(*named);
             }
         }
     }
@@ -156,7 +161,7 @@ impl Positions {
             }
         }
         self.ready.retain(|buffered| living(&mut self.partitions, &buffered.set.tp, buffered.life).is_some());
-        self.is_planned = true;
+        (self.is_planned, self.planned_at) = (true, now);
         plan
     }
 
@@ -203,9 +208,11 @@ impl Positions {
             match buffered.set.next() {
                 Some(Ok(record)) => return Some(ConsumerRecord { record, marks: Arc::clone(&buffered.marks) }),
                 Some(Err(error)) => {
-                    let tp = buffered.set.tp.clone();
+                    let (tp, retry_at) = (buffered.set.tp.clone(), self.planned_at.plus(RETRY_PAUSE));
                     self.context.error = Some(error);
-                    self.edit().get_mut(&tp)?.refetch();
+                    let partition = self.edit().get_mut(&tp)?;
+                    partition.refetch();
+                    partition.retry_at = retry_at;
                     return None;
                 }
                 None => drop(self.pop()),

@@ -1,7 +1,7 @@
 //! Handing records to the application: by set, one by one, or as a stream.
 //!
 //! Every method alternates between [`Consumer::step`], which changes state and never waits, and [`Consumer::wait`].
-//! That makes them cancel safe.
+//! That makes them cancel safe. Each call also uses Tokio's task budget, so that a backlog does not starve other tasks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::Stream;
 use thalweg_model::{MonoTime, TopicPartition};
 use thalweg_wire::records::Record;
+use tokio::task::coop::consume_budget;
 
 use super::group::Group;
 use super::partition::Partition;
@@ -73,6 +74,7 @@ impl Consumer {
         if self.commits_marked_only {
             return Err(invalid_use("the records of a poll cannot be marked", "use recv with commit_marked_only"));
         }
+        consume_budget().await;
         self.events = None;
         let deadline = self.now().plus(timeout);
         loop {
@@ -90,8 +92,6 @@ impl Consumer {
             let is_starting = now < start_deadline && self.positions.partitions().values().any(Partition::is_starting);
             let deadline = if is_starting { deadline.max(start_deadline) } else { deadline };
             if now >= deadline {
-                // A loop of polls without a timeout must let the requests run.
-                tokio::task::coop::consume_budget().await;
                 return Ok(None);
             }
             self.wait(Some(deadline)).await;
@@ -109,6 +109,7 @@ impl Consumer {
     /// # Errors
     /// As [`Consumer::poll`]. The consumer stays usable, and does not pass a corrupt batch without a seek.
     pub async fn recv(&mut self) -> Result<ConsumerRecord> {
+        consume_budget().await;
         self.events = None;
         loop {
             if let Some(record) = self.buffered_record() {
@@ -154,6 +155,7 @@ impl Consumer {
     /// # Errors
     /// As [`Consumer::recv`].
     pub async fn next_event(&mut self) -> Result<ConsumerEvent> {
+        consume_budget().await;
         loop {
             if let Some(event) = self.events.get_or_insert_default().pop_front() {
                 return Ok(event);
@@ -176,26 +178,23 @@ impl Consumer {
 
     /// Makes one step, and waits if it brought nothing for the application.
     async fn refill(&mut self) -> Result<()> {
-        let has_sent = self.step()?;
+        self.step()?;
         let has_event = self.events.as_ref().is_some_and(|events| !events.is_empty());
         if !has_event && (self.is_rebalancing() || !self.positions.has_buffered()) {
             self.wait(None).await;
-        } else if has_sent {
-            // The new requests may be queued on this thread, which the application is about to occupy.
-            tokio::task::yield_now().await;
         }
         Ok(())
     }
 
-    /// Acts on all that has happened since the last step. Returns whether it sent a request.
-    fn step(&mut self) -> Result<bool> {
+    /// Acts on all that has happened since the last step.
+    fn step(&mut self) -> Result<()> {
         let now = self.now();
         self.positions.polled = None;
         self.fetcher.receive(&mut self.positions);
         self.follow_group()?;
         self.auto_commit(now);
-        let has_sent = self.fetcher.send(&mut self.positions, now);
-        self.positions.context.error.take().map_or(Ok(has_sent), Err)
+        self.fetcher.send(&mut self.positions, now);
+        self.positions.context.error.take().map_or(Ok(()), Err)
     }
 
     /// Waits until another step may have work.

@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::client::Client;
@@ -144,6 +145,7 @@ impl Member {
             // The task's runtime has shut down.
             self.status().change = Some(Change { number: 0, kind: ChangeKind::Lose(Some(ClientError::Closed)) });
         }
+        share_woken_task();
     }
 }
 
@@ -166,6 +168,17 @@ impl Mailbox {
     fn request_attention(&self) {
         self.needs_attention.store(true, Ordering::Relaxed);
         self.wake.notify_one();
+    }
+}
+
+/// Lets other workers run the task that was just woken. Tokio keeps the last one for the current worker, which the
+/// application may occupy for long with its records; an empty task takes that place.
+pub(crate) fn share_woken_task() {
+    if tokio::task::try_id().is_some()
+        && let Ok(runtime) = Handle::try_current()
+        && runtime.runtime_flavor() == RuntimeFlavor::MultiThread
+    {
+        runtime.spawn(async {});
     }
 }
 

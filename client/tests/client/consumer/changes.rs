@@ -292,7 +292,10 @@ async fn an_offset_is_not_committed_for_a_new_topic_of_the_same_name() {
     let mut consumer = broker.member(ConsumerOptions::default()).await;
     assert_eq!(consumer.poll(PATIENCE).await.unwrap().unwrap().count(), 10);
     broker.state().topic_number = 2;
-    consumer.close().await.unwrap();
+    consumer.commit().await.unwrap();
+    assert_eq!(soon(consumer.recv()).await.unwrap().record.offset, Offset(0));
+    let refused = consumer.commit_offsets(&[(tp(), Offset(10))].into()).await.unwrap_err();
+    assert_eq!(refused.code(), Some(ErrorCode::UnknownTopicId));
     assert_eq!(broker.state().commits, []);
 }
 
@@ -308,6 +311,47 @@ async fn an_idle_session_names_no_partition_and_a_paused_partition_frees_the_bud
     until(|| consumer.recv().now_or_never().is_none() && consumer.stats().buffered_bytes == 0).await;
     consumer.resume(&tp()).unwrap();
     assert_eq!(soon(consumer.recv()).await.unwrap().record.offset, Offset(11));
+}
+
+#[tokio::test]
+async fn a_seek_keeps_the_marks_below_it_and_passes_no_unfinished_record() {
+    for (target, expected) in [(2, 2), (7, 4)] {
+        let broker = Broker::start().await;
+        let mut consumer = broker.member(ConsumerOptions::default().commit_marked_only()).await;
+        let mut records = Vec::new();
+        soon(consumer.recv_many(&mut records, 10)).await.unwrap();
+        records[3].mark_done();
+        consumer.seek(&tp(), StartAt::Offset(Offset(target))).unwrap();
+        consumer.close().await.unwrap();
+        assert_eq!(broker.state().commits, [(expected, 3)]);
+    }
+}
+
+#[tokio::test]
+async fn a_backlog_lets_other_tasks_run() {
+    let broker = Broker::start().await;
+    broker.state().log = vec![3; 500];
+    let mut consumer = broker.member(ConsumerOptions::default()).await;
+    soon(consumer.recv()).await.unwrap();
+    let other = tokio::spawn(async {});
+    soon(consumer.stream().take(400).count()).await;
+    assert!(other.is_finished());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_members_task_runs_while_the_application_blocks_its_worker() {
+    let broker = Broker::start().await;
+    let mut consumer = broker.member(ConsumerOptions::default()).await;
+    let application = tokio::spawn(async move {
+        soon(consumer.recv()).await.unwrap();
+        let _ = consumer.commit().now_or_never();
+        let started = std::time::Instant::now();
+        while broker.state().commits.is_empty() {
+            assert!(started.elapsed() < PATIENCE);
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    });
+    application.await.unwrap();
 }
 
 const PATIENCE: Duration = Duration::from_secs(30);
