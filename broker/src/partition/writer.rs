@@ -326,6 +326,11 @@ impl PartitionWriter {
                 self.fail_waiters(ErrorCode::NotLeaderOrFollower);
             }
         }
+        // Else: 1. a write waits for a follower that has won an unclean election; 2. we reach the coordinators again; 3. we
+        // first hear that the follower left the ISR, and acknowledge; 4. the record is truncated (REPLICATION B10).
+        if !self.env.lease.may_lead(now) {
+            fail_all(&mut self.by_high_watermark, ErrorCode::NotLeaderOrFollower);
+        }
         self.guard_registered(registration, now);
         self.check_opening();
         let has_arrived = self.partition.is_arriving() && !is_arriving;

@@ -91,6 +91,22 @@ mod tests {
 
     use super::*;
 
+    /// Goal: a leader that replays old metadata acknowledges nothing by it (REPLICATION B10).
+    #[tokio::test]
+    async fn without_a_lease_a_smaller_isr_fails_the_waiting_writes() {
+        let (_dir, mut writer) = writer();
+        let mut registration = led_by_us(&[NodeId(2), NodeId(3)]);
+        writer.registered(&registration, None);
+        let acks = enqueue_one(&mut writer, RequiredAcks::All).await;
+        writer.write(Moment { mono: MonoTime(1), wall: Timestamp(1), may_lead: true });
+
+        registration.isr.retain(|id| Some(*id) == registration.leader);
+        registration.partition_epoch.0 += 1;
+        writer.registered(&registration, None);
+
+        assert_eq!(acks.take(ErrorCode::None)[0].error, ErrorCode::NotLeaderOrFollower);
+    }
+
     /// Goal: a producer does not wait for a leader that is cut off until the way is open again (REPLICATION B4).
     #[tokio::test]
     async fn who_waits_for_followers_is_sent_away_when_the_lease_has_run_out() {
