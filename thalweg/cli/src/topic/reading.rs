@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use thalweg_admin::failure::Failure;
 use thalweg_client::consumer::topic_partition;
-use thalweg_client::{Client, ClientError, Consumer, OffsetSpec, Record, RecordSet, StartAt, TopicInfo};
+use thalweg_client::{Client, ClientError, Consumer, ConsumerStats, OffsetSpec, Record, RecordSet, StartAt, TopicInfo};
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 
 use super::record_output::RecordOutput;
@@ -48,12 +48,19 @@ impl<'a> Reading<'a> {
 
     /// Until the end, the count, a signal or an error. The consumer's positions pass only records that are written.
     pub(super) async fn run(&mut self, consumer: &mut Consumer) -> Result<(), Failure> {
+        let mut stats = consumer.stats();
+        self.read(consumer, &mut stats).await?;
+        self.scope.report_jumps(&mut stats, consumer.stats())
+    }
+
+    async fn read(&mut self, consumer: &mut Consumer, stats: &mut ConsumerStats) -> Result<(), Failure> {
         let mut stop = Stop::listen()?;
         let (mut timeout, mut checked_at) = (Duration::ZERO, Instant::now());
         loop {
             let polling = async {
                 if checked_at.elapsed() >= CHECK_INTERVAL {
                     self.scope.follow_changes(consumer).await?;
+                    self.scope.report_jumps(stats, consumer.stats())?;
                     checked_at = Instant::now();
                 }
                 consumer.poll(timeout).await.map_err(explain)
@@ -173,6 +180,23 @@ impl Scope<'_> {
             }
             consumer.assign(starts)?;
         }
+        Ok(())
+    }
+
+    /// Says where the consumer has moved a position by itself since `seen`.
+    fn report_jumps(&self, seen: &mut ConsumerStats, now: ConsumerStats) -> Result<(), Failure> {
+        if now.reset_count > seen.reset_count {
+            note("warning: a position was no longer in its log and was reset; unread records may have been deleted");
+        }
+        if now.truncation_count > seen.truncation_count {
+            let change = "a log has lost records that were already read";
+            // The former end may never be reached.
+            if self.ends.is_some() {
+                return Err(Failure::failed(format!("{change}; repeat the command to read to its new end")));
+            }
+            note(&format!("warning: {change}; continuing where the loss begins"));
+        }
+        *seen = now;
         Ok(())
     }
 
