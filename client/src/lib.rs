@@ -107,7 +107,7 @@ pub use client::Client;
 pub use config::{ClientConfig, Compression};
 pub use consumer::{
     Consumer, ConsumerConfig, ConsumerEvent, ConsumerOptions, ConsumerRecord, ConsumerStats, GroupMetadata,
-    GroupProtocol, OffsetReset, RecordSet, StartAt,
+    GroupProtocol, OffsetReset, Rebalance, RecordSet, StartAt,
 };
 pub use error::{ClientError, Result};
 pub use metadata::{BrokerInfo, Metadata, PartitionInfo, TopicInfo};

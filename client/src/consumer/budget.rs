@@ -55,6 +55,10 @@ impl Budget {
         self.brokers.values().map(used).sum()
     }
 
+    pub(super) fn is_fetching(&self, node: NodeId) -> bool {
+        self.brokers.get(&node).is_some_and(|broker| broker.asked_bytes.is_some())
+    }
+
     /// Reserves room for a fetch from as many of `wanted` as fit.
     pub(super) fn grant(&mut self, wanted: &[NodeId]) -> Grant {
         for node in wanted {

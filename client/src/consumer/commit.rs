@@ -33,7 +33,7 @@ impl Consumer {
     /// As [`Consumer::commit`].
     ///
     /// # Errors
-    /// As [`Consumer::commit`], and if a topic was deleted. After an assigned topic was created again, an offset beyond
+    /// As [`Consumer::commit`], and if a topic was deleted. After a topic that it read was created again, an offset beyond
     /// the position counts as one of the deleted topic.
     pub async fn commit_offsets(&mut self, offsets: &BTreeMap<TopicPartition, Offset>) -> Result<()> {
         self.positions.on_committed_by_hand(offsets);

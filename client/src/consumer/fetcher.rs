@@ -81,13 +81,16 @@ impl Fetcher {
         if positions.is_planned && self.retry_at.is_none_or(|at| at > now) {
             return;
         }
-        let (plan, request_count) = (positions.plan(now), self.requests.len());
+        let (mut plan, request_count) = (positions.plan(now), self.requests.len());
         self.retry_at = plan.retry_at;
         if std::mem::take(&mut positions.context.needs_metadata) {
             self.client.request_refresh();
         }
         self.send_lookups(plan.lookups);
-        self.send_fetches(plan.fetches, positions);
+        self.send_fetches(&mut plan.fetches, positions);
+        if plan.fetches.keys().any(|node| !self.budget.is_fetching(*node)) && positions.drop_held() {
+            self.send_fetches(&mut plan.fetches, positions);
+        }
         if self.requests.len() > request_count {
             share_woken_task();
         }
@@ -108,10 +111,11 @@ impl Fetcher {
         }
     }
 
-    fn send_fetches(&mut self, fetches: BTreeMap<NodeId, Vec<ToFetch>>, positions: &mut Positions) {
+    /// Leaves in `fetches` what the budget does not allow now.
+    fn send_fetches(&mut self, fetches: &mut BTreeMap<NodeId, Vec<ToFetch>>, positions: &mut Positions) {
         let grant = self.budget.grant(&Vec::from_iter(fetches.keys().copied()));
         let max_bytes = i32::try_from(grant.bytes_max).unwrap_or(i32::MAX);
-        for (node, wanted) in fetches.into_iter().filter(|(node, _)| grant.nodes.contains(node)) {
+        for (node, wanted) in grant.nodes.iter().filter_map(|node| fetches.remove_entry(node)) {
             wanted.iter().for_each(|want| positions.on_sent(want));
 
             // A long wait would hold up other brokers, partitions that are about to start, or a first high watermark.

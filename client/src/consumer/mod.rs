@@ -173,8 +173,8 @@ impl Consumer {
         self.positions.partitions().get(tp)?.high_watermark
     }
 
-    /// Gives no records of the partition until [`Consumer::resume`]. It stays assigned. The next poll drops its buffered
-    /// records, to leave the byte budget to the others.
+    /// Gives no records of the partition until [`Consumer::resume`]. It stays assigned. Its buffered records are
+    /// dropped when other partitions need the room.
     ///
     /// # Errors
     /// The partition is not assigned.

@@ -33,8 +33,6 @@ pub(super) struct Partition {
     pub(super) life: Life,
     /// Zero until it is known.
     pub(super) topic_id: TopicId,
-    /// Of a deleted topic of the same name, whose offsets the application may still hold.
-    previous_topic_id: Option<TopicId>,
     /// The coordinator named the id, and will assign a successor of the topic by itself.
     is_id_assigned: bool,
     /// Kept until a fetch confirms `topic_id`, which may come from an outdated snapshot.
@@ -105,7 +103,6 @@ impl Partition {
             state: State::Committed,
             life: Life { assignment_number, restart_count: 0 },
             topic_id: assigned_id.unwrap_or_default(),
-            previous_topic_id: None,
             is_id_assigned: assigned_id.is_some_and(|id| !id.is_zero()),
             start: Some(start),
             may_not_exist: assigned_id.is_none(),
@@ -134,9 +131,7 @@ impl Partition {
     pub(super) fn position_at(&self, offset: Offset) -> Position {
         let leader_epoch =
             if let State::At { fetched, .. } = &self.state { fetched.below(offset) } else { LeaderEpoch::NONE };
-        // An offset that the consumer has not reached in a new topic comes from the old one.
-        let previous = self.previous_topic_id.filter(|_| offset > self.offset().unwrap_or(Offset::ZERO));
-        Position { topic_id: previous.unwrap_or(self.topic_id), leader_epoch, offset }
+        Position { topic_id: self.topic_id, leader_epoch, offset }
     }
 
     /// Once every record is marked, this also passes the transaction markers after the last.
@@ -154,7 +149,7 @@ impl Partition {
         self.is_paused || self.is_unsubscribed
     }
 
-    pub(super) fn has_buffered(&self) -> bool {
+    fn has_buffered(&self) -> bool {
         matches!(&self.state, State::At { position, fetched } if *position < fetched.end)
     }
 
@@ -239,7 +234,6 @@ impl Partition {
     fn on_new_topic(&mut self, topic_id: TopicId, context: &mut Context) {
         if self.start.is_none() {
             warn!(tp = %self.tp(), "the topic was deleted and created again, resetting");
-            self.previous_topic_id = Some(self.topic_id);
             context.stats.reset_count += 1;
         }
         (self.topic_id, self.high_watermark, self.handed_end, self.route) = (topic_id, None, None, Route::Leader);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset, TopicId, TopicPartition};
+use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset, TopicId, TopicName, TopicPartition};
 
 use super::budget::Charge;
 use super::fetch::{FetchResult, ToFetch};
@@ -21,6 +21,11 @@ pub(super) struct Positions {
     partitions: BTreeMap<TopicPartition, Partition>,
     /// Oldest first. The first may be ahead of its partition's position, until [`Positions::settle`].
     ready: VecDeque<Buffered>,
+    /// Of paused partitions, until another partition needs the room.
+    held: VecDeque<Buffered>,
+    /// The last two ids under which each topic gave records, newest first. They outlast the assignment, as the
+    /// application's own offsets may.
+    read_ids: BTreeMap<TopicName, [TopicId; 2]>,
     /// How much the application has taken of the set that the last poll returned, until that counts as processed.
     pub(super) polled: Option<Arc<Progress>>,
     pub(super) context: Context,
@@ -54,6 +59,8 @@ impl Positions {
         Positions {
             partitions: BTreeMap::new(),
             ready: VecDeque::new(),
+            held: VecDeque::new(),
+            read_ids: BTreeMap::new(),
             polled: None,
             context: Context { policy, stats: ConsumerStats::default(), error: None, needs_metadata: false },
             metadata: Arc::default(),
@@ -100,10 +107,16 @@ impl Positions {
         reading.and_then(|buffered| buffered.set.taken_end()).or(partition.offset())
     }
 
-    /// Adds what is known of the topic id and the epoch.
+    /// Adds the topic id and the epoch to an offset that the application names.
     pub(super) fn position_at(&self, tp: &TopicPartition, offset: Offset) -> Position {
         let unknown = Position { topic_id: TopicId::ZERO, leader_epoch: LeaderEpoch::NONE, offset };
-        self.partitions.get(tp).map_or(unknown, |partition| partition.position_at(offset))
+        let position = self.partitions.get(tp).map_or(unknown, |partition| partition.position_at(offset));
+        if offset <= self.offset(tp).unwrap_or(Offset::ZERO) {
+            return position;
+        }
+        // The consumer has not reached this offset, so it may come from a deleted topic of the same name.
+        let earlier = self.read_ids.get(&tp.topic).into_iter().flatten().rfind(|id| **id != position.topic_id);
+        Position { topic_id: earlier.copied().unwrap_or(position.topic_id), ..position }
     }
 
     /// What counts as processed.
@@ -118,8 +131,7 @@ impl Positions {
     }
 
     /// Keeps a later automatic commit from falling below `offsets`. Those beyond the position are left out.
-    pub(super) fn on_committed_by_hand(&mut self, offsets: &BTreeMap<TopicPartition, Offset>) {
-        self.settle();
+    pub(super) fn on_committed_by_hand(&self, offsets: &BTreeMap<TopicPartition, Offset>) {
         for progress in self.partitions.values().map(|partition| &partition.marks).chain(&self.polled) {
             if let Some((named, position)) = offsets.get(&progress.tp).zip(self.offset(&progress.tp))
                 && *named <= position
@@ -145,9 +157,6 @@ impl Positions {
         self.settle();
         let mut plan = Plan::default();
         for partition in self.partitions.values_mut() {
-            if partition.is_held_back() && partition.has_buffered() {
-                partition.refetch();
-            }
             match partition.need(&self.metadata, &mut self.context, now) {
                 Some(Need::Lookup(lookup)) => {
                     partition.is_in_flight = true;
@@ -160,9 +169,27 @@ impl Positions {
                 None => {}
             }
         }
-        self.ready.retain(|buffered| living(&mut self.partitions, &buffered.set.tp, buffered.life).is_some());
+
+        for buffered in std::mem::take(&mut self.held).into_iter().chain(std::mem::take(&mut self.ready)) {
+            match living(&mut self.partitions, &buffered.set.tp, buffered.life) {
+                Some(partition) if partition.is_held_back() => self.held.push_back(buffered),
+                Some(_) => self.ready.push_back(buffered),
+                None => {}
+            }
+        }
         (self.is_planned, self.planned_at) = (true, now);
         plan
+    }
+
+    /// Frees what paused partitions have buffered. Returns whether there was anything.
+    pub(super) fn drop_held(&mut self) -> bool {
+        let held = std::mem::take(&mut self.held);
+        for buffered in &held {
+            if let Some(partition) = living(&mut self.partitions, &buffered.set.tp, buffered.life) {
+                partition.refetch();
+            }
+        }
+        !held.is_empty()
     }
 
     pub(super) fn on_sent(&mut self, fetch: &ToFetch) {
@@ -182,9 +209,13 @@ impl Positions {
 
     pub(super) fn on_fetch(&mut self, results: Vec<(ToFetch, FetchResult)>, charge: &Arc<Charge>, now: MonoTime) {
         self.edit();
-        for (ToFetch { tp, life, .. }, result) in results {
+        for (ToFetch { tp, topic_id, life, .. }, result) in results {
             let Some(partition) = living(&mut self.partitions, &tp, life) else { continue };
             if let Some(set) = partition.on_fetch(result, &mut self.context, now) {
+                let ids = self.read_ids.entry(tp.topic).or_insert([topic_id; 2]);
+                if ids[0] != topic_id {
+                    *ids = [topic_id, ids[0]];
+                }
                 let (marks, charge) = (Arc::clone(&partition.marks), Arc::clone(charge));
                 self.ready.push_back(Buffered { set, life, marks, charge });
             }

@@ -3,7 +3,7 @@
 mod changes;
 
 use thalweg_client::consumer::topic_partition;
-use thalweg_client::{Consumer, ConsumerConfig, OffsetReset, StartAt};
+use thalweg_client::{Consumer, ConsumerConfig, ConsumerOptions, OffsetReset, StartAt};
 use thalweg_model::{LeaderEpoch, Timestamp};
 use thalweg_wire::compression::Compression;
 use thalweg_wire::messages::fetch::{FetchableTopicResponse, PartitionData};
@@ -187,5 +187,28 @@ async fn a_consumer_in_a_rack_reads_from_the_follower_until_that_fails() {
             let mut set = consumer.poll(Duration::from_secs(30)).await.unwrap().unwrap();
             assert_eq!((set.next().unwrap().unwrap().offset.0, set.high_watermark.0), expected);
         }
+    }
+}
+
+#[tokio::test]
+async fn a_paused_partition_leaves_the_budget_to_another_and_loses_no_record() {
+    let fake = Fake::start(|fake, header, body| match header.api {
+        Api::Fetch => fetched(header, body, |offset| {
+            let records = Some([batch_at(offset), batch_at(offset + 1)].concat().into());
+            PartitionData { high_watermark: 100, records, ..PartitionData::default() }
+        }),
+        _ => fake.default_reply(header, body),
+    })
+    .await;
+    let client = Client::connect(fake.config()).await.unwrap();
+    let options = ConsumerOptions::default().buffer_bytes_max(1);
+    let mut consumer = Consumer::with_options(&client, ConsumerConfig::default(), options).unwrap();
+    let [a, b] = ["a", "b"].map(|topic| topic_partition(topic, 0).unwrap());
+    consumer.assign([&a, &b].map(|tp| (tp.clone(), StartAt::Offset(Offset(0))))).unwrap();
+    for (read, paused, offset) in [(&a, &b, 0), (&b, &a, 0), (&a, &b, 1)] {
+        consumer.pause(paused).unwrap();
+        consumer.resume(read).unwrap();
+        let received = tokio::time::timeout(Duration::from_secs(30), consumer.recv()).await.unwrap().unwrap();
+        assert_eq!((received.tp(), received.record.offset), (read, Offset(offset)));
     }
 }

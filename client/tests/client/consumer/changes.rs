@@ -1,8 +1,7 @@
 //! A consumer while its topic and its group change. The broker has one partition and a group of one member.
 
 use futures_util::{FutureExt, StreamExt};
-use thalweg_client::consumer::Rebalance;
-use thalweg_client::{ConsumerEvent, ConsumerOptions, TopicPartition};
+use thalweg_client::{ConsumerEvent, Rebalance, TopicPartition};
 use thalweg_wire::messages::join_group::JoinGroupResponseMember;
 use thalweg_wire::messages::list_offsets::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use thalweg_wire::messages::offset_commit::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
@@ -289,18 +288,23 @@ async fn a_new_topic_or_a_truncated_log_moves_the_position_or_is_an_error() {
 #[tokio::test]
 async fn an_offset_is_not_committed_for_a_new_topic_of_the_same_name() {
     let broker = Broker::start().await;
-    let mut consumer = broker.member(ConsumerOptions::default()).await;
-    assert_eq!(consumer.poll(PATIENCE).await.unwrap().unwrap().count(), 10);
+    let mut consumer = broker.member(ConsumerOptions::default().commit_marked_only()).await;
+    soon(consumer.recv()).await.unwrap().mark_done();
     broker.state().topic_number = 2;
     consumer.commit().await.unwrap();
-    assert_eq!(soon(consumer.recv()).await.unwrap().record.offset, Offset(0));
-    let refused = consumer.commit_offsets(&[(tp(), Offset(10))].into()).await.unwrap_err();
-    assert_eq!(refused.code(), Some(ErrorCode::UnknownTopicId));
-    assert_eq!(broker.state().commits, []);
+    broker.state().is_rebalancing = true;
+    // Before the rebalance the consumer may read the new topic, but it marks nothing of it.
+    while !matches!(next_event(&mut consumer).await, ConsumerEvent::Rebalanced(Rebalance::Revoked(_))) {}
+    for _ in 0..2 {
+        let refused = consumer.commit_offsets(&[(tp(), Offset(10))].into()).await.unwrap_err();
+        assert_eq!(refused.code(), Some(ErrorCode::UnknownTopicId));
+        soon(consumer.recv()).await.unwrap();
+    }
+    assert!(broker.state().commits.iter().all(|(offset, _)| *offset == 0));
 }
 
 #[tokio::test]
-async fn an_idle_session_names_no_partition_and_a_paused_partition_frees_the_budget() {
+async fn an_idle_session_names_no_partition_and_a_pause_fetches_nothing_twice() {
     let broker = Broker::start().await;
     let mut consumer = broker.reader(OffsetReset::None).await;
     until(|| consumer.recv().now_or_never().is_none() && broker.state().unchanged_count > 1).await;
@@ -308,9 +312,10 @@ async fn an_idle_session_names_no_partition_and_a_paused_partition_frees_the_bud
     assert_eq!(soon(consumer.recv()).await.unwrap().record.offset, Offset(10));
 
     consumer.pause(&tp()).unwrap();
-    until(|| consumer.recv().now_or_never().is_none() && consumer.stats().buffered_bytes == 0).await;
+    assert!(consumer.poll(Duration::ZERO).await.unwrap().is_none());
     consumer.resume(&tp()).unwrap();
     assert_eq!(soon(consumer.recv()).await.unwrap().record.offset, Offset(11));
+    assert_eq!(consumer.stats().fetched_record_count, 15);
 }
 
 #[tokio::test]
