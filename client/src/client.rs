@@ -12,12 +12,11 @@ use thalweg_model::{ErrorCode, LeaderEpoch, NodeId};
 use thalweg_wire::codec::Request;
 use thalweg_wire::messages::FindCoordinatorRequest;
 use thalweg_world::Clock;
-use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
 use self::connections::Slots;
 pub(crate) use self::metadata_task::MetadataWatch;
-use self::metadata_task::{MetadataHandle, Query};
+use self::metadata_task::{MetadataHandle, MetadataTask, Query};
 use crate::backoff::Backoff;
 use crate::config::ClientConfig;
 use crate::error::{ClientError, Result};
@@ -26,7 +25,8 @@ use crate::security::Security;
 
 /// The entry to a cluster. Cheap to clone; clones share connections and metadata.
 ///
-/// A background task keeps the metadata fresh until the last clone is dropped.
+/// A background task keeps the metadata fresh until the last clone is dropped. It runs on the runtime that called
+/// [`Client::connect`], which must keep running its tasks. Once that runtime is dropped, it moves to the next caller's.
 ///
 /// # Cancel safety
 /// Every async method is cancel safe: dropping its future discards the answer. A topic whose creation was requested
@@ -35,7 +35,7 @@ use crate::security::Security;
 pub struct Client {
     inner: Arc<Inner>,
     /// `None` in the task's own client, which must not keep it running.
-    _metadata_task: Option<Arc<AbortOnDropHandle<()>>>,
+    metadata_task: Option<Arc<Mutex<Option<MetadataTask>>>>,
 }
 
 /// Which of a node's connections. A broker answers in order, so what waits long has one of its own.
@@ -115,7 +115,7 @@ impl Client {
             });
         }
 
-        let (metadata, queries) = MetadataHandle::new(&config);
+        let metadata = Arc::new(MetadataHandle::new(&config));
         let inner = Arc::new(Inner {
             config,
             security,
@@ -128,9 +128,7 @@ impl Client {
             rack: Mutex::default(),
             next_owner: AtomicU64::new(0),
         });
-        let task =
-            tokio::spawn(metadata_task::run(Client { inner: Arc::clone(&inner), _metadata_task: None }, queries));
-        let client = Client { inner, _metadata_task: Some(Arc::new(AbortOnDropHandle::new(task))) };
+        let client = Client { inner, metadata_task: Some(Arc::default()) };
         client.fetch_brokers().await?;
         Ok(client)
     }
@@ -173,6 +171,7 @@ impl Client {
     }
 
     pub(crate) fn watch_metadata(&self) -> MetadataWatch {
+        self.ensure_metadata_task();
         self.inner.metadata.watch()
     }
 
@@ -181,7 +180,7 @@ impl Client {
     /// # Errors
     /// No broker answers.
     pub async fn fetch_all_metadata(&self) -> Result<Metadata> {
-        self.inner.metadata.ask(Query::AllTopics).await
+        self.ask_metadata(Query::AllTopics).await
     }
 
     /// The live brokers, without any topic.
@@ -194,7 +193,7 @@ impl Client {
 
     /// These topics as they are now, in one question; the snapshot takes them up. Missing ones are not created.
     pub(crate) async fn ask_topics(&self, names: Vec<String>) -> Result<Metadata> {
-        self.inner.metadata.ask(Query::Topics { names, create: false }).await
+        self.ask_metadata(Query::Topics { names, create: false }).await
     }
 
     /// A topic's metadata: from the snapshot if it is known, else asked for. Keeps it fresh from now on.
@@ -204,6 +203,7 @@ impl Client {
     /// # Errors
     /// [`ClientError::UnknownTopic`] if it does not exist, or is not created in time; what the broker says of it.
     pub async fn topic(&self, name: &str, create: bool) -> Result<TopicInfo> {
+        self.ensure_metadata_task();
         if let Some(topic) = self.metadata().topic(name).filter(|topic| topic.error.is_none()) {
             return Ok(topic.clone());
         }
@@ -219,7 +219,7 @@ impl Client {
         let deadline = Instant::now() + self.inner.config.request_timeout;
         let mut unknown_count = 0;
         loop {
-            let found = self.inner.metadata.ask(Query::Topics { names: vec![name.to_owned()], create }).await?;
+            let found = self.ask_metadata(Query::Topics { names: vec![name.to_owned()], create }).await?;
             let error = match found.topic(name) {
                 Some(topic) => match topic.error {
                     None => return Ok(topic.clone()),
@@ -285,6 +285,7 @@ impl Client {
 
     /// Has all tracked topics refreshed soon. Calls share requests, which are at least `backoff` apart.
     pub(crate) fn request_refresh(&self) {
+        self.ensure_metadata_task();
         self.inner.metadata.report(Tracker::on_stale);
     }
 
@@ -293,7 +294,7 @@ impl Client {
     /// # Errors
     /// No broker answers.
     pub(crate) async fn refresh_metadata(&self) -> Result<()> {
-        self.inner.metadata.ask(Query::Refresh).await.map(drop)
+        self.ask_metadata(Query::Refresh).await.map(drop)
     }
 
     /// The leader of a partition from the snapshot.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use thalweg_wire::messages::MetadataRequest;
 use thalweg_wire::messages::metadata::MetadataRequestTopic;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
 use super::Client;
@@ -14,12 +15,18 @@ use crate::config::ClientConfig;
 use crate::error::{ClientError, Result};
 use crate::metadata::{Metadata, Tracker};
 
+/// The running task. Dropping this ends it.
+#[derive(Debug)]
+pub(super) struct MetadataTask {
+    queries: mpsc::Sender<(Query, Reply)>,
+    _task: AbortOnDropHandle<()>,
+}
+
 /// What the task shares with its callers.
 #[derive(Debug)]
 pub(super) struct MetadataHandle {
     tracker: Mutex<Tracker>,
     snapshots: watch::Sender<Arc<Metadata>>,
-    queries: mpsc::Sender<(Query, Reply)>,
     /// The next refresh may be due earlier.
     rescheduled: Notify,
     pub(super) connection_closed: Arc<Notify>,
@@ -46,19 +53,37 @@ pub(crate) struct MetadataWatch {
     topics: BTreeSet<String>,
 }
 
+impl Client {
+    /// The answer to a request that is sent after this call. The snapshot includes it by then.
+    pub(super) async fn ask_metadata(&self, query: Query) -> Result<Metadata> {
+        let (reply, answer) = oneshot::channel();
+        let queries = self.ensure_metadata_task().ok_or(ClientError::Closed)?;
+        queries.send((query, reply)).await.map_err(|_| ClientError::Closed)?;
+        answer.await.map_err(|_| ClientError::Closed)?
+    }
+
+    /// Starts the task on the current runtime, at first and whenever the client has outlived the task's runtime.
+    pub(super) fn ensure_metadata_task(&self) -> Option<mpsc::Sender<(Query, Reply)>> {
+        let mut running = self.metadata_task.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner);
+        if running.as_ref().is_none_or(|task| task.queries.is_closed()) {
+            let (queries, receiver) = mpsc::channel(QUERY_COUNT_MAX);
+            let client = Client { inner: Arc::clone(&self.inner), metadata_task: None };
+            let task = tokio::runtime::Handle::try_current().ok()?.spawn(run(client, receiver));
+            *running = Some(MetadataTask { queries, _task: AbortOnDropHandle::new(task) });
+        }
+        running.as_ref().map(|task| task.queries.clone())
+    }
+}
+
 impl MetadataHandle {
-    /// The receiver is for [`run`].
-    pub(super) fn new(config: &ClientConfig) -> (Arc<MetadataHandle>, mpsc::Receiver<(Query, Reply)>) {
-        let (queries, receiver) = mpsc::channel(QUERY_COUNT_MAX);
+    pub(super) fn new(config: &ClientConfig) -> MetadataHandle {
         let tracker = Tracker::new(config);
-        let handle = MetadataHandle {
+        MetadataHandle {
             snapshots: watch::Sender::new(Arc::clone(tracker.snapshot())),
             tracker: Mutex::new(tracker),
-            queries,
             rescheduled: Notify::new(),
             connection_closed: Arc::default(),
-        };
-        (Arc::new(handle), receiver)
+        }
     }
 
     pub(super) fn snapshot(&self) -> Arc<Metadata> {
@@ -67,13 +92,6 @@ impl MetadataHandle {
 
     pub(super) fn watch(self: &Arc<Self>) -> MetadataWatch {
         MetadataWatch { handle: Arc::clone(self), snapshots: self.snapshots.subscribe(), topics: BTreeSet::new() }
-    }
-
-    /// The answer to a request that is sent after this call. The snapshot includes it by then.
-    pub(super) async fn ask(&self, query: Query) -> Result<Metadata> {
-        let (reply, answer) = oneshot::channel();
-        self.queries.send((query, reply)).await.map_err(|_| ClientError::Closed)?;
-        answer.await.map_err(|_| ClientError::Closed)?
     }
 
     /// Passes an event to the tracker and wakes the task.
@@ -126,7 +144,7 @@ impl Drop for MetadataWatch {
 }
 
 /// Runs until it is aborted. One request is in flight at a time, so answers are merged in the order of their requests.
-pub(super) async fn run(client: Client, mut queries: mpsc::Receiver<(Query, Reply)>) {
+async fn run(client: Client, mut queries: mpsc::Receiver<(Query, Reply)>) {
     let handle = &client.inner.metadata;
     let time_to_refresh = || Some(handle.with_tracker(|tracker| tracker.refresh_at())?.since(client.clock().mono()));
     let mut awaiting_refresh = Vec::new();
@@ -205,7 +223,16 @@ async fn request(client: &Client, names: Option<Vec<String>>, create: bool) -> R
         ..MetadataRequest::default()
     };
     let connection = client.any_connection().await?;
-    let answer = connection.call(&request, Duration::ZERO).await.inspect_err(|_| client.note(&connection, false))?;
+    let mut call = std::pin::pin!(connection.call(&request, Duration::ZERO));
+    let answer = match tokio::time::timeout(SLOW_ANSWER, &mut call).await {
+        Ok(answer) => answer,
+        Err(_) => {
+            // If this request is given up, the next one goes to another broker.
+            client.note(&connection, false);
+            call.await
+        }
+    };
+    let answer = answer.inspect_err(|_| client.note(&connection, false))?;
     ClientError::check(answer.error_code, || "cluster metadata".to_owned(), None)?;
     *client.last_asked() = Some(connection.address().to_owned());
 
@@ -220,3 +247,4 @@ async fn request(client: &Client, names: Option<Vec<String>>, create: bool) -> R
 
 /// Further callers wait for room in the queue.
 const QUERY_COUNT_MAX: usize = 1_024;
+const SLOW_ANSWER: Duration = Duration::from_secs(1);

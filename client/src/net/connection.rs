@@ -160,7 +160,8 @@ impl Connection {
         if let Some((api, after)) = overdue {
             self.time_out(api.name(), after);
         }
-        lock(&self.shared.pending).closed.is_some()
+        // The writer also ends with its runtime.
+        lock(&self.shared.pending).closed.is_some() || self.shared.outgoing.is_closed()
     }
 
     /// Notifies when the connection breaks or times out, but not when it is dropped.

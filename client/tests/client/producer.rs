@@ -218,3 +218,15 @@ async fn callers_that_give_up_early_do_not_keep_a_silent_connection() {
     until(async || matches!(tokio::time::timeout(Duration::from_millis(300), client.fetch_brokers()).await, Ok(Ok(_))))
         .await;
 }
+
+#[test]
+fn a_client_outlives_the_runtime_that_connected_it() {
+    let runtime = || tokio::runtime::Runtime::new().unwrap();
+    let lasting = runtime();
+    let (fake, _) = lasting.block_on(start(1));
+    let client = runtime().block_on(Client::connect(fake.config())).unwrap();
+    lasting.block_on(async {
+        client.fetch_brokers().await.unwrap();
+        place(&Producer::new(&client, ProducerConfig::default()).unwrap(), "k").await.unwrap();
+    });
+}
