@@ -600,6 +600,10 @@ fn a_small_batch_overtakes_batches_that_are_costly_to_decompress() {
     let overtakes = |_| {
         let before = append(&mut quiet, "t", small.clone());
         let sent: Vec<i32> = heavy.iter_mut().map(|conn| conn.send(9, &request)).collect();
+        // Without a pool, one round trip can be lucky, but not several.
+        for _ in 0..3 {
+            metadata(&mut quiet, 9, Some(&["t"]), false);
+        }
         let position = append(&mut quiet, "t", small.clone()) - before;
         for (conn, id) in heavy.iter_mut().zip(sent) {
             assert_eq!(conn.receive::<ProduceRequest>(9, id).responses[0].partition_responses[0].error_code, 0);
