@@ -16,7 +16,7 @@ use tracing::debug;
 
 use self::connections::Slots;
 pub(crate) use self::metadata_task::MetadataWatch;
-use self::metadata_task::{MetadataHandle, MetadataTask, Query};
+use self::metadata_task::{MetadataHandle, MetadataTasks, Query};
 use crate::backoff::Backoff;
 use crate::config::ClientConfig;
 use crate::error::{ClientError, Result};
@@ -26,7 +26,7 @@ use crate::security::Security;
 /// The entry to a cluster. Cheap to clone; clones share connections and metadata.
 ///
 /// A background task keeps the metadata fresh until the last clone is dropped. It runs on the runtime that called
-/// [`Client::connect`], which must keep running its tasks. Once that runtime is dropped, it moves to the next caller's.
+/// [`Client::connect`]. If that runtime is dropped or not driven, the task moves to another caller's within two seconds.
 ///
 /// # Cancel safety
 /// Every async method is cancel safe: dropping its future discards the answer. A topic whose creation was requested
@@ -35,7 +35,7 @@ use crate::security::Security;
 pub struct Client {
     inner: Arc<Inner>,
     /// `None` in the task's own client, which must not keep it running.
-    metadata_task: Option<Arc<Mutex<Option<MetadataTask>>>>,
+    metadata_tasks: Option<Arc<Mutex<MetadataTasks>>>,
 }
 
 /// Which of a node's connections. A broker answers in order, so what waits long has one of its own.
@@ -128,7 +128,7 @@ impl Client {
             rack: Mutex::default(),
             next_owner: AtomicU64::new(0),
         });
-        let client = Client { inner, metadata_task: Some(Arc::default()) };
+        let client = Client { inner, metadata_tasks: Some(Arc::default()) };
         client.fetch_brokers().await?;
         Ok(client)
     }

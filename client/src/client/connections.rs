@@ -54,6 +54,11 @@ impl Client {
         self.slots().retain(|(_, lane), _| lane.owner() != Some(owner));
     }
 
+    /// Their tasks, or an attempt to open one, may be on a runtime that has stopped.
+    pub(super) fn release_control_connections(&self) {
+        self.slots().retain(|(_, lane), _| *lane != Lane::Control);
+    }
+
     /// Whether the broker at the other end could say what it was asked.
     pub(super) fn note(&self, connection: &Connection, knows: bool) {
         let address = (!knows).then(|| connection.address().to_owned());
@@ -112,13 +117,24 @@ impl Client {
         slot.connection.clone().filter(|connection| !connection.is_closed())
     }
 
-    async fn connect_to(&self, target: Target, lane: Lane, address: &str) -> Result<Connection> {
-        let slot = {
+    /// A metadata task whose runtime has stopped may hold the lock. Its successor replaces the slot.
+    async fn lock_slot(&self, target: Target, lane: Lane) -> tokio::sync::OwnedMutexGuard<Slot> {
+        self.ensure_metadata_task();
+        let mut active = self.inner.metadata.active.subscribe();
+        loop {
             let backoff = self.backoff();
             let new = || Arc::new(tokio::sync::Mutex::new(Slot { connection: None, backoff, retry_at: None }));
-            Arc::clone(self.slots().entry((target, lane)).or_insert_with(new))
-        };
-        let mut slot = slot.lock().await;
+            let slot = Arc::clone(self.slots().entry((target.clone(), lane)).or_insert_with(new));
+            tokio::select! {
+                biased;
+                slot = slot.lock_owned() => return slot,
+                _ = active.changed() => {}
+            }
+        }
+    }
+
+    async fn connect_to(&self, target: Target, lane: Lane, address: &str) -> Result<Connection> {
+        let mut slot = self.lock_slot(target, lane).await;
         if let Some(connection) = &slot.connection
             && !connection.is_closed()
             && connection.address() == address

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use thalweg_wire::messages::MetadataRequest;
 use thalweg_wire::messages::metadata::MetadataRequestTopic;
+use tokio::runtime::{self, Handle};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
@@ -15,16 +16,19 @@ use crate::config::ClientConfig;
 use crate::error::{ClientError, Result};
 use crate::metadata::{Metadata, Tracker};
 
-/// The running task. Dropping this ends it.
-#[derive(Debug)]
-pub(super) struct MetadataTask {
+/// One for each runtime that has used the client. One is active, and the others stand by. Dropping this ends them.
+pub(super) type MetadataTasks = Vec<(runtime::Id, AbortOnDropHandle<()>)>;
+
+#[derive(Clone, Debug)]
+pub(super) struct ActiveTask {
+    runtime: Handle,
     queries: mpsc::Sender<(Query, Reply)>,
-    _task: AbortOnDropHandle<()>,
 }
 
 /// What the task shares with its callers.
 #[derive(Debug)]
 pub(super) struct MetadataHandle {
+    pub(super) active: watch::Sender<Option<ActiveTask>>,
     tracker: Mutex<Tracker>,
     snapshots: watch::Sender<Arc<Metadata>>,
     /// The next refresh may be due earlier.
@@ -32,7 +36,7 @@ pub(super) struct MetadataHandle {
     pub(super) connection_closed: Arc<Notify>,
 }
 
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Query {
     Topics {
         names: Vec<String>,
@@ -56,22 +60,34 @@ pub(crate) struct MetadataWatch {
 impl Client {
     /// The answer to a request that is sent after this call. The snapshot includes it by then.
     pub(super) async fn ask_metadata(&self, query: Query) -> Result<Metadata> {
-        let (reply, answer) = oneshot::channel();
-        let queries = self.ensure_metadata_task().ok_or(ClientError::Closed)?;
-        queries.send((query, reply)).await.map_err(|_| ClientError::Closed)?;
-        answer.await.map_err(|_| ClientError::Closed)?
+        let has_local_task = self.ensure_metadata_task();
+        let mut active = self.inner.metadata.active.subscribe();
+        loop {
+            let task = active.borrow_and_update().clone();
+            let asking = async {
+                let (reply, answer) = oneshot::channel();
+                task?.queries.send((query.clone(), reply)).await.ok()?;
+                answer.await.ok()
+            };
+            tokio::select! {
+                biased;
+                Some(result) = asking => return result,
+                _ = active.changed(), if has_local_task => {}
+                else => return Err(ClientError::Closed),
+            }
+        }
     }
 
-    /// Starts the task on the current runtime, at first and whenever the client has outlived the task's runtime.
-    pub(super) fn ensure_metadata_task(&self) -> Option<mpsc::Sender<(Query, Reply)>> {
-        let mut running = self.metadata_task.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner);
-        if running.as_ref().is_none_or(|task| task.queries.is_closed()) {
-            let (queries, receiver) = mpsc::channel(QUERY_COUNT_MAX);
-            let client = Client { inner: Arc::clone(&self.inner), metadata_task: None };
-            let task = tokio::runtime::Handle::try_current().ok()?.spawn(run(client, receiver));
-            *running = Some(MetadataTask { queries, _task: AbortOnDropHandle::new(task) });
+    /// Starts a task on the current runtime unless it has one. Returns `false` outside a runtime, and within the task.
+    pub(super) fn ensure_metadata_task(&self) -> bool {
+        let (Some(tasks), Ok(runtime)) = (&self.metadata_tasks, Handle::try_current()) else { return false };
+        let mut tasks = tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        tasks.retain(|(_, task)| !task.is_finished());
+        if tasks.iter().all(|(id, _)| *id != runtime.id()) {
+            let client = Client { inner: Arc::clone(&self.inner), metadata_tasks: None };
+            tasks.push((runtime.id(), AbortOnDropHandle::new(runtime.spawn(stand_by(client)))));
         }
-        running.as_ref().map(|task| task.queries.clone())
+        true
     }
 }
 
@@ -79,6 +95,7 @@ impl MetadataHandle {
     pub(super) fn new(config: &ClientConfig) -> MetadataHandle {
         let tracker = Tracker::new(config);
         MetadataHandle {
+            active: watch::Sender::new(None),
             snapshots: watch::Sender::new(Arc::clone(tracker.snapshot())),
             tracker: Mutex::new(tracker),
             rescheduled: Notify::new(),
@@ -143,8 +160,36 @@ impl Drop for MetadataWatch {
     }
 }
 
-/// Runs until it is aborted. One request is in flight at a time, so answers are merged in the order of their requests.
-async fn run(client: Client, mut queries: mpsc::Receiver<(Query, Reply)>) {
+/// Becomes the active task whenever there is none whose runtime runs. A needless takeover costs only new connections.
+async fn stand_by(client: Client) {
+    let active = &client.inner.metadata.active;
+    loop {
+        let other = active
+            .borrow()
+            .as_ref()
+            .map(|task| task.runtime.clone())
+            .filter(|runtime| runtime.id() != Handle::current().id());
+        if let Some(runtime) = other {
+            if matches!(tokio::time::timeout(STALL_MAX, runtime.spawn(async {})).await, Ok(Ok(()))) {
+                tokio::time::sleep(STALL_MAX).await;
+                continue;
+            }
+            client.release_control_connections();
+        }
+
+        let (queries, receiver) = mpsc::channel(QUERY_COUNT_MAX);
+        active.send_replace(Some(ActiveTask { runtime: Handle::current(), queries: queries.clone() }));
+        let mut changes = active.subscribe();
+        tokio::select! {
+            biased;
+            _ = changes.wait_for(|task| task.as_ref().is_some_and(|task| !task.queries.same_channel(&queries))) => {}
+            () = run(&client, receiver) => {}
+        }
+    }
+}
+
+/// Runs until it is dropped. One request is in flight at a time, so answers are merged in the order of their requests.
+async fn run(client: &Client, mut queries: mpsc::Receiver<(Query, Reply)>) {
     let handle = &client.inner.metadata;
     let time_to_refresh = || Some(handle.with_tracker(|tracker| tracker.refresh_at())?.since(client.clock().mono()));
     let mut awaiting_refresh = Vec::new();
@@ -164,8 +209,8 @@ async fn run(client: Client, mut queries: mpsc::Receiver<(Query, Reply)>) {
         }
         for (query, replies) in distinct {
             match query {
-                Query::Topics { names, create } => serve(request(&client, Some(names), create), replies).await,
-                Query::AllTopics => serve(request(&client, None, false), replies).await,
+                Query::Topics { names, create } => serve(request(client, Some(names), create), replies).await,
+                Query::AllTopics => serve(request(client, None, false), replies).await,
                 Query::Refresh => {
                     handle.with_tracker(Tracker::on_stale);
                     awaiting_refresh.extend(replies);
@@ -174,7 +219,7 @@ async fn run(client: Client, mut queries: mpsc::Receiver<(Query, Reply)>) {
         }
 
         if time_to_refresh() == Some(Duration::ZERO) {
-            reply_all(std::mem::take(&mut awaiting_refresh), refresh(&client).await);
+            reply_all(std::mem::take(&mut awaiting_refresh), refresh(client).await);
         }
     }
 }
@@ -248,3 +293,5 @@ async fn request(client: &Client, names: Option<Vec<String>>, create: bool) -> R
 /// Further callers wait for room in the queue.
 const QUERY_COUNT_MAX: usize = 1_024;
 const SLOW_ANSWER: Duration = Duration::from_secs(1);
+/// A runtime that starts no task for this long counts as not driven.
+const STALL_MAX: Duration = Duration::from_secs(1);

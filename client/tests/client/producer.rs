@@ -230,3 +230,18 @@ fn a_client_outlives_the_runtime_that_connected_it() {
         place(&Producer::new(&client, ProducerConfig::default()).unwrap(), "k").await.unwrap();
     });
 }
+
+#[test]
+fn metadata_stays_fresh_while_the_runtime_that_connected_is_not_driven() {
+    let driven = tokio::runtime::Runtime::new().unwrap();
+    let idle = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (fake, topic) = driven.block_on(start(1));
+    let config = ClientConfig { metadata_max_age: Duration::from_millis(20), ..fake.config() };
+    let client = idle.block_on(Client::connect(config)).unwrap();
+    driven.block_on(until(async || client.topic("t", false).await.is_ok()));
+
+    // The first runtime's task must give way when it runs again.
+    idle.block_on(until(async || client.fetch_brokers().await.is_ok()));
+    topic.lock().unwrap().partition_count = 2;
+    driven.block_on(until(async || client.metadata().topics["t"].partition_count() == 2));
+}
