@@ -14,6 +14,7 @@ use crate::offsets::{Isolation, OffsetSpec};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetReset {
     Earliest,
+    /// A partition that is added after a group member has subscribed to its topic still starts at its beginning.
     Latest,
     /// Neither: an error.
     None,

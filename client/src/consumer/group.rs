@@ -77,6 +77,7 @@ impl Consumer {
     pub fn subscribe<T: AsRef<str>>(&mut self, topics: impl IntoIterator<Item = T>) -> Result<()> {
         let topics: BTreeSet<String> = topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect();
         topics.iter().try_for_each(|topic| topic_name(topic).map(drop))?;
+        self.positions.context.added.set_topics(&topics);
         self.set_subscription(Subscription { topics, pattern: None })
     }
 
@@ -92,10 +93,13 @@ impl Consumer {
     /// The pattern cannot be read, there is no group, or no broker answers.
     pub async fn subscribe_pattern(&mut self, pattern: &str) -> Result<()> {
         let pattern = Pattern::new(pattern)?;
-        let topics = match self.group.as_ref().is_some_and(|group| group.is_classic) {
-            true => pattern.matches_in(&self.client.fetch_all_metadata().await?),
-            false => BTreeSet::new(),
-        };
+        let all = self.client.fetch_all_metadata().await?;
+        let matches = pattern.matches_in(&all);
+        self.positions.context.added.set_topics(&matches);
+        self.positions.context.added.on_metadata(&all);
+
+        let is_classic = self.group.as_ref().is_some_and(|group| group.is_classic);
+        let topics = if is_classic { matches } else { BTreeSet::new() };
         self.set_subscription(Subscription { topics, pattern: Some(pattern) })
     }
 
@@ -196,6 +200,7 @@ impl Consumer {
     }
 
     fn take_up(&mut self, assignment: &Assignment, generation: &Generation) {
+        assignment.keys().for_each(|tp| self.positions.context.added.on_assigned(tp));
         let added = assignment.iter().filter(|(tp, id)| self.positions.add(tp, StartAt::Committed, Some(**id)));
         let added = added.map(|(tp, _)| tp.clone()).collect();
         if let Some(group) = &mut self.group {

@@ -1,5 +1,6 @@
 //! Reading records: by partition, or as a member of a group.
 
+mod added;
 pub mod assignor;
 mod budget;
 mod commit;
@@ -214,7 +215,12 @@ impl Consumer {
         for (tp, partition) in self.positions.edit() {
             partition.is_unsubscribed = named.is_some_and(|named| !named.topics.contains(tp.topic.as_str()));
         }
-        self.fetcher.watch.set_topics(self.positions.partitions().keys().map(|tp| tp.topic.to_string()));
+
+        // A member without a partition of a topic must also know which ones it had at first.
+        let subscribed = named.into_iter().flat_map(|named| named.topics.iter().cloned());
+        let assigned = self.positions.partitions().keys().map(|tp| tp.topic.to_string());
+        self.fetcher.watch.set_topics(assigned.chain(subscribed));
+        self.positions.context.added.on_metadata(&self.client.metadata());
         self.start_deadline = None;
     }
 }

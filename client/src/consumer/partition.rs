@@ -7,6 +7,7 @@ use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset, TopicId, TopicPartiti
 use thalweg_wire::batch::Batches;
 use tracing::{debug, warn};
 
+use super::added::AddedPartitions;
 use super::epochs::Epochs;
 use super::fetch::{FetchResult, ToFetch};
 use super::lookup::{Found, Lookup, Question};
@@ -80,6 +81,7 @@ enum State {
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) policy: OffsetReset,
+    pub(super) added: AddedPartitions,
     pub(super) stats: ConsumerStats,
     /// For the application. One that finds this occupied arises again after a pause.
     pub(super) error: Option<ClientError>,
@@ -302,6 +304,7 @@ impl Partition {
             (Question::Exists, Ok(_)) => self.may_not_exist = false,
             (Question::Committed | Question::Offset(..), Ok(Some((offset, epoch)))) => self.begin_at(offset, epoch),
             (Question::Committed, Ok(None)) => match context.policy.spec() {
+                Some(_) if context.added.is_unread(self.tp()) => self.state = State::Listing(OffsetSpec::Earliest),
                 Some(spec) => self.state = State::Listing(spec),
                 None => self.report(self.no_offset(), context, now),
             },

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset, TopicId, TopicName, TopicPartition};
 
+use super::added::AddedPartitions;
 use super::budget::Charge;
 use super::fetch::{FetchResult, ToFetch};
 use super::lookup::{Found, Lookup};
@@ -62,7 +63,13 @@ impl Positions {
             held: VecDeque::new(),
             read_ids: BTreeMap::new(),
             polled: None,
-            context: Context { policy, stats: ConsumerStats::default(), error: None, needs_metadata: false },
+            context: Context {
+                policy,
+                added: AddedPartitions::default(),
+                stats: ConsumerStats::default(),
+                error: None,
+                needs_metadata: false,
+            },
             metadata: Arc::default(),
             activity,
             assignment_count: 0,
@@ -96,6 +103,11 @@ impl Positions {
     }
 
     pub(super) fn remove(&mut self, gone: &BTreeSet<TopicPartition>) {
+        for tp in gone {
+            if self.offset(tp) > Some(Offset::ZERO) {
+                self.context.added.on_read(tp);
+            }
+        }
         self.edit().retain(|tp, _| !gone.contains(tp));
         self.ready.retain(|buffered| !gone.contains(&buffered.set.tp));
     }
@@ -149,6 +161,7 @@ impl Positions {
         if !Arc::ptr_eq(&self.metadata, &metadata) {
             self.edit();
             self.partitions.values_mut().for_each(|partition| partition.on_metadata(&metadata, &mut self.context));
+            self.context.added.on_metadata(&metadata);
             self.metadata = metadata;
         }
     }

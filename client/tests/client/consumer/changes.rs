@@ -18,6 +18,8 @@ struct State {
     /// The epoch of each record.
     log: Vec<i32>,
     is_rebalancing: bool,
+    /// Partition 1 has the same offsets as partition 0, and cannot be fetched or committed.
+    has_second_partition: bool,
     /// Offsets and their epochs.
     commits: Vec<(i64, i32)>,
     /// The partition of the fetch session.
@@ -90,12 +92,20 @@ impl State {
                 for topic in &mut metadata.topics {
                     topic.topic_id = TopicId([self.topic_number; 16]);
                     topic.partitions[0].leader_epoch = self.leader_epoch;
+                    let second = MetadataResponsePartition { partition_index: 1, ..topic.partitions[0].clone() };
+                    topic.partitions.extend(self.has_second_partition.then_some(second));
                 }
                 reply(header, &metadata)
             }
             Api::Fetch => reply(header, &self.fetch(FetchRequest::decode_body(body, version).unwrap())),
             Api::ListOffsets => {
-                let partitions = vec![ListOffsetsPartitionResponse { offset: 0, ..Default::default() }];
+                let request = ListOffsetsRequest::decode_body(body, version).unwrap();
+                let listed = |asked: &list_offsets::ListOffsetsPartition| ListOffsetsPartitionResponse {
+                    partition_index: asked.partition_index,
+                    offset: if asked.timestamp == -1 { self.log.len() as i64 } else { 0 },
+                    ..Default::default()
+                };
+                let partitions = request.topics[0].partitions.iter().map(listed).collect();
                 let topics = vec![ListOffsetsTopicResponse { name: "t".into(), partitions }];
                 reply(header, &ListOffsetsResponse { topics, ..Default::default() })
             }
@@ -357,6 +367,29 @@ async fn the_members_task_runs_while_the_application_blocks_its_worker() {
         }
     });
     application.await.unwrap();
+}
+
+#[tokio::test]
+async fn an_added_partition_is_read_from_its_start_once_although_the_policy_is_latest() {
+    let broker = Broker::start().await;
+    let config = ConsumerConfig {
+        auto_commit: None,
+        heartbeat_interval: Duration::from_millis(5),
+        ..ConsumerConfig::group("g")
+    };
+    let mut consumer = Consumer::new(&Client::connect(broker.fake.config()).await.unwrap(), config).unwrap();
+    consumer.subscribe(["t"]).unwrap();
+
+    for expected in [&[10][..], &[10, 0], &[10, 10]] {
+        while !matches!(next_event(&mut consumer).await, ConsumerEvent::Rebalanced(Rebalance::Assigned(_))) {}
+        consumer.assignment().iter().for_each(|tp| consumer.pause(tp).unwrap());
+        until(|| consumer.recv().now_or_never().is_none() && consumer.positions().len() == expected.len()).await;
+        assert_eq!(Vec::from_iter(consumer.positions().values().map(|offset| offset.0)), expected);
+
+        consumer.assignment().iter().for_each(|tp| consumer.seek(tp, StartAt::Offset(Offset(5))).unwrap());
+        broker.state().has_second_partition = true;
+        broker.state().is_rebalancing = true;
+    }
 }
 
 const PATIENCE: Duration = Duration::from_secs(30);
