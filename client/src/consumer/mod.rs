@@ -61,6 +61,8 @@ pub struct Consumer {
     events: Option<VecDeque<ConsumerEvent>>,
     /// Until when a poll waits for new positions. The first poll after an assignment or a seek sets it.
     start_deadline: Option<MonoTime>,
+    /// When a static member was last told that it is fenced.
+    fenced_at: Option<MonoTime>,
 }
 
 /// Where to read a partition from.
@@ -120,6 +122,7 @@ impl Consumer {
             group,
             events: None,
             start_deadline: None,
+            fenced_at: None,
         })
     }
 

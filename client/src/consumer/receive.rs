@@ -16,7 +16,7 @@ use super::group::Group;
 use super::partition::Partition;
 use super::progress::Progress;
 use super::{Consumer, Rebalance, RecordSet, invalid_use};
-use crate::error::Result;
+use crate::error::{ClientError, Result};
 
 /// A record and its partition. It can be sent to another task.
 ///
@@ -77,6 +77,7 @@ impl Consumer {
         consume_budget().await;
         self.events = None;
         let deadline = self.now().plus(timeout);
+        self.pause_if_fenced(timeout).await;
         loop {
             self.step()?;
             let now = self.now();
@@ -178,6 +179,7 @@ impl Consumer {
 
     /// Makes one step, and waits if it brought nothing for the application.
     async fn refill(&mut self) -> Result<()> {
+        self.pause_if_fenced(Duration::MAX).await;
         self.step()?;
         let has_event = self.events.as_ref().is_some_and(|events| !events.is_empty());
         if !has_event && (self.is_rebalancing() || !self.positions.has_buffered()) {
@@ -186,12 +188,22 @@ impl Consumer {
         Ok(())
     }
 
+    /// The error stays, so a program that logs it and tries again would spin.
+    async fn pause_if_fenced(&self, pause_max: Duration) {
+        let pause = self.fenced_at.map(|at| at.plus(super::RETRY_PAUSE).since(self.now()).min(pause_max));
+        if let Some(pause) = pause.filter(|pause| !pause.is_zero()) {
+            tokio::time::sleep(pause).await;
+        }
+    }
+
     /// Acts on all that has happened since the last step.
     fn step(&mut self) -> Result<()> {
         let now = self.now();
         self.positions.polled = None;
         self.fetcher.receive(&mut self.positions);
-        self.follow_group()?;
+        let followed = self.follow_group();
+        self.fenced_at = matches!(followed, Err(ClientError::FencedInstance { .. })).then_some(now);
+        followed?;
         self.auto_commit(now);
         self.fetcher.send(&mut self.positions, now);
         self.positions.context.error.take().map_or(Ok(()), Err)

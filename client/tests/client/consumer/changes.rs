@@ -392,4 +392,26 @@ async fn an_added_partition_is_read_from_its_start_once_although_the_policy_is_l
     }
 }
 
+#[tokio::test]
+async fn a_fenced_member_repeats_its_error_after_a_pause() {
+    let fake = Fake::start(|fake, header, body| match header.api {
+        Api::JoinGroup => {
+            let error_code = ErrorCode::FencedInstanceId.code();
+            reply(header, &JoinGroupResponse { error_code, ..Default::default() })
+        }
+        _ => State::default().serve(fake, header, body),
+    });
+    let config = ConsumerConfig { group_instance_id: Some("i".into()), ..ConsumerConfig::group("g") };
+    let mut consumer = Consumer::new(&Client::connect(fake.await.config()).await.unwrap(), config).unwrap();
+    consumer.subscribe(["t"]).unwrap();
+    let error = soon(consumer.recv()).await.unwrap_err();
+    assert!(matches!(error, ClientError::FencedInstance { .. }));
+
+    let started = std::time::Instant::now();
+    assert_eq!(consumer.poll(Duration::ZERO).await.unwrap_err(), error);
+    assert_eq!(consumer.poll(PATIENCE).await.unwrap_err(), error);
+    assert_eq!(soon(consumer.recv()).await.unwrap_err(), error);
+    assert!(started.elapsed() > Duration::from_millis(150));
+}
+
 const PATIENCE: Duration = Duration::from_secs(30);
