@@ -275,6 +275,9 @@ impl Accumulator {
     pub(crate) fn on_written(&mut self, tp: &TopicPartition, id: BatchId, base_offset: Offset, append_time: Timestamp) {
         let Some((queue, batch)) = self.take_in_flight(tp, id) else { return };
         queue.note_written(&batch);
+        if let Some(whole) = batch.maybe_appended_in.filter(|_| base_offset != Offset::NONE) {
+            queue.note_piece_written(whole);
+        }
         let partition = tp.partition.0;
         batch.finish(Fate::Written { partition, base_offset, append_time }, &mut self.totals);
     }
@@ -308,6 +311,7 @@ impl Accumulator {
                 if queue.is_anything_before(id) || (batch.was_pipelined && !queue.gap) {
                     return queue.put_back(batch);
                 }
+                batch.maybe_written |= batch.maybe_appended_in.is_some();
                 // This leader knows the producer, and would have recognized a batch that a former one replicated.
                 queue.gap = true;
                 !batch.maybe_written && !batch.is_overtaken
@@ -317,10 +321,11 @@ impl Accumulator {
             }
             Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) if can_split(&batch) => {
                 if let Some(records) = batch.records.decode() {
-                    if !is_transactional {
+                    let keeps_sequence = is_transactional || !batch.is_surely_unwritten();
+                    if !keeps_sequence {
                         queue.note_sequence_free(&batch);
                     }
-                    return queue.split(&batch, &records, batch.sequence.filter(|_| is_transactional));
+                    return queue.split(&batch, &records, batch.sequence.filter(|_| keeps_sequence));
                 }
                 false
             }

@@ -15,7 +15,7 @@ use crate::producer::record::BATCH_HEADER_BYTES;
 struct Broker {
     log: Vec<u32>,
     known: Option<(i16, i32)>,
-    recent: VecDeque<(Sequence, i64)>,
+    recent: VecDeque<((Sequence, i32), i64)>,
 }
 
 impl Broker {
@@ -23,7 +23,7 @@ impl Broker {
     fn produce(&mut self, batch: &Outbound) -> Result<i64, ErrorCode> {
         let sequence = batch.sequence.expect("the producer is idempotent");
         let count = i32::try_from(batch.records.len()).unwrap();
-        if let Some((_, base_offset)) = self.recent.iter().find(|(known, _)| *known == sequence) {
+        if let Some((_, base_offset)) = self.recent.iter().find(|(known, _)| *known == (sequence, count)) {
             return Ok(*base_offset);
         }
         match self.known {
@@ -40,7 +40,7 @@ impl Broker {
         let base_offset = self.log.len() as i64;
         self.log.extend(batch.records.decode().unwrap().iter().map(value_of));
         self.known = Some((sequence.identity.epoch.0, sequence.base + count));
-        self.recent.push_back((sequence, base_offset));
+        self.recent.push_back(((sequence, count), base_offset));
         if self.recent.len() > IN_FLIGHT_MAX {
             self.recent.pop_front();
         }
@@ -151,11 +151,13 @@ impl World {
             }
             Event::Refuse(code) => {
                 if let Some(batch) = self.under_way.pop_front() {
-                    // Content that was accepted once is not refused later.
+                    // A record that was accepted once is not refused later, but the limit of a batch may fall.
+                    let may_follow_write =
+                        code.is_retriable() || (code == ErrorCode::MessageTooLarge && batch.records.len() > 1);
                     let is_written = self.broker.log.contains(&value_of(&batch.records.decode().unwrap()[0]));
                     self.fail(
                         &batch,
-                        if is_written && !code.is_retriable() { ErrorCode::TopicAuthorizationFailed } else { code },
+                        if is_written && !may_follow_write { ErrorCode::TopicAuthorizationFailed } else { code },
                     );
                 }
             }

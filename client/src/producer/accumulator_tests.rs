@@ -542,3 +542,37 @@ fn halves_of_a_transactional_batch_keep_its_sequences_and_epoch() {
     }
     assert!((0..9).all(|record| bench.is_written(record)));
 }
+
+/// Records 1 to 4 are too large for the successor of a leader that may have appended them.
+fn split_after_a_leader_change() -> Bench {
+    let mut bench = Bench::new(4, true);
+    bench.establish();
+    bench.append(4);
+    for code in [ErrorCode::NotLeaderOrFollower, ErrorCode::MessageTooLarge] {
+        let sent = bench.sent();
+        bench.fail(&sent[0], code);
+        bench.pass_ms(100);
+    }
+    bench
+}
+
+#[test]
+fn halves_of_a_batch_that_may_be_in_the_log_get_no_second_sequence() {
+    let mut bench = split_after_a_leader_change();
+    for base in [1, 3] {
+        let sent = bench.sent();
+        assert_eq!((bases(&sent), epochs(&sent)), (vec![base], vec![0]));
+        bench.fail(&sent[0], ErrorCode::OutOfOrderSequenceNumber);
+    }
+    assert!((1..5).all(|record| matches!(bench.fate(record), Some(Fate::Failed(error)) if error.is_outcome_unknown())));
+}
+
+#[test]
+fn a_written_half_shows_that_the_other_may_get_a_new_sequence() {
+    let mut bench = split_after_a_leader_change();
+    let sent = bench.sent();
+    bench.write(&sent[0], 1);
+    let sent = bench.sent();
+    bench.fail(&sent[0], ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(epochs(&bench.sent()), [1]);
+}

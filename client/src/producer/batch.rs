@@ -27,6 +27,8 @@ pub(super) struct Batch {
     pub(super) maybe_written: bool,
     /// It got an error that a leader can give before or after the append. A later refusal of its content is still reported as that.
     pub(super) maybe_appended: bool,
+    /// It is a piece of this batch, which may be in the log. A broker does not recognize a piece as a retry.
+    pub(super) maybe_appended_in: Option<BatchId>,
     /// An earlier batch was unacknowledged when this one was last sent.
     pub(super) was_pipelined: bool,
     /// A later batch was acknowledged first.
@@ -48,6 +50,7 @@ impl Batch {
             sequence: None,
             maybe_written: false,
             maybe_appended: false,
+            maybe_appended_in: None,
             was_pipelined: false,
             is_overtaken: false,
             last_error: None,
@@ -64,7 +67,7 @@ impl Batch {
     }
 
     pub(super) fn is_surely_unwritten(&self) -> bool {
-        !self.maybe_written && !self.maybe_appended
+        !self.maybe_written && !self.maybe_appended && self.maybe_appended_in.is_none()
     }
 
     pub(super) fn timed_out(&self, tp: &TopicPartition, after: Duration, last: Option<ClientError>) -> ClientError {
@@ -79,7 +82,7 @@ impl Batch {
 
     /// Ends the batch with `error`, or with an unknown outcome if an earlier attempt may have written it.
     pub(super) fn fail(self, tp: &TopicPartition, mut error: ClientError, totals: &mut Totals) {
-        let is_unknown = self.maybe_written || (self.maybe_appended && concerns_producer(&error));
+        let is_unknown = self.maybe_written || (!self.is_surely_unwritten() && concerns_producer(&error));
         if is_unknown && !error.is_outcome_unknown() {
             let (topic, partition) = (tp.topic.to_string(), tp.partition.0);
             error = ClientError::UnknownOutcome { topic, partition, cause: error.to_string() };

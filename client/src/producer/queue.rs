@@ -160,6 +160,13 @@ impl Queue {
         }
     }
 
+    /// The broker has given an offset to a piece of `whole`, so `whole` itself is not in the log.
+    pub(super) fn note_piece_written(&mut self, whole: BatchId) {
+        for batch in self.waiting.iter_mut().filter(|batch| batch.maybe_appended_in == Some(whole)) {
+            batch.maybe_appended_in = None;
+        }
+    }
+
     /// Queues `batch`, which is not in the log, for the next epoch. So are the waiting ones that surely are not.
     pub(super) fn resequence(&mut self, mut batch: Batch) {
         self.gap = true;
@@ -183,6 +190,7 @@ impl Queue {
         let half = |id, records: &[BatchRecord], skipped_count| {
             let mut half = Batch::new(id, batch.created);
             half.id_room = id_room;
+            half.maybe_appended_in = batch.maybe_appended_in.or(batch.maybe_appended.then_some(batch.id));
             for record in records {
                 half.push(record);
             }
