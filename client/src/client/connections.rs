@@ -65,6 +65,14 @@ impl Client {
         *self.inner.at_a_loss.lock().unwrap_or_else(PoisonError::into_inner) = address;
     }
 
+    /// Has the metadata refreshed, by another broker than `silent` if there is one.
+    pub(crate) fn request_refresh_avoiding(&self, silent: NodeId) {
+        if let Some(broker) = self.metadata().brokers.get(&silent) {
+            *self.inner.at_a_loss.lock().unwrap_or_else(PoisonError::into_inner) = Some(broker.address());
+            self.request_refresh();
+        }
+    }
+
     /// An open connection if there is one, else the first that can be made; to a broker at a loss only if no other answers soon.
     pub(super) async fn any_connection(&self) -> Result<Connection> {
         let metadata = self.metadata();

@@ -89,7 +89,15 @@ async fn send(
     version_max: i16,
 ) -> Result<FetchResponse> {
     let wait = Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
-    let response = client.connection(node, lane).await?.call_at_most(request, version_max, wait).await?;
+    let call = async { client.connection(node, lane).await?.call_at_most(request, version_max, wait).await };
+    let mut call = std::pin::pin!(call);
+    let response = loop {
+        match tokio::time::timeout(wait + OVERDUE_AFTER, &mut call).await {
+            Ok(response) => break response?,
+            // The cluster may replace a frozen leader long before the request times out.
+            Err(_) => client.request_refresh_avoiding(node),
+        }
+    };
     ClientError::check(response.error_code, || format!("fetch from broker {node}"), None)?;
     Ok(response)
 }
@@ -152,3 +160,4 @@ fn result(node: NodeId, want: &ToFetch, partition: &PartitionData) -> FetchResul
 }
 
 const LAST_VERSION_WITH_NAMES: i16 = 12;
+const OVERDUE_AFTER: Duration = Duration::from_secs(2);

@@ -414,4 +414,36 @@ async fn a_fenced_member_repeats_its_error_after_a_pause() {
     assert!(started.elapsed() > Duration::from_millis(150));
 }
 
+/// The first broker freezes at its first fetch, and the second names itself as the leader.
+#[tokio::test]
+async fn a_frozen_leader_is_replaced_before_its_fetch_times_out() {
+    let successor = Fake::start(|fake, header, body| {
+        if header.api != Api::Metadata {
+            return State { topic_number: 7, leader_epoch: 4, log: vec![3], ..State::default() }
+                .serve(fake, header, body);
+        }
+        let mut metadata = fake.metadata(header, body);
+        metadata.brokers[0].node_id = 2;
+        for partition in metadata.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            (partition.leader_id, partition.leader_epoch) = (2, 4);
+        }
+        reply(header, &metadata)
+    });
+    let port = successor.await.port;
+    let frozen = Fake::start(move |fake, header, body| match header.api {
+        _ if fake.count(Api::Fetch) > 0 => Reply::Nothing,
+        Api::Metadata => {
+            let mut metadata = fake.metadata(header, body);
+            metadata.brokers.push(MetadataResponseBroker { node_id: 2, port, ..metadata.brokers[0].clone() });
+            reply(header, &metadata)
+        }
+        _ => fake.default_reply(header, body),
+    });
+
+    let client = Client::connect(frozen.await.config().request_timeout(PATIENCE * 2)).await.unwrap();
+    let mut consumer = Consumer::new(&client, ConsumerConfig::default()).unwrap();
+    consumer.assign([(tp(), StartAt::Offset(Offset(0)))]).unwrap();
+    assert_eq!(soon(consumer.recv()).await.unwrap().record.offset, Offset(0));
+}
+
 const PATIENCE: Duration = Duration::from_secs(30);
