@@ -292,6 +292,7 @@ pub const ZOO: &[Mutant] = &[
     one(&["grant-known-topic"], "a follower grants no deleted topic (B10)", Seed(Outage)).breaks(&[55]),
     one(&["grant-only-cut-off"], "a follower in contact grants nothing (B10)", Seed(Outage)).breaks(&[55]),
     one(&["grant-nobody-in-contact"], "any broker in contact voids the grants (B10)", Seed(Outage)).breaks(&[55]),
+    one(&["grant-nobody-silent"], "any silent broker voids the grants (B10)", Seed(Outage)).breaks(&[55]),
     one(&["grant-expires"], "grants expire (B10)", Seed(Outage)).breaks(&[55]),
     one(&["grant-ends-at-fencing"], "a fenced broker uses no grants (B10)", Seed(Outage)).breaks(&[55]),
     one(&["grant-metadata-age"], "grants end at metadata.max.lag.ms (B10)", Seed(Outage)).breaks(&[55]),

@@ -123,8 +123,14 @@ impl FollowerLease {
     fn granted_at(&self, now: MonoTime, image: &Image, claim: Claim) -> Option<MonoTime> {
         self.grant_time(now)?;
         let registration = claim.registration(image).filter(|found| found.leader_epoch == claim.leader_epoch)?;
-        let is_in_contact = |id: &NodeId| matches!(self.recent_reply(now, *id), Some((_, Reply::InContact)));
-        if self.replies.keys().any(is_in_contact) && !mutant!("grant-nobody-in-contact") {
+
+        // A silent broker may be beyond a network split, where an operator recreates the topic on it or elects it.
+        let is_cut_off = |id: &NodeId| match self.recent_reply(now, *id) {
+            Some((_, Reply::Grants(_))) => true,
+            Some((_, Reply::InContact)) => mutant!("grant-nobody-in-contact"),
+            None => mutant!("grant-nobody-silent"),
+        };
+        if !image.brokers.keys().filter(|id| Some(**id) != registration.leader).all(is_cut_off) {
             return None;
         }
 

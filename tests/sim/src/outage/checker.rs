@@ -10,6 +10,7 @@ use thalweg_model::{LeaderEpoch, NodeId};
 use super::grants::Query;
 use crate::checker::node;
 use crate::hosting::{Granted, Waiting};
+use crate::message::Node;
 use crate::world::World;
 
 impl World {
@@ -85,6 +86,12 @@ impl World {
             at.is_some_and(|at| now.since(self.brokers[broker].clock.read(*at)) < grant_time)
         };
 
+        let registered = &self.brokers[broker].process.as_ref()?.image.brokers;
+        let is_cut_off = |id: &NodeId| {
+            let reply = grants.replies.get(&Node(id.0 as usize));
+            reply.is_some_and(|(sent, is_in_contact)| !is_in_contact && now.since(*sent) < grant_time)
+        };
+
         let Some(renewed_at) = grants.renewed_at else { return Some("it was told that it is fenced") };
         if now.since(renewed_at) >= outage.outage_max {
             Some("its metadata may be older than the limit")
@@ -92,15 +99,15 @@ impl World {
             Some("it has no follower")
         } else if !known.replicas.iter().filter(|id| **id != node(broker)).all(has_followed) {
             Some("a replica has not recently been cut off in its epoch")
-        } else if grants.replies.values().any(|(sent, is_in_contact)| *is_in_contact && now.since(*sent) < grant_time) {
-            Some("another broker reaches the coordinators")
+        } else if !registered.keys().filter(|id| **id != node(broker)).all(is_cut_off) {
+            Some("another broker may reach the coordinators")
         } else {
             None
         }
     }
 
     /// Whether another broker has led in a later epoch. A move followed by an unclean election can pass over all the replicas that
-    /// the leader knows, and then nothing can stop it.
+    /// the leader knows, and then only the expiry of the replies stops it.
     pub(super) fn is_replaced(&self, broker: usize, partition: usize) -> bool {
         let Some((outage, known)) = self.outage.as_ref().zip(self.known_registration(broker, partition)) else {
             return false;
