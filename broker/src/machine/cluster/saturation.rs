@@ -95,7 +95,8 @@ impl Entry {
 
 /// Clients choose their names, which appear in terminals and in the labels of metrics.
 fn printable(name: &str) -> String {
-    let safe = |c: char| if c.is_control() || c == '"' || c == '\\' { '?' } else { c };
+    // Debug formatting escapes quotes, backslashes, control characters and direction overrides.
+    let safe = |c: char| if c == '\'' || c.escape_debug().len() == 1 { c } else { '?' };
     name.chars().take(NAME_CHARACTERS_MAX).map(safe).collect()
 }
 
@@ -132,11 +133,11 @@ mod tests {
         contention.waited(at(0), Resource::Cpu, "", Duration::MAX);
         for number in 0..1_000 {
             contention.used(Resource::Cpu, "", 1, || number.to_string());
-            contention.used(Resource::Cpu, "", 3, || "\"heavy\n".to_owned());
+            contention.used(Resource::Cpu, "", 3, || "\"heavy\n\u{202e}".to_owned());
             contention.used(Resource::Logins, "", 9, || unreachable!());
         }
         assert!(contention.entries[0].use_by_client.len() <= COUNTED_CLIENTS_MAX);
-        let expected = ClientShare { client: "?heavy?".to_owned(), percent: 75 };
+        let expected = ClientShare { client: "?heavy??".to_owned(), percent: 75 };
         assert_eq!(contention.saturated(at(0))[0].clients, [expected]);
     }
 }

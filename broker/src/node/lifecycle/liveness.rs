@@ -52,7 +52,7 @@ pub(super) async fn report_delays(services: Arc<Services>) {
         let due = Instant::now() + SAMPLE_INTERVAL;
         tokio::time::sleep_until(due).await;
         if due.elapsed() >= REPORTED_DELAY_MIN {
-            services.saturation.waited(Resource::Cpu, "", due.elapsed());
+            services.saturation.waited(Resource::Cpu, "", due.elapsed().min(REPORTED_DELAY_MAX));
         }
     }
 }
@@ -60,4 +60,6 @@ pub(super) async fn report_delays(services: Arc<Services>) {
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LOGGED_AFTER: Duration = Duration::from_secs(5);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// One pause of the process, however long, is no saturation.
+const REPORTED_DELAY_MAX: Duration = Duration::from_secs(4);
 const REPORTED_DELAY_MIN: Duration = Duration::from_millis(250);

@@ -135,7 +135,7 @@ fn describe_disk(id: NodeId, disk: &DiskDelay) -> Fault {
 
 fn describe_saturation(id: NodeId, saturated: &Saturated, commands: &Commands) -> Fault {
     let Saturated { resource, subject, clients } = saturated;
-    let quota = commands.line("quota set");
+    let quota = commands.line("quota set --client-id ID --produce SIZE");
     let (name, remedy) = match resource {
         Resource::Disk => ("disk", format!("limit the producers with {quota}, or add disks or brokers")),
         Resource::Cpu => ("CPU", format!("limit the clients with {quota}, or add cores or brokers")),
