@@ -151,10 +151,9 @@ impl Fetcher {
             Err(_) => positions.context.error = Some(ClientError::Closed),
         }
     }
-}
 
-impl Drop for Fetcher {
-    fn drop(&mut self) {
+    /// Gives up the consumer's connections and fetch sessions.
+    pub(super) fn release(&self) {
         self.client.release(self.owner);
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         for (&node, session) in &self.sessions {

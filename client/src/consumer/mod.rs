@@ -65,6 +65,12 @@ pub struct Consumer {
     fenced_at: Option<MonoTime>,
 }
 
+impl Drop for Consumer {
+    fn drop(&mut self) {
+        self.fetcher.release();
+    }
+}
+
 /// Where to read a partition from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartAt {
