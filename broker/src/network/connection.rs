@@ -105,8 +105,8 @@ enum Ended {
     Revoked,
     #[error("this broker has a stuck disk or no lease")]
     Withdrawn,
-    #[error("its produce request timed out while it waited for the disk")]
-    DiskBusy,
+    #[error("its produce request waited too long for the disk or the followers")]
+    Busy,
 }
 
 impl From<InputError> for Ended {
@@ -197,7 +197,7 @@ impl Connection {
             // The audit log has the failure.
             Ok(()) | Err(Ended::RenewalFailed) => {}
             Err(Ended::Io(error)) => debug!(peer = %self.info.peer, %error, "connection broke"),
-            Err(cause @ (Ended::Withdrawn | Ended::DiskBusy)) => {
+            Err(cause @ (Ended::Withdrawn | Ended::Busy)) => {
                 debug!(peer = %self.info.peer, %cause, "connection closed")
             }
             Err(Ended::Left) => debug!(peer = %self.info.peer, "the client left while it was waiting"),
@@ -358,16 +358,22 @@ impl Connection {
     async fn append(&mut self, appends: Vec<Append>) -> Result<(), Ended> {
         let appends = produce::verify(&self.services, &mut self.validator, appends).await;
         let Some(last) = self.pending.last_produce() else { return Ok(()) };
-        let deadline = last.deadline();
+        let deadline = last.admission_deadline;
         let delayed = push_back::append_admitted(&self.services, &last.cx, &mut self.recent_bytes, appends).await;
+        self.input.is_pushed_back = !delayed.is_empty();
         if delayed.is_empty() {
             return Ok(());
         }
 
         // Boxed, so that other connections do not carry its state.
-        let outcome = Box::pin(self.wait_for_disk(delayed, deadline)).await;
-        while matches!(outcome, Err(Ended::DiskBusy)) && !self.pending.is_empty() {
-            self.pending.expire();
+        let outcome = Box::pin(self.wait_for_room(delayed, deadline)).await;
+        // The batches that were stored keep their full time, or the client would send them again.
+        while matches!(outcome, Err(Ended::Busy))
+            && let Some(deadline) = self.pending.deadline()
+        {
+            if tokio::time::timeout_at(deadline, self.pending.front_done()).await.is_err() {
+                self.pending.expire();
+            }
             self.write_done().await?;
         }
         outcome
@@ -375,7 +381,7 @@ impl Connection {
 
     /// Answers earlier requests meanwhile. Batches are dropped only together with the connection, so that no later batch overtakes
     /// them, and never with `acks=0`, whose client does not send them again.
-    async fn wait_for_disk(&mut self, delayed: Vec<Delayed>, deadline: Instant) -> Result<(), Ended> {
+    async fn wait_for_room(&mut self, delayed: Vec<Delayed>, deadline: Instant) -> Result<(), Ended> {
         let may_drop = delayed.iter().flat_map(|one| &one.appends).all(|one| one.required != RequiredAcks::None);
         let (services, appended) = (Arc::clone(&self.services), Notify::new());
         let appending = async {
@@ -390,7 +396,7 @@ impl Connection {
                     biased;
                     () = appended.notified() => return Ok(()),
                     () = self.pending.front_done() => self.write_done().await?,
-                    () = tokio::time::sleep_until(deadline), if may_drop => return Err(Ended::DiskBusy),
+                    () = tokio::time::sleep_until(deadline), if may_drop => return Err(Ended::Busy),
                     () = abandoned(self.stream.tcp()), if may_drop => return Err(Ended::Left),
                 }
             }

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::FutureExt;
+use thalweg_wire::Api;
 use thalweg_wire::frame::{FrameDecoder, FrameError};
 use thiserror::Error;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
-use super::request_budget::{BudgetShare, ByteBudget};
+use super::request_budget::{BudgetShare, ByteBudget, RequestKind};
 use super::socket::Source;
 
 /// What a connection has sent and nobody has looked at yet.
@@ -30,6 +31,8 @@ pub struct Input {
     ended: bool,
     /// How long a request that has begun may stand still.
     patience: Duration,
+    /// Whether the last produce request had to wait for the disk or the followers.
+    pub(crate) is_pushed_back: bool,
 }
 
 /// One request, whole.
@@ -63,6 +66,7 @@ impl Input {
             read_bytes: READ_BYTES_MIN,
             ended: false,
             patience: STALL_MAX,
+            is_pushed_back: false,
         }
     }
 
@@ -79,13 +83,14 @@ impl Input {
             let missing = self.decoder.missing(&self.buffer)?;
             let size = self.buffer.first_chunk::<4>().map(|prefix| u32::from_be_bytes(*prefix) as usize);
             if let Some(size) = size {
+                let kind = self.kind();
                 // The share comes before the memory, and after a first part of the frame: four bytes alone keep no room from others.
                 if self.share.is_none() && self.buffer.len() >= SIZE_BYTES + size.min(FIRST_BYTES) {
-                    self.share = Some(self.budget.begin(size).await);
+                    self.share = Some(self.budget.begin(size, kind).await);
                 }
                 let needed = size.min(self.buffer.len() - SIZE_BYTES + 1);
                 while let Some(share) = self.share.as_mut().filter(|share| share.bytes() < needed) {
-                    Box::pin(self.budget.grow(share, size)).await;
+                    Box::pin(self.budget.grow(share, size, kind)).await;
                 }
                 if missing == 0 {
                     return Ok(Some(self.cut(size)));
@@ -103,6 +108,15 @@ impl Input {
             };
             self.more(stream).await?;
             self.read(stream, wanted)?;
+        }
+    }
+
+    /// Of the frame at the front, whose size has arrived.
+    fn kind(&self) -> RequestKind {
+        match self.buffer[SIZE_BYTES..].first_chunk().and_then(|code| Api::from_code(i16::from_be_bytes(*code))) {
+            Some(Api::Fetch) => RequestKind::Fetch,
+            Some(Api::Produce) if self.is_pushed_back => RequestKind::PushedBack,
+            Some(_) | None => RequestKind::Other,
         }
     }
 

@@ -46,6 +46,7 @@ use crate::api::state::codec_pool::CodecHistory;
 use crate::api::transactions::verification;
 use crate::machine::api::offsets_topic::READ_ONLY;
 use crate::machine::api::schema_ids::Validator;
+use crate::machine::partition::sync_budget::admission_time;
 use crate::partition::ack::{Acks, AppendOutcome};
 use crate::partition::partitions::{LocalTopic, Partition};
 use crate::partition::txn_write::{TxnBatch, TxnWrite};
@@ -61,6 +62,9 @@ pub struct PendingProduce {
     topics: Vec<Topic>,
     acks: Arc<Acks>,
     deadline: Instant,
+    /// Batches that still wait for room are dropped then. If they could use up the timeout, a long queue would store each request
+    /// just before it fails.
+    pub(crate) admission_deadline: Instant,
     expired: bool,
     /// The end of the pause that a quota imposes for this request.
     pub(crate) muted_until: Option<Instant>,
@@ -163,6 +167,7 @@ pub(crate) async fn start(
         topics,
         acks,
         deadline: Instant::now() + timeout,
+        admission_deadline: memory.requested_at + admission_time(timeout),
         expired: false,
         muted_until: None,
         body_bytes: body.len(),

@@ -168,6 +168,11 @@ impl RecentBytes {
     }
 }
 
+/// How long a request may wait for room. The rest of its timeout is for the sync under way and its own.
+pub(crate) fn admission_time(timeout: Duration) -> Duration {
+    timeout.saturating_sub(2 * TARGET_TIME_MAX).clamp(timeout / 4, timeout / 2)
+}
+
 const FIRST_LIMIT_BYTES: u64 = 4 << 20;
 const LIMIT_BYTES_MIN: u64 = 1 << 20;
 /// What a full budget adds to the time until a write is synced.
@@ -263,6 +268,12 @@ mod tests {
                 assert!(first.abs_diff(second) < first / 10);
             }
         }
+    }
+
+    #[test]
+    fn a_request_that_has_waited_keeps_time_for_its_sync() {
+        let waits_ms = [1, 6, 30].map(|seconds| admission_time(Duration::from_secs(seconds)).as_millis());
+        assert_eq!(waits_ms, [250, 2_000, 15_000]);
     }
 
     #[test]
