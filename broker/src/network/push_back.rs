@@ -1,18 +1,26 @@
-//! Appends a connection's batches as fast as their disks sync them. Nothing more is read from the connection meanwhile.
+//! Appends a connection's batches as fast as their disks sync them and their followers copy them. Nothing more is read from the
+//! connection meanwhile.
+//!
+//! A batch waits for the followers first. If it kept a part of the disk's budget meanwhile, two brokers that follow each other could
+//! pause each other's fetches.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use thalweg_wire::obstacles::Resource;
+use tokio::sync::Notify;
 
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
+use crate::machine::partition::commit_budget::{CHECK_INTERVAL, Write};
 use crate::machine::partition::sync_budget::RecentBytes;
 use crate::partition::disk::budget::{DirBudget, Reservation, is_budgeted};
-use crate::partition::worker::{Append, extract};
+use crate::partition::worker::{Append, RequiredAcks, extract};
 
-/// Batches for which their directory has no room yet.
+/// Batches of one directory for which a budget has no room yet.
 pub(super) struct Delayed {
     budget: Arc<DirBudget>,
+    admitted: Arc<Notify>,
     pub appends: Vec<Append>,
 }
 
@@ -33,34 +41,96 @@ pub(super) async fn append_admitted(
         recent.add(services.clock.mono(), bytes);
         services.saturation.used(Resource::Disk, &first.dir.to_string_lossy(), bytes, || cx.client_name());
 
-        let reservation = budget.try_reserve(bytes, recent);
-        if reservation.is_none() && appends.iter().any(|append| is_budgeted(&append.partition.config())) {
-            delayed.push(Delayed { budget, appends });
+        let admitted = request_commit_shares(services, &budget, recent, &mut appends);
+        let mut waiting = take_waiting(&mut appends);
+        let reservation = budget.try_reserve(bytes_of(&appends), recent);
+        if reservation.is_none() && has_budgeted(&appends) {
+            waiting.append(&mut appends);
         } else {
             attach(reservation, &mut appends);
             services.workers().append(appends).await;
+        }
+        if !waiting.is_empty() {
+            delayed.push(Delayed { budget, admitted: admitted.unwrap_or_default(), appends: waiting });
         }
     }
     delayed
 }
 
-/// Takes a turn for each piece, so that a request of any size exceeds the budget by little.
+/// Appends each partition's batches when their turn comes, so that none keeps its share while another waits for followers.
 pub(super) async fn append_delayed(services: &Services, delayed: Vec<Delayed>) {
-    for Delayed { budget, mut appends } in delayed {
-        while !appends.is_empty() {
-            let mut bytes = 0;
-            let fitting = appends.iter().take_while(|append| {
-                bytes += append.batch.len();
-                bytes <= PIECE_BYTES_MAX
-            });
-            let count = fitting.count().max(1);
-            let mut piece = Vec::from_iter(appends.drain(..count));
+    let directories = delayed.into_iter().map(|Delayed { budget, admitted, mut appends }| async move {
+        loop {
+            let waiting = take_waiting(&mut appends);
+            append_in_turns(services, &budget, std::mem::replace(&mut appends, waiting)).await;
+            if appends.is_empty() {
+                return;
+            }
+            // No event reports that a partition has stalled.
+            let _ = tokio::time::timeout(CHECK_INTERVAL, admitted.notified()).await;
+        }
+    });
+    futures_util::future::join_all(directories).await;
+}
 
-            let reservation = budget.reserve(bytes_of(&piece)).await;
-            attach(Some(reservation), &mut piece);
-            services.workers().append(piece).await;
+/// Returns what is notified when one of the shares gets its turn; `None` if no batch needs followers.
+fn request_commit_shares(
+    services: &Services,
+    budget: &DirBudget,
+    recent: &RecentBytes,
+    appends: &mut [Append],
+) -> Option<Arc<Notify>> {
+    let mut partitions: BTreeMap<u64, (u64, usize)> = BTreeMap::new();
+    for (index, append) in appends.iter().enumerate().filter(|(_, append)| append.required == RequiredAcks::All) {
+        let (bytes, last_index) = partitions.entry(append.partition.number).or_default();
+        *bytes += append.batch.len() as u64;
+        *last_index = index;
+    }
+
+    let (image, request_bytes, mut admitted) = (services.next_image(), bytes_of(appends), None);
+    for (partition_number, (bytes, last_index)) in partitions {
+        let Append { partition, ack, .. } = &mut appends[last_index];
+        if let Some(found) = image.partition(partition.topic.as_str(), partition.index)
+            && found.isr.len() > 1
+        {
+            let write = Write { partition_number, bytes, request_bytes };
+            let waiter = Arc::clone(admitted.get_or_insert_default());
+            ack.commit_share = Some(Box::new(budget.uncommitted.request(&found.isr, write, recent, waiter)));
         }
     }
+    admitted
+}
+
+/// Takes out all batches of the partitions that wait for followers, so that each partition keeps its order.
+fn take_waiting(appends: &mut Vec<Append>) -> Vec<Append> {
+    let waiting: BTreeSet<u64> = appends
+        .iter_mut()
+        .filter_map(|append| append.ack.commit_share.as_mut()?.must_wait().then_some(append.partition.number))
+        .collect();
+    appends.extract_if(.., |append| waiting.contains(&append.partition.number)).collect()
+}
+
+/// Takes a turn at the disk for each piece, so that a request of any size exceeds the budget by little.
+async fn append_in_turns(services: &Services, budget: &Arc<DirBudget>, mut appends: Vec<Append>) {
+    while !appends.is_empty() {
+        let mut bytes = 0;
+        let fitting = appends.iter().take_while(|append| {
+            bytes += append.batch.len();
+            bytes <= PIECE_BYTES_MAX
+        });
+        let count = fitting.count().max(1);
+        let mut piece = Vec::from_iter(appends.drain(..count));
+
+        if has_budgeted(&piece) {
+            let reservation = budget.reserve(bytes_of(&piece)).await;
+            attach(Some(reservation), &mut piece);
+        }
+        services.workers().append(piece).await;
+    }
+}
+
+fn has_budgeted(appends: &[Append]) -> bool {
+    appends.iter().any(|append| is_budgeted(&append.partition.config()))
 }
 
 fn attach(reservation: Option<Reservation>, appends: &mut [Append]) {

@@ -9,6 +9,7 @@ use futures_util::task::AtomicWaker;
 use thalweg_model::{ErrorCode, Offset, Timestamp};
 
 use super::disk::budget::Reservation;
+use super::replication::budget::CommitShare;
 use super::txn_write::TxnWrite;
 use super::wakeups;
 
@@ -62,6 +63,8 @@ pub struct Ack {
     pub(crate) transactional: Option<Box<TxnWrite>>,
     /// On the last of the batches that were admitted together, until it is written.
     pub(crate) reservation: Option<Box<Reservation>>,
+    /// On the last of a partition's batches with `acks=all` that were read together, until it is answered.
+    pub(crate) commit_share: Option<Box<CommitShare>>,
 }
 
 impl Acks {
@@ -74,7 +77,14 @@ impl Acks {
         });
         let duties = (0..count).map({
             let acks = Arc::clone(&acks);
-            move |index| Ack { acks: Arc::clone(&acks), index, answered: false, transactional: None, reservation: None }
+            move |index| Ack {
+                acks: Arc::clone(&acks),
+                index,
+                answered: false,
+                transactional: None,
+                reservation: None,
+                commit_share: None,
+            }
         });
         (acks, duties)
     }
@@ -116,6 +126,9 @@ impl Acks {
 impl Ack {
     pub fn answer(mut self, outcome: AppendOutcome) {
         self.answered = true;
+        if let Some(mut share) = self.commit_share.take() {
+            share.is_committed = !outcome.error.is_error();
+        }
         self.acks.answer(self.index, outcome);
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_broker::Broker;
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::Question;
 use thalweg_wire::messages::ProduceRequest;
 use thalweg_wire::obstacles::{Obstacles, Resource, Saturated};
@@ -57,6 +57,46 @@ async fn a_full_budget_delays_only_heavy_clients_and_drops_what_they_abandon() {
     assert_eq!(observer.produce(&large(-1, 600_000)).await, (ErrorCode::None, 10));
 }
 
+/// Method: the first request is stored and its sync hangs; the second, on the same connection, finds the budget full.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dropped_request_does_not_fail_the_stored_one_before_it() {
+    let (cluster, gate) = (Cluster::start().await, Arc::new(Gate::default()));
+    let broker = cluster.broker(behind(&gate, SimDisk::new()), &[NEVER_STUCK]).await;
+    Client::connect(&broker).await.topic("t").await;
+    let _opener = gate.opener();
+    gate.close(true);
+    let first = ProduceRequest { timeout_ms: 600_000, ..produce("t", -1, batch(&["light"])) };
+    let mut clients = vec![sending(&broker, &first).await];
+    for _ in 0..5 {
+        clients.push(sending(&broker, &large(-1, 600_000)).await);
+    }
+    until("a full budget", || broker.metrics().produced_records.get() == 6).await;
+
+    clients[0].send(9, &large(-1, 1)).await;
+    let mut later = sending(&broker, &large(-1, 500)).await;
+    assert_eq!(outcome(&later.receive(9).await.1).0, ErrorCode::RequestTimedOut);
+    gate.close(false);
+    assert_eq!(outcome(&clients[0].receive(9).await.1).0, ErrorCode::None);
+}
+
+/// Method: a follower's syncs hang, so nothing commits. Each request has a connection of its own.
+#[tokio::test(flavor = "multi_thread")]
+async fn uncommitted_bytes_are_bounded_across_connections() {
+    let (three, gates) = three_behind_gates().await;
+    let leader = three.leader("t").unwrap();
+    let (broker, gate) = (&three.brokers[&leader], gates.iter().find(|(id, _)| **id != leader).unwrap().1);
+    let _opener = gate.opener();
+    gate.close(true);
+    for _ in 0..8 {
+        assert_eq!(Client::connect(broker).await.produce(&large(-1, 100)).await.0, ErrorCode::RequestTimedOut);
+    }
+    let mut patient = sending(broker, &large(-1, 600_000)).await;
+    assert!(broker.metrics().produced_records.get() <= 5);
+
+    gate.close(false);
+    assert_eq!(outcome(&within("an answer", patient.receive(9)).await.1).0, ErrorCode::None);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_postpones_its_syncs_never_waits_for_one() {
     let cluster = Cluster::start().await;
@@ -71,16 +111,7 @@ async fn a_topic_that_postpones_its_syncs_never_waits_for_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_with_a_full_budget_pauses_only_its_heavy_partitions() {
-    let mut three = Three { cluster: Cluster::start().await, brokers: BTreeMap::new(), disks: BTreeMap::new() };
-    let mut gates = BTreeMap::new();
-    for _ in 0..3 {
-        let (disk, gate) = (SimDisk::new(), Arc::new(Gate::default()));
-        gates.insert(three.add_behind(behind(&gate, disk.clone()), disk, &[NEVER_STUCK]).await, gate);
-    }
-    for topic in ["t", "quiet"] {
-        three.topic(topic, &[]).await;
-        three.until_in_sync(topic, 3).await;
-    }
+    let (three, gates) = three_behind_gates().await;
     let leaders = [three.leader("t"), three.leader("quiet")];
     let follower = *three.brokers.keys().find(|id| !leaders.contains(&Some(**id))).unwrap();
     let copied_count = |topic| three.replica(follower, topic).view().log_end_offset().0;
@@ -114,6 +145,20 @@ fn a_large_sync_is_a_series_of_short_operations() {
     assert!(pieces_of(0, 2).is_empty());
     assert_eq!(pieces_of(2, 5), [2, 3, 4]);
     assert_eq!(pieces_of(1, 3), [1], "as after a truncation");
+}
+
+async fn three_behind_gates() -> (Three, BTreeMap<NodeId, Arc<Gate>>) {
+    let mut three = Three { cluster: Cluster::start().await, brokers: BTreeMap::new(), disks: BTreeMap::new() };
+    let mut gates = BTreeMap::new();
+    for _ in 0..3 {
+        let (disk, gate) = (SimDisk::new(), Arc::new(Gate::default()));
+        gates.insert(three.add_behind(behind(&gate, disk.clone()), disk, &[NEVER_STUCK]).await, gate);
+    }
+    for topic in ["t", "quiet"] {
+        three.topic(topic, &[]).await;
+        three.until_in_sync(topic, 3).await;
+    }
+    (three, gates)
 }
 
 fn behind(gate: &Arc<Gate>, disk: SimDisk) -> Arc<dyn Disk> {

@@ -36,8 +36,8 @@ pub(crate) struct Counts {
 /// A place in the queue. Source: self-clocked fair queueing (Golestani, 1994).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Turn {
-    position: u64,
-    number: u64,
+    pub(super) position: u64,
+    pub(super) number: u64,
 }
 
 /// Measures the time from a write until as many bytes are synced as were unsynced after it.
@@ -48,7 +48,7 @@ struct Round {
     peak_bytes: u64,
 }
 
-/// The bytes that one connection has written, halved each second.
+/// A sum of bytes, such as those that one connection has written, halved each second.
 #[derive(Debug, Default)]
 pub(crate) struct RecentBytes {
     bytes: u64,
@@ -162,6 +162,10 @@ impl<T> SyncBudget<T> {
 }
 
 impl RecentBytes {
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     pub fn add(&mut self, now: MonoTime, bytes: u64) {
         let second = now.since(MonoTime::ZERO).as_secs();
         *self = RecentBytes { bytes: (self.bytes >> second.saturating_sub(self.second).min(63)) + bytes, second };

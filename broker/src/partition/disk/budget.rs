@@ -8,6 +8,7 @@ use thalweg_model::{Durability, MonoTime, TopicConfig};
 use tokio::sync::oneshot;
 
 use crate::machine::partition::sync_budget::{Counts, RecentBytes, SyncBudget, Turn};
+use crate::partition::replication::budget::IsrBudgets;
 
 /// Logs only change the two counters. The lock is taken for each request and each commit, never for each small batch.
 #[derive(Debug)]
@@ -17,6 +18,8 @@ pub(crate) struct DirBudget {
     has_delayed: AtomicBool,
     machine: Mutex<Machine>,
     created: Instant,
+    /// Kept for each directory, because a commit also waits for the local disk.
+    pub uncommitted: IsrBudgets,
 }
 
 type Machine = SyncBudget<oneshot::Sender<()>>;
@@ -48,6 +51,7 @@ impl Default for DirBudget {
             has_delayed: AtomicBool::new(false),
             machine: Mutex::new(SyncBudget::new()),
             created: Instant::now(),
+            uncommitted: IsrBudgets::default(),
         }
     }
 }

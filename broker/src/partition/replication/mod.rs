@@ -1,5 +1,6 @@
 //! What the local replicas report to the replica fetchers, to followers, and to the ISR and repair tasks.
 
+pub(crate) mod budget;
 pub mod fetch_link;
 pub mod follower_watch;
 mod grants;
