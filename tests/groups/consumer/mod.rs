@@ -49,6 +49,26 @@ fn a_partition_moves_after_its_release_even_across_a_restart_and_old_commits_are
     assert_eq!(b.heartbeat(), [0, 1]);
 }
 
+/// After a timeout, librdkafka's next heartbeat has no report.
+#[test]
+fn an_assignment_is_repeated_until_the_member_reports_it() {
+    let node = start();
+    let (mut a, mut b) = (Member::join(&node, joining("a")), Member::join(&node, joining("b")));
+    let ignored_assignment = |member: &mut Member| {
+        let request = member.next.clone().with_member_epoch(member.epoch).with_topic_partitions(None);
+        member.conn.call(1, &request).assignment.map(|assignment| assignment.topic_partitions[0].partitions.clone())
+    };
+
+    // The first gives a partition up, and the second gets it.
+    for (member, partition) in [(&mut a, 0), (&mut b, 1)] {
+        for _ in 0..2 {
+            assert_eq!(ignored_assignment(member), Some(vec![partition]));
+        }
+        assert_eq!([member.heartbeat(), member.heartbeat()], [[partition]; 2]);
+        assert_eq!(ignored_assignment(member), None);
+    }
+}
+
 #[test]
 fn a_bad_heartbeat_gets_kafkas_error_and_changes_nothing() {
     let node = start();

@@ -87,7 +87,8 @@ impl Group {
         member.note_report(reported.as_ref(), step);
         let result = ConsumerHeartbeatResult {
             member_epoch: member.ownership.epoch,
-            assignment: (needs_assignment || step.has_new_assignment)
+            // After a timeout librdkafka sends no full heartbeat, so nothing else shows that it has missed a response.
+            assignment: (needs_assignment || step.has_new_assignment || !member.has_confirmed)
                 .then(|| PartitionSets { topics: to_sets(member.ownership.assigned.keys()) }),
             is_waiting: is_assigning || member.ownership.is_waiting() || member.needs_full_heartbeat(cx.state),
             feed_index: cx.feed_index,

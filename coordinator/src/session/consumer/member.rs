@@ -23,6 +23,8 @@ pub(super) struct Member {
     pub catalog_version: Option<u64>,
     /// Its reports to this leader show that it has taken its partitions, so it will also report their release.
     pub will_report: bool,
+    /// It has reported exactly its present assignment to this leader.
+    pub has_confirmed: bool,
 }
 
 impl Member {
@@ -92,6 +94,8 @@ impl Member {
     /// Call it after each step of a member of the consumer protocol.
     pub fn note_report(&mut self, reported: Option<&BTreeSet<Tp>>, step: Step) {
         let Ownership { assigned, revoking, .. } = &self.ownership;
+        self.has_confirmed =
+            reported.map_or(self.has_confirmed && !step.has_new_assignment, |reported| assigned.keys().eq(reported));
         self.will_report = match reported {
             Some(reported) if revoking.is_empty() => assigned.keys().all(|tp| reported.contains(tp)),
             Some(reported) => revoking.keys().any(|tp| reported.contains(tp)),
