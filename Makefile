@@ -200,6 +200,11 @@ verify: lint
 	tests/harness/build --bin thalweg-tidy >/dev/null
 	$(TARGET)/debug/thalweg-tidy .
 
+# Apart from `verify`, because it needs Rust 1.95 and compiles librdkafka.
+.PHONY: lint-bench-client
+lint-bench-client: packages
+	cargo clippy --locked --manifest-path $(RUST_CLIENTS) --all-targets -- -D warnings
+
 # Regenerates the tables of docs/reference/configuration.md and commands.md.
 docs: packages
 	THALWEG_UPDATE_DOCS=1 tests/run thalweg-broker api::documented
