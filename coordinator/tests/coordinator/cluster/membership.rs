@@ -182,7 +182,10 @@ async fn rebuild(nodes: &mut Nodes, id: u64) {
     nodes.wipe(id);
     nodes.start(id).await;
     within("the rebuild", async {
-        loop {
+        for round in 1.. {
+            if round % 500 == 0 {
+                nodes.print_states().await;
+            }
             let own = nodes.identify(id).await;
             let members = own.membership.unwrap_or_default();
             let is_committed = own.last_applied.map(|id| id.index) >= own.membership_id.map(|id| id.index);

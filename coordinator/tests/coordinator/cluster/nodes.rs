@@ -79,6 +79,14 @@ impl Nodes {
         self
     }
 
+    /// For the output of a test that waits too long.
+    #[expect(clippy::print_stdout, reason = "the test harness shows it on a failure")]
+    pub async fn print_states(&self) {
+        for id in self.running.keys() {
+            println!("{:?}", self.identify(*id).await);
+        }
+    }
+
     /// In the range of loopback addresses, where no outgoing connection takes a port away; apart from other processes'.
     pub fn address(&self, id: u64) -> String {
         let process = std::process::id();
