@@ -154,7 +154,13 @@ impl Members {
             warn!(coordinator = id, "a coordinator has lost its data; it has no vote until it is rebuilt");
         }
         match known {
-            None => self.decide(Kind::AdmitCoordinator(admission)).await,
+            None => match self.decide(Kind::AdmitCoordinator(admission)).await {
+                // The first leader has recorded the founders meanwhile. The node would take the registry's refusal as final.
+                Err(MembersError::Refused(_)) if self.shared.machine().state().coordinator(id).is_some() => {
+                    Err(refused(ErrorCode::RequestTimedOut, format!("coordinator {id} was just recorded; ask again")))
+                }
+                result => result,
+            },
             Some(known) if known.identity == node.identity => Ok(()),
             // The membership alone decides on votes. Only a spare coordinator needs its record.
             Some(_) if self.level() < features::LEVEL_OF_RECOVERY => Ok(()),
