@@ -51,14 +51,28 @@ mod tests {
             let mut buffer = vec![0; bytes.len() + 1];
             file.read_at(&mut buffer, 0).map(|count| buffer[..count] == bytes[..])
         };
-        forget();
+        let is_refused = || match without_waiting(read).map_err(|error| error.kind()) {
+            Ok(true) => false,
+            Err(ErrorKind::WouldBlock) => true,
+            wrong => panic!("neither read whole nor refused: {wrong:?}"),
+        };
+        let load = || assert!(read().unwrap(), "a thread that may wait reads the whole file");
+
+        // One attempt proves nothing: a read that must not wait starts the kernel's readahead, which can finish before the read returns.
+        // The kernel may also drop a page at any time.
+        let is_ever = |prepare: &dyn Fn(), check: &dyn Fn() -> bool| {
+            (0..200).any(|_| {
+                load();
+                prepare();
+                check()
+            })
+        };
+
         // A file system in memory has everything there, and some cannot tell.
-        let can_be_cold = is_cold(&FileSlice { file: Arc::clone(&file), position: 0, length: bytes.len() as u64 });
-        assert!(read().unwrap());
-        forget();
-        let cold = without_waiting(read).map_err(|error| error.kind());
-        assert_eq!(cold, if can_be_cold { Err(ErrorKind::WouldBlock) } else { Ok(true) });
-        assert!(read().unwrap(), "whoever may wait reads it");
-        assert!(without_waiting(read).unwrap(), "and then it is there");
+        let can_be_cold = is_ever(&forget, &|| {
+            is_cold(&FileSlice { file: Arc::clone(&file), position: 0, length: bytes.len() as u64 })
+        });
+        assert_eq!(is_ever(&forget, &is_refused), can_be_cold);
+        assert!(is_ever(&load, &|| !is_refused()), "cached bytes are read without waiting");
     }
 }
