@@ -1,4 +1,4 @@
-//! The limits of docs/internals/details/schemas.md that hold for all formats.
+//! The limits of docs/reference/schema-registry.md that hold for all formats.
 
 /// Of the text of one schema.
 pub const SCHEMA_BYTES_MAX: usize = 1 << 20;

@@ -109,7 +109,7 @@ class Test(streams.Test):
             self.cluster.start(node)
         for topic in TOPICS:
             self.cluster.until_in_sync(topic)
-        # librdkafka never asks for a group's coordinator again once all brokers were down; see docs/internals/details/kafka-apis.md.
+        # librdkafka never asks for a group's coordinator again once all brokers were down; see docs/reference/kafka-apis.md.
         self.client.connect()
 
         ranges = {(topic["name"], one["partition"]): range(one["start_offset"], one["end_offset"])

@@ -28,7 +28,7 @@ class SecuredCluster(Cluster):
                 "sasl.username": user, "sasl.password": self.password_file.read_text().strip()}
 
     def settings(self, user):
-        # An overloaded cluster may disconnect everyone. After a new bootstrap, librdkafka never finds its group again; see docs/internals/details/kafka-apis.md.
+        # An overloaded cluster may disconnect everyone. After a new bootstrap, librdkafka never finds its group again; see docs/reference/kafka-apis.md.
         return {**self.login(user), "metadata.recovery.strategy": "none"}
 
     def login_file(self, user):
