@@ -18,7 +18,7 @@ impl SharedRefusals {
         let is_new = self.0.lock().unwrap_or_else(PoisonError::into_inner).note(cluster.clock.mono(), limit);
         if is_new {
             let ReachedLimit { setting, subject, .. } = describe(cluster, limit);
-            warn!(limit = setting, subject, "refusing client connections; see docs/operate/access.md");
+            warn!(limit = setting, subject, "refusing client connections; see docs/operate/quotas.md");
         }
     }
 
