@@ -234,9 +234,7 @@ fn unsupported_key(certificate: &Certificate) -> Option<Error> {
 
 fn unsupported(certificate: &Certificate, what: &str) -> Error {
     let subject = logged_subject(certificate);
-    let cause = format!(
-        "the certificate \"{subject}\" uses {what}, which is not supported; see docs/internals/details/security.md"
-    );
+    let cause = format!("the certificate \"{subject}\" uses {what}, which is not supported; see docs/reference/tls.md");
     Error::Other(OtherError(Arc::new(TlsError(cause))))
 }
 

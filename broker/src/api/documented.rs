@@ -47,9 +47,9 @@ fn every_served_api_has_documented_permissions() {
     for key in Api::ALL.iter().filter(|key| !key.is_private()) {
         assert!(Row::of(Action::Api(*key)).is_some(), "{key}");
     }
-    let text = document("internals/details/permissions.md");
+    let text = document("reference/permissions.md");
     let mut documented = Vec::new();
-    for row in rows(text.split_once("# Permissions").unwrap().1).skip(2) {
+    for row in rows(text.split_once("## Requests").unwrap().1).skip(2) {
         documented.extend(row[0].split(", ").map(|name| [name.to_owned(), row[1].clone(), row[2].clone()]));
     }
     let coded = TABLE.iter().map(|row| {

@@ -45,7 +45,7 @@ impl TokenValidator {
             warn!(listener, %jwks, "anyone who can alter this unencrypted response can forge logins; use https");
         }
         if settings.rules.issuer.is_none() || settings.rules.audiences.is_empty() {
-            warn!(listener, "the issuer or audience of access tokens is not checked; see docs/operate/access.md");
+            warn!(listener, "the issuer or audience of access tokens is not checked; see docs/operate/oauth.md");
         }
         let loaded = watch::Sender::new(Loaded { keys: Arc::new(keys), attempted_at: Instant::now() });
         Ok(Arc::new(TokenValidator { settings, loaded, reload_wanted: Notify::new() }))

@@ -220,8 +220,7 @@ pub fn samples(key: Api, server: &mut Server) -> Vec<Sample> {
 /// One for each question of the permission table, which a test compares with the broker's.
 fn questions(topic_id: &Value) -> Vec<Sample> {
     let topic_id = TopicId(serde_json::from_value(topic_id.clone()).unwrap()).to_base64();
-    let (_, table) =
-        include_str!("../../../docs/internals/details/permissions.md").split_once("# Permissions").unwrap();
+    let (_, table) = include_str!("../../../docs/reference/permissions.md").split_once("## Requests").unwrap();
     let cells = table.lines().filter_map(|line| line.strip_prefix('|')?.split('|').next());
     let names = cells.flat_map(|cell| cell.split(',')).filter_map(|name| name.trim().strip_prefix("Inspect "));
     let question = |name: &str| {

@@ -1,4 +1,4 @@
-//! Walks the permission table of docs/internals/details/permissions.md, which a test of the broker compares with the code.
+//! Walks the permission table of docs/reference/permissions.md, which a test of the broker compares with the code.
 
 use std::fmt::Debug;
 
@@ -84,8 +84,7 @@ fn implies(granted: Operation, needed: Operation) -> bool {
 
 /// Each request with its permissions and their alternative, apart from those that make up a login.
 fn rows() -> Vec<(&'static str, Vec<Need>, Option<Need>)> {
-    let (_, table) =
-        include_str!("../../../docs/internals/details/permissions.md").split_once("# Permissions").unwrap();
+    let (_, table) = include_str!("../../../docs/reference/permissions.md").split_once("## Requests").unwrap();
     let mut rows = Vec::new();
     for line in table
         .lines()

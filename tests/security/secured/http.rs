@@ -23,8 +23,7 @@ fn every_route_needs_exactly_its_documented_permission() {
     };
     grant("create");
     let mut guarded = Vec::new();
-    for row in
-        include_str!("../../../docs/internals/details/permissions.md").lines().filter(|line| line.starts_with("| HTTP"))
+    for row in include_str!("../../../docs/reference/permissions.md").lines().filter(|line| line.starts_with("| HTTP"))
     {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
         for path in cells[1].split(", ").map(|name| name.replace("HTTP ", "").replace('*', "topic")) {
