@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TypeVar
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-MANUAL = ["docs/operate/docker.md", "docs/operate/kubernetes.md", "docs/internals/details/containers.md", "CHANGELOG.md"]
+MANUAL = ["docs/operate/docker.md", "docs/operate/kubernetes.md", "CHANGELOG.md"]
 PATIENCE_S = 240
 STARTED = time.monotonic()
 T = TypeVar("T")
