@@ -1,4 +1,4 @@
-//! One test for each section of docs/operate/recovery.md and each shape of cluster. A test fails unless it runs every command of its
+//! One test for each section of the manual's recovery pages and each shape of cluster. A test fails unless it runs every command of its
 //! section. `make test` runs one shape of each, and `make test-recovery` also the ignored ones.
 
 use std::collections::BTreeSet;
@@ -47,36 +47,47 @@ procedures! {
     "Lost coordinator majority" => lost_majority, on_token, [on_static, on_secured];
     "Without some brokers" => without_brokers, on_token, [on_static, on_secured];
     "Without a store or a backup" => only_catalogs, on_secured, [on_static, on_token];
-    "Backup and restore" => restore, on_secured, [on_static, on_token];
+    "Using a backup file" => restore, on_secured, [on_static, on_token];
     "Restore from a bucket" => from_bucket, on_secured, [on_static, on_token];
     "Lost admin password" => lost_password, on_secured, [on_static, on_token];
     "Startup errors" => startup_errors, on_static, [on_token, on_secured];
     "Client errors" => client_errors, on_static, [on_token, on_secured];
 }
 
-/// `lost_node` covers the first. The second has no steps; the coordinator's tests compare its table with the code. The restore
-/// scenario of `make apps` covers the third, and tests/storage/tiering/partial_restores.rs the next two. The last five have no steps;
-/// `quorum_away`, the broker's `hanging_disk`, the unit tests of `thalweg_world::names` and `coordinator_liveness` cover them.
-const TESTED_ELSEWHERE: [&str; 10] = [
-    "Lost node",
+/// `lost_node` covers the first, and the restore scenario of `make apps` the second.
+const TESTED_ELSEWHERE: [&str; 2] = ["Lost node", "Groups and transactions"];
+
+/// The coordinator's tests compare the table of the first with the code, and tests/storage/tiering/partial_restores.rs covers the next
+/// two. `quorum_away`, the broker's `hanging_disk`, the unit tests of `thalweg_world::names` and `coordinator_liveness` cover the next
+/// six. The rest introduce a page, or give the rules of a procedure above.
+const WITHOUT_COMMANDS: &[&str] = &[
     "What a recovery keeps",
-    "Groups and transactions",
     "Partition without any replica",
     "Lost objects",
     "While the coordinators are away",
     "Stuck or slow disk",
+    "Disk timing",
     "Slow name servers",
     "Silent peers",
     "Blocked output",
+    "Backup and restore",
+    "Failure and recovery rules",
+    "Shortages",
+    "What a bucket restores",
 ];
 
 #[test]
 fn every_section_has_a_test() {
-    let sections = Vec::from_iter(sections());
-    let mut headings = Vec::from_iter(sections.iter().map(|section| section.heading.as_str()));
-    headings.retain(|heading| !TESTED_ELSEWHERE.contains(heading));
-    assert_eq!(BTreeSet::from_iter(&headings), BTreeSet::from_iter(TESTED));
-    assert!(sections.iter().all(|section| section.heading != TESTED_ELSEWHERE[1] || section.commands.is_empty()));
+    let mut headings = BTreeSet::new();
+    for section in sections() {
+        let heading = section.heading.as_str();
+        if WITHOUT_COMMANDS.contains(&heading) {
+            assert!(section.commands.is_empty(), "no test runs the commands of '{heading}'");
+        } else if !TESTED_ELSEWHERE.contains(&heading) {
+            assert!(headings.insert(heading.to_owned()), "two sections are named '{heading}'");
+        }
+    }
+    assert_eq!(headings, BTreeSet::from_iter(TESTED.iter().copied().map(str::to_owned)));
 }
 
 /// After any procedure the cluster is healthy, has three voters, and stores a record on three replicas.
@@ -92,7 +103,8 @@ fn check(heading: &str, procedure: fn(&mut Section, &mut Nodes), cluster: fn() -
 
 fn sections() -> impl Iterator<Item = Section> {
     let errors = ["Startup errors", "Client errors"].map(|heading| Section::of("operate/troubleshooting.md", heading));
-    Section::all("operate/recovery.md").into_iter().chain(errors)
+    let pages = ["operate/recovery.md", "operate/backup-and-restore.md", "reference/recovery.md"];
+    pages.into_iter().flat_map(Section::all).chain(errors)
 }
 
 fn on_static() -> Nodes {

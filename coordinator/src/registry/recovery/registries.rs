@@ -2,7 +2,7 @@
 //!
 //! A new kind of record does not compile until it has an arm in [`Registry::of`] and in [`super::reset`], and a new table does not
 //! until [`State::all_records`] puts it into backups. The tests then check that a restore does what the registry's [`Origin`] says,
-//! and that docs/internals/details/recovery.md has a row for it.
+//! and that docs/reference/recovery.md has a row for it.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +37,7 @@ macro_rules! registries {
         impl Registry {
             pub const ALL: &[Registry] = &[$(Registry::$registry,)*];
 
-            /// As in the prompt and in the table of docs/internals/details/recovery.md.
+            /// As in the prompt and in the table of docs/reference/recovery.md.
             pub fn name(self) -> &'static str {
                 match self { $(Registry::$registry => $name,)* }
             }

@@ -198,7 +198,7 @@ fn a_backup_of_the_last_release_restores() {
 #[test]
 fn the_prompt_and_the_manual_name_every_registry() {
     let (full, empty) = (describe(&replayed(one_of_each())).join("\n"), describe(&State::default()).join("\n"));
-    let manual = include_str!("../../../../docs/internals/details/recovery.md");
+    let manual = include_str!("../../../../docs/reference/recovery.md");
     for registry in Registry::ALL {
         let name = registry.name();
         assert!(full.contains(&format!("- {name}: ")), "{name}");
@@ -210,6 +210,6 @@ fn the_prompt_and_the_manual_name_every_registry() {
             Origin::Derived => "computed",
         };
         let row = format!("\n| {name} | {origin} |");
-        assert!(manual.contains(&row), "docs/internals/details/recovery.md lacks the row {row}");
+        assert!(manual.contains(&row), "docs/reference/recovery.md lacks the row {row}");
     }
 }
