@@ -32,19 +32,12 @@ pub struct Section {
 }
 
 impl Section {
-    /// `page` is a path below `docs`. The page of that name in `internals/details` continues its sections, and adds others.
-    /// They are sorted by heading.
+    /// The sections of `page`, a path below `docs`, in their order.
     pub fn all(page: &str) -> Vec<Section> {
         let package = env::var("CARGO_MANIFEST_DIR").expect("cargo runs the test");
-        let read = |page: &str| fs::read_to_string(format!("{package}/../docs/{page}"));
-        let main = format!("\n{}", read(page).unwrap());
-        let details = read(&format!("internals/details/{}", page.rsplit('/').next().unwrap())).unwrap_or_default();
-        let mut bodies: BTreeMap<&str, String> = BTreeMap::new();
-        for text in main.split("\n#").skip(1).chain(details.split("\n#").skip(1)) {
-            let (heading, body) = text.split_once('\n').unwrap();
-            bodies.entry(heading.trim_start_matches(['#', ' '])).or_default().push_str(body);
-        }
-        bodies.iter().map(|(heading, body)| Section::parse(heading, body)).collect()
+        let text = format!("\n{}", fs::read_to_string(format!("{package}/../docs/{page}")).unwrap());
+        let sections = text.split("\n#").skip(1).map(|section| section.split_once('\n').unwrap());
+        sections.map(|(heading, body)| Section::parse(heading.trim_start_matches(['#', ' ']), body)).collect()
     }
 
     pub fn of(page: &str, heading: &str) -> Section {

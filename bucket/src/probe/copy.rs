@@ -56,7 +56,7 @@ async fn check_partition(
     }
     served(original.get_range(&key, end - 1..end)).await.map_or(Ok(()), |_| {
         Err(BucketError::Unusable(format!(
-            "the new location lacks the object {key}; pause the uploads, copy all objects and try again (docs/operate/tiering.md)"
+            "the new location lacks the object {key}; pause the uploads, copy all objects and try again (docs/operate/replacing-a-bucket.md)"
         )))
     })
 }

@@ -1,4 +1,5 @@
-//! One test for each procedure of docs/operate/tiering.md, with the page's commands, under load and with retention at work.
+//! One test for each procedure of docs/operate/tiering.md and docs/operate/replacing-a-bucket.md, with the page's commands, under load
+//! and with retention at work.
 
 mod live;
 
@@ -12,18 +13,20 @@ use thalweg_tests::{Cli, Node, until};
 use self::live::{END, LOCAL_START, Live, START, TOPICS, UPLOADED_END};
 use super::fixture::objects_below;
 
-const PAGE: &str = "operate/tiering.md";
+const TIERING: &str = "operate/tiering.md";
+const REPLACING: &str = "operate/replacing-a-bucket.md";
 
 #[test]
 fn every_procedure_has_a_test() {
-    let procedures = Section::all(PAGE).into_iter().filter(|section| section.has_steps);
-    let tested = ["A lost bucket", "Moving the bucket", "Pausing and switching off", "Setup", "Undoing a restore"];
+    let sections = [TIERING, REPLACING, "reference/tiering.md"].into_iter().flat_map(Section::all);
+    let procedures = sections.filter(|section| section.has_steps);
+    let tested = ["Setup", "Pausing and switching off", "A lost bucket", "Moving the bucket", "Undoing a restore"];
     assert_eq!(Vec::from_iter(procedures.map(|section| section.heading)), tested);
 }
 
 #[test]
 fn setup() {
-    let (mut page, mut live) = (Section::of(PAGE, "Setup"), Live::without_topics());
+    let (mut page, mut live) = (Section::of(TIERING, "Setup"), Live::without_topics());
     page.set("'s3://archive/prod?region=eu-west-1'", live.url("bucket"));
     page.ok(&live, "set remote.storage.url");
     page.ok(&live, "topic create");
@@ -46,7 +49,7 @@ fn setup() {
 
 #[test]
 fn pausing_and_switching_off() {
-    let (mut page, mut live) = (Section::of(PAGE, "Pausing and switching off"), Live::start());
+    let (mut page, mut live) = (Section::of(TIERING, "Pausing and switching off"), Live::start());
     for_each_topic(&mut page, &live, "remote.log.copy.disable=true");
     // The upload that was under way may still be committed.
     let [orders_end, ledger_end] = TOPICS.map(|topic| live.offset(topic, END));
@@ -66,7 +69,7 @@ fn pausing_and_switching_off() {
 
 #[test]
 fn moving_the_bucket() {
-    let (mut page, mut live) = (Section::of(PAGE, "Moving the bucket"), Live::start());
+    let (mut page, mut live) = (Section::of(REPLACING, "Moving the bucket"), Live::start());
     page.set("URL", live.url("new"));
     live.copy_objects("bucket", "new");
     live.until_steady("bucket");
@@ -84,7 +87,7 @@ fn moving_the_bucket() {
 
 #[test]
 fn a_lost_bucket() {
-    let (mut page, mut live) = (Section::of(PAGE, "A lost bucket"), Live::start());
+    let (mut page, mut live) = (Section::of(REPLACING, "A lost bucket"), Live::start());
     // The records from here on are uploaded, and stay on disk until after the loss.
     live.cli.ok("topic alter ledger --set local.retention.bytes=-2");
     let on_disk = live.offset("ledger", END);
@@ -99,12 +102,17 @@ fn a_lost_bucket() {
     live.until_steady("new");
     assert!(live.offset("ledger", LOCAL_START) > on_disk + 20);
     live.assert_keeps(on_disk);
+
+    page.set("orders:0", "ledger:0");
+    page.set("1000", on_disk.to_string());
+    page.ok(&live, "topic trim");
+    live.until_reached("ledger", START, on_disk);
     page.assert_all_ran();
 }
 
 #[test]
 fn undoing_a_restore() {
-    let (mut page, mut live) = (Section::of(PAGE, "Undoing a restore"), Live::start());
+    let (mut page, mut live) = (Section::of(REPLACING, "Undoing a restore"), Live::start());
     let (url, dir) = (live.url("bucket"), live.path("restored"));
     await_restorable(&live.cli, &url, &[]);
     Cli::nowhere().ok(&format!("cluster restore --from {url} --data-dir {} --broker-count 1 --yes", dir.display()));

@@ -51,8 +51,9 @@ fn judge(reports: &[(NodeId, BucketHealth)], commands: &Commands) -> Examination
         found.warnings.push(Fault {
             problem: "this cluster only reads its bucket: it uploads nothing, and tiered topics refuse producers"
                 .to_owned(),
-            remedy: "to take the bucket over, restore again without --read-only; see docs/operate/recovery.md"
-                .to_owned(),
+            remedy:
+                "to take the bucket over, restore again without --read-only; see docs/operate/backup-and-restore.md"
+                    .to_owned(),
         });
     } else if !any(|report| report.owner > 0) {
         found.warnings.push(Fault {
@@ -111,7 +112,7 @@ fn describe(id: NodeId, problem: &BucketProblem, commands: &Commands) -> Fault {
         ProblemCause::Fenced => (
             "may not change the bucket".to_owned(),
             "if another cluster was restored from this bucket, move the clients there and stop this one. \
-             To undo a mistaken restore, see docs/operate/tiering.md"
+             To undo a mistaken restore, see docs/operate/replacing-a-bucket.md"
                 .to_owned(),
         ),
         ProblemCause::Opening => (
