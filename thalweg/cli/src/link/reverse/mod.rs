@@ -1,4 +1,4 @@
-//! `thalweg link reverse`: makes an old primary the standby of the cluster that took over. See docs/internals/details/failback.md.
+//! `thalweg link reverse`: makes an old primary the standby of the cluster that took over. See docs/reference/links.md.
 
 mod files;
 mod history;
