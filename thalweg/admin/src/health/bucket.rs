@@ -124,7 +124,7 @@ fn describe(id: NodeId, problem: &BucketProblem, commands: &Commands) -> Fault {
             format!(
                 "{CHECK_ACCESS}; put a missing or corrupt object back. If it is lost for good, delete its records and all \
                  earlier ones with {}",
-                commands.line("topic trim TOPIC --to OFFSET")
+                commands.line("topic trim TOPIC:PARTITION --to OFFSET")
             ),
         ),
         ProblemCause::Upload => (
@@ -212,7 +212,7 @@ mod tests {
     fn a_broker_without_access_is_not_told_to_delete_records() {
         for (access_error, suggests_trim) in [(None, true), (Some("HTTP 403"), false)] {
             let found = judged(&[json!({"access_error": access_error, "problems": [{"cause": "read"}]})]);
-            assert_eq!(format!("{found:?}").contains("topic trim"), suggests_trim, "{found:?}");
+            assert_eq!(format!("{found:?}").contains("topic trim TOPIC:PARTITION"), suggests_trim, "{found:?}");
         }
     }
 
