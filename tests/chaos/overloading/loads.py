@@ -76,6 +76,7 @@ class Producers(Load):
 
         for producer in self.producers:
             if self.rate == 0:
+                # Purging a partly sent request closes the connection, so those before it can be stored without an acknowledgement.
                 producer.purge(in_flight=False)
             producer.poll(0)
         time.sleep(0.01)
@@ -200,6 +201,11 @@ def read_all(brokers: str) -> Records:
     until(has_ended, lambda: f"cannot read {sorted(unread)}", interval_s=0)
     consumer.close()
     return records
+
+
+def distinct_count(records: Records) -> int:
+    """Without the copies that retries have stored."""
+    return len({(topic, key) for topic, _, _, key in records})
 
 
 def identity(message: Message) -> tuple[str, int, int, bytes]:

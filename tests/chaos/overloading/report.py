@@ -25,15 +25,17 @@ def section(trials: list[Trial], versions: str) -> str:
     for trial in trials:
         limit, twice = trial.system.limit, [trial.offered[2], trial.restart, trial.kill]
         shares = [100 * phase.rate / (trial.capacity.rate or math.nan) for phase in twice]
-        rates.append([limit.title, trial.system.name, f"{trial.capacity.rate:.1f} {limit.unit()}",
-                      *map(whole, [*shares, 100 * trial.stored_ratio, trial.memory_mb]), "; ".join(sorted(trial.problems)) or "none"])
+        capacity = "-" if math.isnan(trial.capacity.rate) else f"{trial.capacity.rate:.1f} {limit.unit()}"
+        problems = " ".join("; ".join(sorted(trial.problems)).split()) or "none"
+        figures = [*shares, 100 * trial.stored_ratio, trial.memory_mb or math.nan]
+        rates.append([limit.title, trial.system.name, capacity, *map(whole, figures), problems])
         times = [trial.idle.p99_ms(), twice[0].p99_ms(), *(phase.quiet_ms[-1] for phase in twice), trial.after.p99_ms()]
         waits.append([limit.title, trial.system.name, *map(whole, times)])
 
     return "\n\n".join([
         f"![Acknowledged against offered load]({CHART})",
         f"One run of {versions} on {os.cpu_count()} cores, with {trials[0].seconds:.0f} s at twice each system's own capacity.\n"
-        "Acknowledged load is in percent of that capacity, and the bytes stored before the faults are in percent of the acknowledged ones.",
+        "Acknowledged load is in percent of that capacity, and the records stored before the faults are in percent of the distinct ones.",
         table(rates),
         "The quiet client's waits for an acknowledgement, in ms:",
         table(waits),

@@ -9,10 +9,11 @@ from dataclasses import dataclass, field
 
 import protocol
 from cluster import KAFKA, NODES, Broken, say, until
+from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from .limits import repeating
-from .loads import BULK, PARTITIONS, QUIET, Logins, Producers, Quiet, read_all
+from .loads import BULK, PARTITIONS, QUIET, Logins, Producers, Quiet, distinct_count, read_all
 from .systems import System
 
 MEMORY_MB_MAX = 512
@@ -58,7 +59,7 @@ class Trial:
                 system.start_dead()
                 self.drain()
             self.verify()
-        except Broken as error:
+        except (Broken, KafkaException, OSError) as error:
             self.expect(False, str(error))
         finally:
             system.kill(*filter(system.is_running, NODES))
@@ -101,10 +102,10 @@ class Trial:
         self.expect(self.unacknowledged_mb <= bound_mb, f"{self.unacknowledged_mb:.0f} MB were stored and not acknowledged")
         if self.is_benchmark:
             self.drain()
-            if not self.system.limit.is_logins:
-                self.stored_ratio = self.system.stored_mb(self.leader, BULK) / self.load.done()
             time.sleep(10)
             self.measure("10 s after the load", self.after, 0, 0.3)
+            if bulk := {record for record in read_all(self.system.brokers) if record[0] == BULK}:
+                self.stored_ratio = len(bulk) / distinct_count(bulk)
 
     def disturb(self) -> None:
         system, rate = self.system, 2 * self.capacity.rate
@@ -174,7 +175,9 @@ class Trial:
         system.stop(self.leader)
         acknowledged, stored = self.load.acknowledged | self.quiet.acknowledged, read_all(system.brokers)
         self.expect(acknowledged <= stored, f"{len(acknowledged - stored)} acknowledged records are lost")
-        say(f"  {len(acknowledged)} records acknowledged and {len(stored)} stored; at most {self.memory_mb:.0f} MB of memory on a node")
+        distinct = distinct_count(stored)
+        say(f"  stored: {len(acknowledged & stored)} acknowledged records, {distinct - len(acknowledged & stored)} that their producers "
+            f"gave up, and {len(stored) - distinct} copies from retries; at most {self.memory_mb:.0f} MB of memory on a node")
 
     def expect(self, holds: bool, problem: str) -> None:
         if not holds and problem not in self.problems:
