@@ -12,7 +12,7 @@ use super::sync_budget::{RecentBytes, Turn};
 /// While the budget is full, light clients use a reserve, and the others take turns with equal bytes. `T` wakes one that waits.
 #[derive(Debug)]
 pub(crate) struct CommitBudget<T> {
-    /// Only a slow write lowers it, so idleness does not.
+    /// Follows `committed`. Only a slow write takes it below [`FIRST_LIMIT_BYTES`].
     limit_bytes: u64,
     committed: RecentBytes,
     partitions: BTreeMap<u64, Uncommitted>,
@@ -69,6 +69,10 @@ impl<T> CommitBudget<T> {
 
     /// Admits or queues a write of any size. `recent` includes it.
     pub fn request(&mut self, now: MonoTime, write: Write, recent: &RecentBytes, waiter: T) -> Ticket {
+        // The link may have become slower since it was last busy.
+        self.committed.add(now, 0);
+        self.limit_bytes = self.limit_bytes.min(self.committed.bytes().max(FIRST_LIMIT_BYTES));
+
         let mut ticket = Ticket { write, turn: None, is_light: false, admitted_at: now };
         if self.has_room(write) {
             self.admit(now, write);
@@ -232,12 +236,10 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_after_idleness_does_not_wait() {
+    fn the_rate_of_an_earlier_burst_is_forgotten() {
         let mut budget = CommitBudget::new();
         run(&mut budget, 3, 5, 0);
-        let single = ask(&mut budget, 900_000, 0, 100);
-        budget.release(at(900_010), &single, true);
-        assert!((0..200).all(|_| !ask(&mut budget, 999_000, 0, MB).is_waiting()));
+        assert_eq!((0..200).filter(|_| !ask(&mut budget, 70_000, 0, MB).is_waiting()).count(), 5);
     }
 
     #[test]
