@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use thalweg_wire::obstacles::Resource;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -42,6 +43,10 @@ pub(super) async fn append_admitted(
         services.saturation.used(Resource::Disk, &first.dir.to_string_lossy(), bytes, || cx.client_name());
 
         let admitted = request_commit_shares(services, &budget, recent, &mut appends);
+        if admitted.is_some() {
+            services.saturation.used(Resource::Replication, WAITS_FOR_REPLICAS, bytes, || cx.client_name());
+        }
+
         let mut waiting = take_waiting(&mut appends);
         let reservation = budget.try_reserve(bytes_of(&appends), recent);
         if reservation.is_none() && has_budgeted(&appends) {
@@ -60,6 +65,7 @@ pub(super) async fn append_admitted(
 /// Appends each partition's batches when their turn comes, so that none keeps its share while another waits for followers.
 pub(super) async fn append_delayed(services: &Services, delayed: Vec<Delayed>) {
     let directories = delayed.into_iter().map(|Delayed { budget, admitted, mut appends }| async move {
+        let began = Instant::now();
         loop {
             let waiting = take_waiting(&mut appends);
             append_in_turns(services, &budget, std::mem::replace(&mut appends, waiting)).await;
@@ -68,6 +74,10 @@ pub(super) async fn append_delayed(services: &Services, delayed: Vec<Delayed>) {
             }
             // No event reports that a partition has stalled.
             let _ = tokio::time::timeout(CHECK_INTERVAL, admitted.notified()).await;
+            // A burst waits for less, while the budget grows.
+            if began.elapsed() >= CHECK_INTERVAL {
+                services.saturation.waited(Resource::Replication, WAITS_FOR_REPLICAS, CHECK_INTERVAL);
+            }
         }
     });
     futures_util::future::join_all(directories).await;
@@ -143,4 +153,5 @@ fn bytes_of(appends: &[Append]) -> u64 {
     appends.iter().map(|append| append.batch.len() as u64).sum()
 }
 
+const WAITS_FOR_REPLICAS: &str = "writes wait for their replicas";
 const PIECE_BYTES_MAX: usize = 1 << 20;
