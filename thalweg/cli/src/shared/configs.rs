@@ -52,7 +52,8 @@ pub fn print_configs(configs: &[ConfigEntry], all: bool) -> Result<(), Failure> 
             hidden_count += 1;
             continue;
         }
-        let value = entry.value.clone().unwrap_or_else(|| "(hidden)".to_owned());
+        let absent = if entry.is_sensitive { "(hidden)" } else { "(not set)" };
+        let value = entry.value.clone().unwrap_or_else(|| absent.to_owned());
         table.row(vec![entry.name.clone(), value, entry.source.name().to_owned()]);
     }
     if hidden_count > 0 {
