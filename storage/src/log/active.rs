@@ -26,6 +26,15 @@ pub(super) struct ActiveSegment {
     jitter_ms: i64,
 }
 
+/// The state to return to if a write is refused.
+#[derive(Debug)]
+pub(super) struct Savepoint {
+    /// Without the pending index entries. Appends only add to those, so their counts suffice.
+    pub active: ActiveSegment,
+    offset_entry_count: usize,
+    time_entry_count: usize,
+}
+
 impl ActiveSegment {
     /// # Errors
     /// What the disk says.
@@ -40,6 +49,24 @@ impl ActiveSegment {
         segment.partition_dir.set_active(segment.base_offset);
         let jitter_ms = jitter(&segment, config.segment_jitter_ms);
         Ok(ActiveSegment { segment, builder, size, next_offset, index_count, began, first_timestamp: began, jitter_ms })
+    }
+
+    pub fn savepoint(&mut self) -> Savepoint {
+        let (offsets, times) = self.builder.take_entries();
+        let savepoint =
+            Savepoint { active: self.clone(), offset_entry_count: offsets.len(), time_entry_count: times.len() };
+        (self.builder.offset_entries, self.builder.time_entries) = (offsets, times);
+        savepoint
+    }
+
+    /// No index entry may have been written since the savepoint.
+    pub fn restore(&mut self, savepoint: Savepoint) {
+        let (mut offsets, mut times) = self.builder.take_entries();
+        offsets.truncate(savepoint.offset_entry_count);
+        times.truncate(savepoint.time_entry_count);
+
+        *self = savepoint.active;
+        (self.builder.offset_entries, self.builder.time_entries) = (offsets, times);
     }
 
     /// Takes in a batch that goes to the segment's end.

@@ -2,6 +2,7 @@
 
 use std::io::{self, IoSlice};
 
+use smallvec::SmallVec;
 use thalweg_model::invariant::InvariantId;
 use thalweg_model::topic_config::TimestampType;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp, check};
@@ -9,7 +10,7 @@ use thalweg_wire::batch::{self, BATCH_HEADER_BYTES, BatchHeader, HeaderBytes};
 use thalweg_world::Shortage;
 
 use super::PartitionLog;
-use super::active::ActiveSegment;
+use super::active::Savepoint;
 use crate::error::AppendError;
 use crate::index::txn_index::AbortedTxn;
 use crate::producers::Verdict;
@@ -17,6 +18,10 @@ use crate::producers::replay::{CONTROL_BATCH_MAX, parse_marker, produced};
 use crate::segment::SegmentEnd;
 
 const INDEX_LAG_BYTES: u32 = 64 << 10;
+/// An append of up to so many batches allocates nothing.
+const INLINE_BATCHES: usize = 2;
+
+type AppendResults = SmallVec<[Result<AppendInfo, AppendError>; INLINE_BATCHES]>;
 
 /// The source of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,8 +66,8 @@ struct Staged {
     /// Where the first goes.
     position: u32,
     /// The active segment without them; `None` while there are none.
-    before: Option<ActiveSegment>,
-    batches: Vec<StagedBatch>,
+    before: Option<Savepoint>,
+    batches: SmallVec<[StagedBatch; INLINE_BATCHES]>,
     aborted: Vec<AbortedTxn>,
 }
 
@@ -86,7 +91,7 @@ impl PartitionLog {
         leader_epoch: LeaderEpoch,
         origin: AppendOrigin,
     ) -> Result<AppendInfo, AppendError> {
-        self.append_many(&[batch], now, leader_epoch, origin).pop().unwrap_or(Err(AppendError::LogDirOffline))
+        self.append_batches(&[batch], now, leader_epoch, origin).pop().unwrap_or(Err(AppendError::LogDirOffline))
     }
 
     /// Appends validated batches in order, as one write per segment; answers for each.
@@ -104,6 +109,18 @@ impl PartitionLog {
         leader_epoch: LeaderEpoch,
         origin: AppendOrigin,
     ) -> Vec<Result<AppendInfo, AppendError>> {
+        self.append_batches(batches, now, leader_epoch, origin).into_vec()
+    }
+
+    /// As [`PartitionLog::append_many`], without an allocation for a few batches.
+    #[doc(hidden)]
+    pub fn append_batches(
+        &mut self,
+        batches: &[&[u8]],
+        now: Timestamp,
+        leader_epoch: LeaderEpoch,
+        origin: AppendOrigin,
+    ) -> AppendResults {
         let origin = match origin {
             AppendOrigin::Client => Origin::Client,
             AppendOrigin::Replica => Origin::Replica,
@@ -120,7 +137,7 @@ impl PartitionLog {
         now: Timestamp,
         leader_epoch: LeaderEpoch,
     ) -> Vec<Result<AppendInfo, AppendError>> {
-        self.append_from(batches, now, leader_epoch, Origin::Link)
+        self.append_from(batches, now, leader_epoch, Origin::Link).into_vec()
     }
 
     fn append_from(
@@ -129,8 +146,8 @@ impl PartitionLog {
         now: Timestamp,
         leader_epoch: LeaderEpoch,
         origin: Origin,
-    ) -> Vec<Result<AppendInfo, AppendError>> {
-        let mut results = Vec::with_capacity(batches.len());
+    ) -> AppendResults {
+        let mut results = AppendResults::with_capacity(batches.len());
         let mut staged = Staged { position: self.active.size, ..Staged::default() };
         let mut has_hole = false;
         let mut is_refused = false;
@@ -201,7 +218,7 @@ impl PartitionLog {
             self.roll(now)?;
             staged.position = self.active.size;
         }
-        staged.before.get_or_insert_with(|| self.active.clone());
+        staged.before.get_or_insert_with(|| self.active.savepoint());
         // A gap at the start of the log belongs to the epoch of the first batch.
         let is_first = self.active.next_offset == self.log_start_offset();
         self.epochs.assign(header.leader_epoch, if is_first { self.active.next_offset } else { header.base_offset });
@@ -267,7 +284,7 @@ impl PartitionLog {
         if let Err(error) = &written {
             // Also repeats of the batches that were not written.
             for result in results {
-                if result.as_ref().is_ok_and(|info| info.last_offset >= before.next_offset) {
+                if result.as_ref().is_ok_and(|info| info.last_offset >= before.active.next_offset) {
                     *result = Err(self.dir.append_error(error));
                 }
             }
@@ -288,7 +305,7 @@ impl PartitionLog {
         if self.dir.is_offline() {
             return Err(io::Error::other("the log dir is offline"));
         }
-        let mut parts = Vec::with_capacity(2 * staged.batches.len());
+        let mut parts = SmallVec::<[IoSlice<'_>; 2 * INLINE_BATCHES]>::with_capacity(2 * staged.batches.len());
         for StagedBatch { number, header } in &staged.batches {
             let batch = batches[*number];
             match header {

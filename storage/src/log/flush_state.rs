@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use smallvec::SmallVec;
 use thalweg_world::disk::DiskFile;
 
 use super::active::ActiveSegment;
@@ -27,7 +28,7 @@ pub(super) struct FlushState {
 /// The files and names that one flush makes durable.
 #[derive(Debug)]
 pub(super) struct FlushWork {
-    pub files: Vec<Arc<dyn DiskFile>>,
+    pub files: SmallVec<[Arc<dyn DiskFile>; 1]>,
     /// Set when the journal can stand in for the sync of `files`.
     pub entry: Option<PendingEntry>,
     /// Set when names were added or removed.
@@ -111,7 +112,7 @@ impl FlushState {
     pub fn begin(&mut self, active: &ActiveSegment, may_journal: bool) -> FlushWork {
         let entry = if may_journal { self.journal_entry(active).filter(|_| !self.has_metadata()) } else { None };
         (self.size_at_flush, self.is_in_flight) = (active.size, true);
-        let mut files = std::mem::take(&mut self.files);
+        let mut files = SmallVec::from_vec(std::mem::take(&mut self.files));
         // It is open if it was written to: files of the active segment are never closed.
         files.extend(active.segment.pinned_log().ok());
         let names = std::mem::take(&mut self.are_names_unsynced).then(|| Arc::clone(&active.segment.partition_dir));

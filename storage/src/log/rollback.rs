@@ -6,7 +6,7 @@
 use std::io;
 
 use super::PartitionLog;
-use super::active::ActiveSegment;
+use super::active::Savepoint;
 use crate::error::AppendError;
 use crate::producers::ProducerState;
 
@@ -25,8 +25,8 @@ impl PartitionLog {
     }
 
     /// Returns to `before`, the state ahead of the first batch that was not written.
-    pub(super) fn roll_back(&mut self, before: ActiveSegment) {
-        self.active = before;
+    pub(super) fn roll_back(&mut self, before: Savepoint) {
+        self.active.restore(before);
         self.needs_rollback = true;
         // A failure leaves `needs_rollback` set, or takes the log dir offline.
         let _ = self.change(PartitionLog::finish_rollback);

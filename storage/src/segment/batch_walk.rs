@@ -72,7 +72,11 @@ impl<'a> BatchWalk<'a> {
 
     /// The batch at `position`, without reading ahead.
     pub fn one(file: &dyn DiskFile, position: u64, end: u64) -> io::Result<Option<FoundBatch>> {
-        BatchWalk { chunk: BATCH_HEADER_BYTES, ..BatchWalk::new(file, position, end) }.next_batch()
+        let mut bytes = [0; BATCH_HEADER_BYTES];
+        if file.read_at(&mut bytes, position)? < BATCH_HEADER_BYTES {
+            return Ok(None);
+        }
+        Ok(parse_header(&bytes).map(|header| FoundBatch { position, header }).filter(|found| found.end() <= end))
     }
 
     /// # Errors

@@ -45,7 +45,7 @@ impl PartitionWriter {
         written: &mut Written,
     ) {
         let batches: SmallVec<[&[u8]; 8]> = appends.iter().map(|append| &append.batch[..]).collect();
-        let results = self.log.append_many(&batches, moment.wall, epoch, AppendOrigin::Client);
+        let results = self.log.append_batches(&batches, moment.wall, epoch, AppendOrigin::Client);
         self.count_unsynced(&batches);
         drop(batches);
         self.log_grew(moment.mono);

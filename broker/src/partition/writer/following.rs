@@ -185,7 +185,7 @@ impl PartitionWriter {
         let batches: SmallVec<[&[u8]; 8]> =
             Batches::new(records).map_while(Result::ok).map(|(_, batch)| batch).collect();
         if !batches.is_empty() {
-            let results = self.log.append_many(&batches, moment, LeaderEpoch::NONE, AppendOrigin::Replica);
+            let results = self.log.append_batches(&batches, moment, LeaderEpoch::NONE, AppendOrigin::Replica);
             refused = results.into_iter().find_map(Result::err);
         }
         let log_end_offset = self.partition.view().log_end_offset();
