@@ -388,6 +388,33 @@ fn idle_partitions_of_a_session_report_records_trims_and_deletion() {
     assert_ne!(gone.responses[0].partitions[0].error_code, 0);
 }
 
+/// A session does not read a partition that the client names at the end of the last response.
+#[test]
+fn a_session_at_the_end_of_a_partition_still_sees_new_records_a_seek_and_a_wrong_epoch() {
+    let target = target();
+    let (mut conn, mut producer) = (target.conn(), target.conn());
+    let topic = target.topic(&mut conn);
+    let session_id = Fetch { session_epoch: 0, ..Fetch::default() }.call(&mut conn, &topic, &[(0, 0)]).session_id;
+    let mut epochs = 1..;
+    let mut fetch = |offset, current_leader_epoch| {
+        let next =
+            Fetch { session_id, session_epoch: epochs.next().unwrap(), current_leader_epoch, ..Fetch::default() };
+        next.call(&mut conn, &topic, &[(0, offset)])
+    };
+
+    for (offset, value) in (0..).zip(["a", "b", "c"]) {
+        append(&mut producer, &topic, Batch::values(&[value]).encode());
+        assert_eq!(values(&fetch(offset, -1)), [value]);
+    }
+    assert!(fetch(3, -1).responses.is_empty());
+    assert_eq!(values(&fetch(1, -1)), ["b", "c"]);
+
+    for _ in 0..2 {
+        assert_eq!(fetch(3, 1000).responses[0].partitions[0].error_code, code(ErrorCode::UnknownLeaderEpoch));
+    }
+    assert_eq!(fetch(3, -1).responses[0].partitions[0].error_code, 0);
+}
+
 /// Kafka bounds only the number of sessions.
 #[test]
 fn a_client_whose_session_grows_too_large_starts_over_and_is_served_without_one() {

@@ -7,7 +7,8 @@ use thalweg_model::ErrorCode;
 
 use super::session_watch::SessionWatch;
 use crate::cluster::context::ClusterContext;
-use crate::machine::api::fetch_session::{Answered, FetchPlan, FetchSessions, PartitionKey, SessionRequest};
+use crate::machine::api::fetch_session::{Answered, FetchPlan, FetchSessions, SessionRequest, Wanted};
+use crate::partition::fetch::reader::ReadBounds;
 
 /// Shared by every connection.
 #[derive(Debug)]
@@ -37,8 +38,25 @@ impl SharedSessions {
         })
     }
 
-    pub(in crate::api) fn resume(&self, cluster: &ClusterContext, request: SessionRequest) -> Result<(), ErrorCode> {
-        self.change(cluster, |sessions| sessions.resume(cluster.clock.mono(), request))
+    /// Merges an incremental request into its session, and takes the session's watch out until [`SharedSessions::keep_watch`].
+    pub(in crate::api) fn resume(
+        &self,
+        cluster: &ClusterContext,
+        request: SessionRequest,
+        bounds: ReadBounds,
+    ) -> Result<SessionWatch, ErrorCode> {
+        let (id, epoch) = (request.session_id, request.session_epoch);
+        let mut kept = self.take_watch(id).and_then(|watch| watch.continued(&request, &bounds));
+        let named = |slot: usize, wanted: &Wanted| {
+            if let Some(watch) = &mut kept {
+                watch.named(slot, wanted);
+            }
+        };
+
+        let size = self.change(cluster, |sessions| {
+            sessions.resume(cluster.clock.mono(), request, named).map(|()| sessions.size(id))
+        })?;
+        Ok(kept.filter(|watch| watch.size() == size).unwrap_or_else(|| SessionWatch::new(epoch, size, bounds)))
     }
 
     /// Also drops the watches of the sessions that `change` ends.
@@ -53,19 +71,11 @@ impl SharedSessions {
         result
     }
 
-    pub(in crate::api) fn keys(&self, id: i32) -> Vec<PartitionKey> {
-        lock(&self.sessions).keys(id)
+    pub(in crate::api) fn plan(&self, id: i32, watch: &mut SessionWatch) -> FetchPlan {
+        lock(&self.sessions).plan(id, watch.ready())
     }
 
-    pub(in crate::api) fn plan<'a>(
-        &self,
-        id: i32,
-        keys: impl Iterator<Item = (&'a PartitionKey, usize)>,
-    ) -> (FetchPlan, Vec<usize>) {
-        lock(&self.sessions).plan(id, keys)
-    }
-
-    pub(in crate::api) fn take_watch(&self, id: i32) -> Option<SessionWatch> {
+    fn take_watch(&self, id: i32) -> Option<SessionWatch> {
         lock(&self.watches).remove(&id)
     }
 

@@ -96,15 +96,17 @@ struct Session {
     by_topic_id: bool,
     created: MonoTime,
     last_used: MonoTime,
-    /// By turn: whoever was given records goes to the end, so that a hot partition cannot starve the others.
-    turns: BTreeMap<u64, Cached>,
-    turn_of: BTreeMap<PartitionKey, u64>,
+    /// A partition keeps its index here, its slot, until the client forgets any partition.
+    partitions: Vec<Cached>,
+    slot_of: BTreeMap<PartitionKey, usize>,
     next_turn: u64,
 }
 
 #[derive(Debug)]
 struct Cached {
     wanted: Wanted,
+    /// Lower turns are served first. A partition that gets records goes to the end, so that it cannot starve the others.
+    turn: u64,
     /// As last answered; `None` forces an answer.
     answered: Option<(Offset, Offset)>,
 }
@@ -151,13 +153,18 @@ impl FetchSessions {
             return Ok(FetchPlan { session_id, incremental: false, wanted });
         }
         let id = request.session_id;
-        self.resume(now, request)?;
-        let all = |session: &Session| session.turns.values().map(|cached| cached.wanted.clone()).collect();
-        Ok(self.incremental_plan(id, self.sessions.get(&id).map(all).unwrap_or_default()))
+        self.resume(now, request, |_, _| {})?;
+        Ok(self.plan(id, &mut (0..self.size(id)).collect()))
     }
 
-    /// As [`FetchSessions::begin`] for an incremental request, without making a plan.
-    pub(crate) fn resume(&mut self, now: MonoTime, request: SessionRequest) -> Result<(), ErrorCode> {
+    /// As [`FetchSessions::begin`] for an incremental request, without making a plan. `named` gets each partition of the request, with
+    /// its slot.
+    pub(crate) fn resume(
+        &mut self,
+        now: MonoTime,
+        request: SessionRequest,
+        named: impl FnMut(usize, &Wanted),
+    ) -> Result<(), ErrorCode> {
         let id = request.session_id;
         let session = self.sessions.get_mut(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if session.epoch != request.session_epoch {
@@ -169,10 +176,10 @@ impl FetchSessions {
         self.by_last_use.remove(&(session.last_used, id));
         session.last_used = now;
         self.by_last_use.insert((now, id));
-        let size_before = session.turns.len();
-        session.update(request.wanted, &request.forgotten);
+        let size_before = session.partitions.len();
+        session.update(request.wanted, &request.forgotten, named);
         session.epoch = next_epoch(session.epoch);
-        let size = session.turns.len();
+        let size = session.partitions.len();
         self.partition_count = self.partition_count - size_before + size;
         if size > self.limits.per_session || self.partition_count > self.limits.total {
             self.end(id);
@@ -190,7 +197,7 @@ impl FetchSessions {
 
     /// The number of partitions in a session; 0 if it has ended.
     pub(crate) fn size(&self, id: i32) -> usize {
-        self.sessions.get(&id).map_or(0, |session| session.turns.len())
+        self.sessions.get(&id).map_or(0, |session| session.partitions.len())
     }
 
     /// Rises whenever a session ends.
@@ -198,28 +205,15 @@ impl FetchSessions {
         self.ended_count
     }
 
-    pub(crate) fn keys(&self, id: i32) -> Vec<PartitionKey> {
-        self.sessions.get(&id).into_iter().flat_map(|session| session.turn_of.keys().cloned()).collect()
-    }
-
-    /// A plan for some partitions of a session, and the caller's numbers for them in the plan's order.
-    pub(crate) fn plan<'a>(
-        &self,
-        id: i32,
-        keys: impl Iterator<Item = (&'a PartitionKey, usize)>,
-    ) -> (FetchPlan, Vec<usize>) {
+    /// A plan for some slots of a session. Sorts `slots` into the plan's order, and removes those that no longer exist.
+    pub(crate) fn plan(&self, id: i32, slots: &mut Vec<usize>) -> FetchPlan {
         let session = self.sessions.get(&id);
-        let mut turns: Vec<_> = keys.filter_map(|(key, number)| Some((*session?.turn_of.get(key)?, number))).collect();
-        turns.sort_unstable();
-        let wanted =
-            turns.into_iter().filter_map(|(turn, number)| Some((session?.turns.get(&turn)?.wanted.clone(), number)));
-        let (wanted, numbers) = wanted.unzip();
-        (self.incremental_plan(id, wanted), numbers)
-    }
+        let partitions = session.map_or(&[][..], |session| &session.partitions);
+        slots.retain(|slot| *slot < partitions.len());
+        slots.sort_unstable_by_key(|slot| partitions[*slot].turn);
 
-    fn incremental_plan(&self, id: i32, wanted: Vec<Wanted>) -> FetchPlan {
-        let incremental = self.contains(id);
-        FetchPlan { session_id: if incremental { id } else { NO_SESSION }, incremental, wanted }
+        let wanted = slots.iter().map(|slot| partitions[*slot].wanted.clone()).collect();
+        FetchPlan { session_id: session.map_or(NO_SESSION, |_| id), incremental: session.is_some(), wanted }
     }
 
     /// Takes note of what is answered. For an incremental fetch the result says, in the plan's order, what the answer must
@@ -245,12 +239,12 @@ impl FetchSessions {
             by_topic_id,
             created: now,
             last_used: now,
-            turns: BTreeMap::new(),
-            turn_of: BTreeMap::new(),
+            partitions: Vec::new(),
+            slot_of: BTreeMap::new(),
             next_turn: 0,
         };
-        session.update(wanted.to_vec(), &[]);
-        self.partition_count += session.turns.len();
+        session.update(wanted.to_vec(), &[], |_, _| {});
+        self.partition_count += session.partitions.len();
         self.sessions.insert(id, session);
         self.by_last_use.insert((now, id));
         id
@@ -259,7 +253,7 @@ impl FetchSessions {
     pub(crate) fn end(&mut self, id: i32) {
         if let Some(session) = self.sessions.remove(&id) {
             self.by_last_use.remove(&(session.last_used, id));
-            self.partition_count -= session.turns.len();
+            self.partition_count -= session.partitions.len();
             self.ended_count += 1;
         }
     }
@@ -303,41 +297,39 @@ impl FetchSessions {
 }
 
 impl Session {
-    fn update(&mut self, wanted: Vec<Wanted>, forgotten: &[PartitionKey]) {
+    fn update(&mut self, wanted: Vec<Wanted>, forgotten: &[PartitionKey], mut named: impl FnMut(usize, &Wanted)) {
         for wanted in wanted {
-            match self.turn_of.get(&wanted.key).and_then(|turn| self.turns.get_mut(turn)) {
-                Some(cached) => {
-                    // The life that the client began with stays; only an explicit re-add after a forget starts another.
-                    let topic_id = cached.wanted.topic_id;
-                    cached.wanted = Wanted { topic_id, ..wanted };
-                }
-                None => {
-                    self.turn_of.insert(wanted.key.clone(), self.next_turn);
-                    self.turns.insert(self.next_turn, Cached { wanted, answered: None });
-                    self.next_turn += 1;
-                }
+            let slot = self.slot_of.get(&wanted.key).copied().unwrap_or(self.partitions.len());
+            named(slot, &wanted);
+            if let Some(cached) = self.partitions.get_mut(slot) {
+                // The topic id that the client began with stays, until it forgets the partition and adds it again.
+                cached.wanted = Wanted { topic_id: cached.wanted.topic_id, ..wanted };
+            } else {
+                self.slot_of.insert(wanted.key.clone(), slot);
+                self.partitions.push(Cached { wanted, turn: self.next_turn, answered: None });
+                self.next_turn += 1;
             }
         }
+
         for key in forgotten {
-            if let Some(turn) = self.turn_of.remove(key) {
-                self.turns.remove(&turn);
-            }
+            let Some(slot) = self.slot_of.remove(key) else { continue };
+            self.partitions.swap_remove(slot);
+            self.slot_of.extend(self.partitions.get(slot).map(|moved| (moved.wanted.key.clone(), slot)));
         }
+        self.partitions.shrink_to(2 * self.partitions.len());
     }
 
     /// Whether the answer must name this partition.
     fn answered(&mut self, key: &PartitionKey, answer: Answered) -> bool {
-        let Some(turn) = self.turn_of.get_mut(key) else { return true };
-        let Some(cached) = self.turns.get_mut(turn) else { return true };
+        let Some(slot) = self.slot_of.get(key) else { return true };
+        let cached = &mut self.partitions[*slot];
         let marks = (answer.high_watermark, answer.log_start_offset);
         let failed = answer.error.is_error();
         let changed = cached.answered != Some(marks);
         // After an error the next answer names the partition whatever it says: the client must hear that it is over.
         cached.answered = (!failed).then_some(marks);
         if answer.records_bytes > 0 {
-            let cached = self.turns.remove(turn);
-            self.turns.extend(cached.map(|cached| (self.next_turn, cached)));
-            *turn = self.next_turn;
+            cached.turn = self.next_turn;
             self.next_turn += 1;
         }
         failed || changed || answer.is_told_more || answer.records_bytes > 0
@@ -367,7 +359,7 @@ const EPOCH_FINAL: i32 = -1;
 /// Kafka's `min.incremental.fetch.session.eviction.ms`.
 const EVICTION_MS: u128 = 120_000;
 const ID_TRIES: usize = 8;
-/// A partition's entries in a session and in its watch, as measured.
+/// A partition's entries in a session and in its watch take less.
 const PARTITION_BYTES: usize = 400;
 /// The total allows 1,000 partitions in each of the default 1,000 slots.
 const PARTITION_LIMITS: PartitionLimits = PartitionLimits { per_session: 100_000, total: 1_000_000 };
@@ -548,7 +540,7 @@ mod tests {
         let mut sessions = bounded();
         opened(&mut sessions, 3);
         sessions.begin(at(0), request(0, 0, partitions(0..2)), || 8).unwrap();
-        let mut resume = |request| sessions.resume(at(1), request);
+        let mut resume = |request| sessions.resume(at(1), request, |_, _| {});
         assert_eq!(resume(SessionRequest { forgotten: vec![key("t", 0)], ..request(7, 1, partitions(3..4)) }), Ok(()));
         assert_eq!(resume(request(8, 1, partitions(2..3))), Err(ErrorCode::FetchSessionIdNotFound), "6 in all");
         assert_eq!(resume(request(7, 2, partitions(4..5))), Err(ErrorCode::FetchSessionIdNotFound), "4 in one");
