@@ -64,27 +64,46 @@ pub fn encode_fetch_response<T>(
     version: i16,
     correlation_id: i32,
 ) -> Result<Vec<Part<T>>, EncodeError> {
+    encode_with_records(answer, version, correlation_id, std::iter::empty(), |_| 0)
+}
+
+/// As [`encode_fetch_response`], and each partition also gets the next list of `records`. A caller that has such lists need not
+/// allocate one of [`RecordSlice`] for each partition.
+///
+/// # Errors
+/// As [`encode_fetch_response`].
+#[doc(hidden)]
+pub fn encode_with_records<T>(
+    answer: FetchAnswer<T>,
+    version: i16,
+    correlation_id: i32,
+    records: impl Iterator<Item = Vec<T>>,
+    bytes_of: fn(&T) -> u32,
+) -> Result<Vec<Part<T>>, EncodeError> {
     if !FetchResponseBody::VERSIONS.contains(&version) {
         return Err(EncodeError::UnsupportedVersion { api: FetchResponseBody::KEY, version });
     }
     // All pieces between the holes are cut from one buffer, which rarely has to grow.
     let entries: usize = answer.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
     let bytes = BytesMut::with_capacity((1 + entries) * ENTRY_BYTES);
-    let mut writer = Writer { cx: FetchResponseBody::context(version), done: Vec::new(), bytes };
+    let done = Vec::with_capacity(2 * entries + 1);
+    let mut writer = Writer { cx: FetchResponseBody::context(version), done, bytes, records, bytes_of };
     writer.bytes.put_i32(0); // the frame's size, known at the end
     write_response_header(&mut writer.bytes, Api::Fetch, version, correlation_id);
     writer.answer(answer)?;
     writer.finish()
 }
 
-struct Writer<T> {
+struct Writer<T, R> {
     cx: Context,
     done: Vec<Part<T>>,
     /// Since the last hole.
     bytes: BytesMut,
+    records: R,
+    bytes_of: fn(&T) -> u32,
 }
 
-impl<T> Writer<T> {
+impl<T, R: Iterator<Item = Vec<T>>> Writer<T, R> {
     fn answer(&mut self, answer: FetchAnswer<T>) -> Result<(), EncodeError> {
         let cx = self.cx;
         self.bytes.put_i32(answer.throttle_time_ms);
@@ -129,9 +148,12 @@ impl<T> Writer<T> {
         if cx.version >= 11 {
             self.bytes.put_i32(data.preferred_read_replica);
         }
-        let length = partition.records.iter().map(|slice| slice.bytes as usize).sum();
-        array_count(&mut self.bytes, Some(length), cx.flexible)?;
-        for slice in partition.records {
+
+        let (more, bytes_of) = (self.records.next().unwrap_or_default(), self.bytes_of);
+        let lengths = partition.records.iter().map(|slice| slice.bytes).chain(more.iter().map(bytes_of));
+        array_count(&mut self.bytes, Some(lengths.map(|bytes| bytes as usize).sum()), cx.flexible)?;
+        let more = more.into_iter().map(|source| RecordSlice { bytes: bytes_of(&source), source });
+        for slice in partition.records.into_iter().chain(more) {
             self.hole(slice);
         }
         data.write_tags(&mut self.bytes, cx)

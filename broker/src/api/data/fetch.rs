@@ -22,9 +22,7 @@ use bytes::Bytes;
 use thalweg_model::invariant::InvariantId;
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName, check};
 use thalweg_wire::Api;
-use thalweg_wire::fetch_response::{
-    self, FetchAnswer, FetchAnswerPartition, FetchAnswerTopic, RecordSlice, encode_fetch_response,
-};
+use thalweg_wire::fetch_response::{self, FetchAnswer, FetchAnswerPartition, FetchAnswerTopic, encode_with_records};
 use thalweg_wire::header::EncodeFrameError;
 use thalweg_wire::messages::FetchRequest;
 use thalweg_wire::messages::fetch::{
@@ -66,6 +64,7 @@ pub async fn handle(
         // Boxed, so that a consumer's connection does not carry the state of it.
         return Box::pin(replica_fetch::handle(services, cx, connection, follower, request, arrived)).await;
     }
+
     let impossible = take_impossible(cx.version(), &mut request);
     let mut bounds = bounds(services, cx.version(), &request);
     bounds.bytes_max = bounds.bytes_max.min(quotas::fetch_allowance(services, cx));
@@ -74,6 +73,7 @@ pub async fn handle(
     let may_wait = min_bytes > 0 && impossible.is_empty();
     let wait_ms = if may_wait { u64::try_from(request.max_wait_ms).unwrap_or(0) } else { 0 };
     let deadline = Deadline { started, wait: Duration::from_millis(wait_ms) };
+
     let request = session_request(services, cx.version(), request);
     let read = if request.session_epoch > 0 && min_bytes <= 1 {
         // Boxed, so that an idle connection does not carry the state of it.
@@ -85,14 +85,16 @@ pub async fn handle(
         Ok(read) => read,
         Err(error) => return encode(cx, refused(error)),
     };
+
     if let Some(pause) = pause_for_producers(services, cx, &plan, &reads) {
         tokio::time::sleep(pause).await;
     }
     services.warmer.warm(reads.iter().flat_map(|read| &read.slices)).await;
     services.metrics.fetched_bytes.inc_by(reads.iter().map(PartitionRead::bytes).sum());
-    let mut answer = answer(services, cx, &plan, reads);
+
+    let (mut answer, records) = answer(services, cx, &plan, reads);
     answer.topics.extend(impossible);
-    let reply = encode(cx, answer);
+    let reply = encode_with(cx, answer, records);
     crate::metrics::observe(&services.metrics.fetch_seconds, started.elapsed());
     reply
 }
@@ -292,12 +294,13 @@ pub(crate) fn refused(error: ErrorCode) -> FetchAnswer<FileSlice> {
     }
 }
 
+/// The response, and the records of each partition that it names.
 fn answer(
     services: &Services,
     cx: &RequestContext,
     plan: &FetchPlan,
     reads: Vec<PartitionRead>,
-) -> FetchAnswer<FileSlice> {
+) -> (FetchAnswer<FileSlice>, Vec<Vec<FileSlice>>) {
     let answered = |read: &PartitionRead| Answered {
         error: read.error,
         high_watermark: read.visible.high_watermark,
@@ -306,10 +309,12 @@ fn answer(
         is_told_more: read.is_told_more(),
     };
     let named = services.fetch_sessions.finish(plan, &reads.iter().map(answered).collect::<Vec<_>>());
+
     let mut leaders = Leaders { services, cx, endpoints: HashMap::new() };
     let mut topics: Vec<FetchAnswerTopic<FileSlice>> = Vec::new();
     let mut last: Option<&TopicKey> = None;
-    for ((wanted, read), named) in plan.wanted.iter().zip(reads).zip(named) {
+    let mut records = Vec::with_capacity(reads.len());
+    for ((wanted, mut read), named) in plan.wanted.iter().zip(reads).zip(named) {
         if !named {
             continue;
         }
@@ -323,11 +328,13 @@ fn answer(
             last = Some(key);
         }
         if let Some(topic) = topics.last_mut() {
+            records.push(std::mem::take(&mut read.slices));
             topic.partitions.push(partition(&mut leaders, wanted, read));
         }
     }
+
     let node_endpoints = leaders.endpoints.into_values().collect();
-    FetchAnswer { throttle_time_ms: 0, error_code: 0, session_id: plan.session_id, topics, node_endpoints }
+    (FetchAnswer { throttle_time_ms: 0, error_code: 0, session_id: plan.session_id, topics, node_endpoints }, records)
 }
 
 fn partition(leaders: &mut Leaders<'_>, wanted: &Wanted, read: PartitionRead) -> FetchAnswerPartition<FileSlice> {
@@ -362,17 +369,27 @@ fn partition(leaders: &mut Leaders<'_>, wanted: &Wanted, read: PartitionRead) ->
             }),
             ..Default::default()
         },
-        records: read
-            .slices
-            .into_iter()
-            .filter_map(|source| Some(RecordSlice { bytes: u32::try_from(source.length).ok()?, source }))
-            .collect(),
+        records: Vec::new(),
     }
 }
 
 pub(crate) fn encode(cx: &RequestContext, answer: FetchAnswer<FileSlice>) -> Result<Reply, CloseReason> {
-    let parts = encode_fetch_response(answer, cx.version(), cx.header.correlation_id)
-        .map_err(|source| CloseReason::Unwritable { api: Api::Fetch, source: EncodeFrameError::Body(source) })?;
+    encode_with(cx, answer, Vec::new())
+}
+
+/// No segment has a longer slice, and the encoder would refuse one.
+pub(super) fn slice_bytes(slice: &FileSlice) -> u32 {
+    u32::try_from(slice.length).unwrap_or(u32::MAX)
+}
+
+fn encode_with(
+    cx: &RequestContext,
+    answer: FetchAnswer<FileSlice>,
+    records: Vec<Vec<FileSlice>>,
+) -> Result<Reply, CloseReason> {
+    let parts =
+        encode_with_records(answer, cx.version(), cx.header.correlation_id, records.into_iter(), slice_bytes)
+            .map_err(|source| CloseReason::Unwritable { api: Api::Fetch, source: EncodeFrameError::Body(source) })?;
     let parts = parts.into_iter().map(|part| match part {
         fetch_response::Part::Bytes(bytes) => Part::Bytes(bytes),
         fetch_response::Part::Records(slice) => Part::File(slice.source),

@@ -61,7 +61,7 @@ struct Place {
 /// What one partition's share of the answer is.
 #[derive(Debug)]
 enum Share {
-    Records(Vec<FileSlice>),
+    Records(Vec<RecordSlice<FileSlice>>),
     Error(ErrorCode),
     Diverging(EpochEnd),
     Marks,
@@ -284,7 +284,7 @@ impl FollowerConnection {
                 }
             };
             if let Share::Records(slices) = &share {
-                let bytes: u64 = slices.iter().map(|slice| slice.length).sum();
+                let bytes: u64 = slices.iter().map(|slice| slice.source.length).sum();
                 *room = room.saturating_sub(usize::try_from(bytes).unwrap_or(usize::MAX));
                 any = true;
                 found.backlogs.extend(backlog);
@@ -395,7 +395,10 @@ impl Place {
             let bytes_max = usize::try_from(asked.bytes_max).unwrap_or(0).min(bytes_left);
             return match reader::slices(partition, position.fetch_offset, Offset::MAX, bytes_max, at_least_one) {
                 Ok(slices) if slices.last().is_none_or(|last| last.next_offset < must_reach) => Look::NoRoom,
-                Ok(slices) => Look::News(Share::Records(slices.into_iter().map(reader::file_slice).collect())),
+                Ok(slices) => {
+                    let slice = |source| RecordSlice { bytes: fetch::slice_bytes(&source), source };
+                    Look::News(Share::Records(slices.into_iter().map(reader::file_slice).map(slice).collect()))
+                }
                 Err(cause) if cause.would_wait() => {
                     Look::Cold(ColdLook { partition: Arc::clone(partition), from: position.fetch_offset, bytes_max })
                 }
@@ -426,8 +429,7 @@ impl Place {
         let mut records = Vec::new();
         let outcome = match share {
             Share::Records(slices) => {
-                let slice = |source: FileSlice| Some(RecordSlice { bytes: u32::try_from(source.length).ok()?, source });
-                records.extend(slices.into_iter().filter_map(slice));
+                records = slices;
                 Looked::Answered
             }
             Share::Error(error) => {

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use smallvec::SmallVec;
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use thalweg_storage::{AbortedTxn, LogSlice, ReadError, skip_empty_batches};
 use thalweg_world::disk;
@@ -307,7 +308,9 @@ struct Look {
     at_least_one: bool,
 }
 
-type Records = (Vec<LogSlice>, Option<Vec<AbortedTxn>>);
+/// Nearly always one.
+type Slices = SmallVec<[LogSlice; 1]>;
+type Records = (Slices, Option<Vec<AbortedTxn>>);
 
 impl Look {
     /// The end of what the consumer may see, exclusive.
@@ -325,8 +328,11 @@ impl Look {
         loop {
             let before = removals();
             let read = |from| slices(&self.partition, from, bound, self.bytes_max, self.at_least_one);
-            let slices =
-                if self.partition.view().has_gaps() { skip_empty_batches(self.from, read) } else { read(self.from) }?;
+            let slices: Slices = if self.partition.view().has_gaps() {
+                skip_empty_batches(self.from, |from| read(from).map(Slices::into_vec))?.into()
+            } else {
+                read(self.from)?
+            };
             let aborted = self.committed_only.then(|| aborted(&self.partition, self.from, &slices)).transpose()?;
             // The cleaner and retention remove a transaction's index entry with its marker. Earlier slices may hold its records.
             if aborted.is_none() || removals() == before {
@@ -344,7 +350,10 @@ impl Look {
         };
         let slices = if chunk.has_empty_batches { skip_empty_batches(self.from, read) } else { read(self.from) }?;
         let end = slices.last().map_or(Offset::NONE, |last| last.next_offset);
-        Ok((slices, outcomes.map(|outcomes| outcomes.aborted(self.partition.view(), self.from, end)).transpose()?))
+        Ok((
+            slices.into(),
+            outcomes.map(|outcomes| outcomes.aborted(self.partition.view(), self.from, end)).transpose()?,
+        ))
     }
 
     fn answer(&self, records: Result<Records, ReadError>) -> PartitionRead {
@@ -439,10 +448,10 @@ pub(crate) fn slices(
     bound: Offset,
     bytes_max: usize,
     at_least_one: bool,
-) -> Result<Vec<LogSlice>, ReadError> {
+) -> Result<Slices, ReadError> {
     let view = partition.view();
     let first = view.read(from, bound, bytes_max, at_least_one)?;
-    let mut slices = Vec::with_capacity(1);
+    let mut slices = Slices::new();
     let mut left = bytes_max.saturating_sub(first.len);
     let (mut next, mut more) = (first.next_offset, first.to_segment_end);
     if first.is_empty() {
