@@ -4,7 +4,7 @@
 //! A batch waits for the followers first. If it kept a part of the disk's budget meanwhile, two brokers that follow each other could
 //! pause each other's fetches.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use thalweg_wire::obstacles::Resource;
@@ -90,23 +90,29 @@ fn request_commit_shares(
     recent: &RecentBytes,
     appends: &mut [Append],
 ) -> Option<Arc<Notify>> {
-    let mut partitions: BTreeMap<u64, (u64, usize)> = BTreeMap::new();
+    let image = services.next_image();
+    let (mut topic_id, mut topic, mut replicated) = (None, None, Vec::new());
     for (index, append) in appends.iter().enumerate().filter(|(_, append)| append.required == RequiredAcks::All) {
-        let (bytes, last_index) = partitions.entry(append.partition.number).or_default();
-        *bytes += append.batch.len() as u64;
-        *last_index = index;
-    }
-
-    let (image, request_bytes, mut admitted) = (services.next_image(), bytes_of(appends), None);
-    for (partition_number, (bytes, last_index)) in partitions {
-        let Append { partition, ack, .. } = &mut appends[last_index];
-        if let Some(found) = image.partition(partition.topic.as_str(), partition.index)
+        let partition = &append.partition;
+        // A request lists the partitions of a topic together.
+        if topic_id.replace(partition.topic_id) != Some(partition.topic_id) {
+            topic = image.topic(partition.topic.as_str());
+        }
+        if let Some(found) = topic.and_then(|topic| topic.partitions.get(&partition.index))
             && found.isr.len() > 1
         {
-            let write = Write { partition_number, bytes, request_bytes };
-            let waiter = Arc::clone(admitted.get_or_insert_default());
-            ack.commit_share = Some(Box::new(budget.uncommitted.request(&found.isr, write, recent, waiter)));
+            replicated.push((partition.number, index, &found.isr));
         }
+    }
+    replicated.sort_unstable();
+
+    let (request_bytes, mut admitted) = (bytes_of(appends), None);
+    for batches in replicated.chunk_by(|a, b| a.0 == b.0) {
+        let (partition_number, last_index, isr) = batches[batches.len() - 1];
+        let bytes = batches.iter().map(|(_, index, _)| appends[*index].batch.len() as u64).sum();
+        let write = Write { partition_number, bytes, request_bytes };
+        let waiter = Arc::clone(admitted.get_or_insert_default());
+        appends[last_index].ack.commit_share = Some(Box::new(budget.uncommitted.request(isr, write, recent, waiter)));
     }
     admitted
 }

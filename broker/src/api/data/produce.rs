@@ -101,6 +101,7 @@ pub(crate) async fn start(
         -1 => Some(RequiredAcks::All),
         _ => None,
     };
+
     let count: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     let (acks, mut duties) = Acks::new(count);
     let memory = Arc::new(memory);
@@ -108,6 +109,7 @@ pub(crate) async fn start(
     let mut checker = Checker::new(services, cx.version(), history);
     let mut topics = Vec::with_capacity(request.topic_data.len());
     let mut seen: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
+
     let access = Access::of(services, &cx);
     let transaction_denial = access.as_ref().and_then(|access| access.transaction_denial(&request));
     let mut transaction = Transaction { id: request.transactional_id.map(Arc::from), producer: None };
@@ -117,6 +119,8 @@ pub(crate) async fn start(
         let refusal = transaction_denial
             .or(is_unknown_id.then_some(ErrorCode::UnknownTopicId))
             .or_else(|| access.as_ref()?.produce_denial(&topic.name));
+        let is_managed = offsets_topic::is_managed(services, &topic.name);
+
         let partitions = topic.partition_data.iter().map(|data| data.index).collect();
         let mut seen = (count > 1).then(|| seen.entry(topic.name.clone()).or_default());
         for data in topic.partition_data {
@@ -125,10 +129,11 @@ pub(crate) async fn start(
                 ack.answer(AppendOutcome::failed(code));
                 continue;
             }
-            if offsets_topic::is_managed(services, &topic.name) {
+            if is_managed {
                 ack.answer(AppendOutcome::failed_because(ErrorCode::InvalidTopicException, READ_ONLY.to_owned()));
                 continue;
             }
+
             let repeated = seen.as_mut().is_some_and(|seen| !seen.insert(data.index));
             let partition = local.as_ref().and_then(|local| local.partition(PartitionIndex(data.index)));
             let checked = match (required, partition) {
@@ -156,6 +161,7 @@ pub(crate) async fn start(
         topics.push(Topic { name: topic.name, id: topic.topic_id, partitions });
     }
     drop((duties, access));
+
     if !checker.codec_time.is_zero() {
         services.saturation.used(Resource::Cpu, "", checker.codec_time.as_micros() as u64, || cx.client_name());
     }
