@@ -1,5 +1,6 @@
 //! Logs on real nodes: compaction, the journal, damage, full disks and wrong clocks.
 
+mod allocations;
 mod bucket;
 mod clocks;
 mod compaction;
