@@ -156,7 +156,8 @@ impl Counter {
 /// Augmenting paths: a broker that leads too many hands a lead to a second, which hands another to a third, and so on.
 struct Chains {
     counter: Counter,
-    /// By leader and open follower: their partitions. An entry is stale once the partition has another leader.
+    /// By leader and open follower: their partitions. A search drops those that have another leader by then, or whose move would
+    /// raise an earlier rank, so that later searches do not price them again. The next pass lists them anew.
     edges: BTreeMap<(usize, usize), Vec<usize>>,
 }
 
@@ -202,13 +203,13 @@ impl Chains {
                 if to == from || came_by.contains_key(&to) {
                     continue;
                 }
-                let is_led = |index: usize| draft.replicas(index)[0] == at;
-                while partitions.pop_if(|index| !is_led(*index)).is_some() {}
-                let is_free = |index: &&usize| {
-                    is_led(**index)
-                        && Trade::plain(**index, at, to).cost(draft).keeps_those_before(counter.rank(), draft)
+                let is_free = |index: usize| {
+                    draft.replicas(index)[0] == at
+                        && Trade::plain(index, at, to).cost(draft).keeps_those_before(counter.rank(), draft)
                 };
-                let Some(index) = partitions.iter().rev().take(LINKS_MAX).find(is_free) else { continue };
+                while partitions.pop_if(|index| !is_free(*index)).is_some() {}
+                let Some(index) = partitions.last() else { continue };
+
                 came_by.insert(to, (*index, at));
                 if counter.is_uneven(draft, counter.of(draft, from), counter.of(draft, to)) {
                     return (came_by, Some(to));
@@ -219,6 +220,3 @@ impl Chains {
         (came_by, None)
     }
 }
-
-/// The partitions that are tried for one link of a chain.
-const LINKS_MAX: usize = 32;
