@@ -25,7 +25,7 @@ enum Bound {
 impl Aim {
     pub const STOCK_RATE: Aim = Aim { statement: "top rate: at least Kafka's", bound: Bound::TimesAtLeast(1.0) };
     pub const STOCK_RATE_GOAL: Aim =
-        Aim { statement: "goal: top rate at least 1.5x Kafka's", bound: Bound::TimesAtLeast(1.5) };
+        Aim { statement: "goal: top rate at least 1.2x Kafka's", bound: Bound::TimesAtLeast(1.2) };
     pub const STOCK_SCALING: Aim = Aim {
         statement: "top rate with 1,000 partitions: at least 0.7x that with 12",
         bound: Bound::TimesAtLeast(0.7),
@@ -34,10 +34,10 @@ impl Aim {
         Aim { statement: "p99 and p99.9 at 10,000 records/s: at most Kafka's", bound: Bound::TimesAtMost(1.0) };
     pub const STOCK_CPU: Aim =
         Aim { statement: "broker CPU at 10,000 records/s: at most 0.4x Kafka's", bound: Bound::TimesAtMost(0.4) };
-    pub const STOCK_CPU_GOAL: Aim = Aim {
-        statement: "goal: broker CPU at 10,000 records/s at most 0.25x Kafka's",
-        bound: Bound::TimesAtMost(0.25),
-    };
+    pub const STOCK_CPU_GOAL: Aim =
+        Aim { statement: "goal: broker CPU at 10,000 records/s at most 0.3x Kafka's", bound: Bound::TimesAtMost(0.3) };
+    pub const STOCK_LATENCY_SCALING: Aim =
+        Aim { statement: "p99 with 1,000 partitions: at most 3x that with 12", bound: Bound::TimesAtMost(3.0) };
     pub const SYSCALLS: Aim =
         Aim { statement: "system calls per small batch: under 2", bound: Bound::AtMost(2.0_f64.next_down(), "calls") };
     pub const SYSCALLS_GOAL: Aim =

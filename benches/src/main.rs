@@ -39,6 +39,9 @@ struct Options {
     /// Only loads whose description holds this, where an experiment has several.
     #[arg(long, conflicts_with = "write")]
     load: Option<String>,
+    /// Leaves the Kafka that syncs out of `stock` and `replicas`.
+    #[arg(long, conflicts_with = "write")]
+    defaults_only: bool,
     /// How often each figure is taken; the median is shown, with least and greatest.
     #[arg(long, default_value_t = 3)]
     runs: usize,
@@ -105,6 +108,7 @@ fn main() -> Result<()> {
     bench.turn = Duration::from_secs(options.seconds.unwrap_or(2).into());
     bench.long_turn = Duration::from_secs(options.seconds.unwrap_or(LONG_TURN_S).into());
     bench.load = options.load;
+    bench.defaults_only = options.defaults_only;
     bench.metadata = options.metadata;
 
     let (mut pairs, mut judged, mut failed) = (Pairs::default(), Judged::default(), Vec::new());

@@ -228,6 +228,8 @@ pub struct Bench {
     pub others: Vec<Other>,
     /// Only loads whose description holds this.
     pub load: Option<String>,
+    /// No side changes a topic's settings.
+    pub defaults_only: bool,
     pub metadata: MetadataSize,
     pub software: Software,
     pub runs: usize,
@@ -293,6 +295,7 @@ impl Bench {
             kafka: None,
             others,
             load: None,
+            defaults_only: false,
             metadata: MetadataSize::default(),
             software,
             runs,

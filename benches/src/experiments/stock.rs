@@ -40,9 +40,9 @@ type Row = (&'static str, u32);
 type Side = (Target, Option<&'static str>);
 
 /// Thalweg comes first, then Kafka on its defaults.
-fn sides(pair: &Pair, (producer, _): Row) -> Vec<Side> {
+fn sides(bench: &Bench, pair: &Pair, (producer, _): Row) -> Vec<Side> {
     let mut sides: Vec<Side> = pair.targets().into_iter().map(|target| (target, None)).collect();
-    if let Some((kafka, _)) = sides.get(1).filter(|_| producer == "franz-go") {
+    if let Some((kafka, _)) = sides.get(1).filter(|_| producer == "franz-go" && !bench.defaults_only) {
         sides.push((Target { name: "Kafka, syncing".to_owned(), ..kafka.clone() }, Some("flush.messages=1")));
     }
     sides
@@ -57,10 +57,10 @@ fn compare(bench: &Bench, pair: &Pair, rows: &[Row], report: &mut Report) -> Res
     };
     // Top rates come last: a virtual disk can stall for half a minute after gigabytes were written to it.
     let (fixed, top) = (measure_all(FIXED_RATE), measure_all(0));
-    let (mut table, mut rate_of_few) = (Table::new(&HEADER), None);
+    let (mut table, mut with_few) = (Table::new(&HEADER), None);
     for ((&row, fixed), top) in rows.iter().zip(fixed).zip(top) {
         let mut medians = Vec::new();
-        for (((target, _), fixed), top) in sides(pair, row).into_iter().zip(fixed).zip(top) {
+        for (((target, _), fixed), top) in sides(bench, pair, row).into_iter().zip(fixed).zip(top) {
             let figures = [
                 series(&top, |run| run.records_per_s / 1000.0),
                 series(&top, |run| run.worst_second_records / 1000.0),
@@ -82,9 +82,12 @@ fn compare(bench: &Bench, pair: &Pair, rows: &[Row], report: &mut Report) -> Res
         report.judge(&Aim::STOCK_LATENCY, &name(row), p99.max(p999));
         report.judge(&Aim::STOCK_CPU, &name(row), cpu);
         report.judge(&Aim::STOCK_CPU_GOAL, &name(row), cpu);
-        match (row.1, rate_of_few) {
-            (12, _) => rate_of_few = Some(ours[0]),
-            (1000, Some(few)) => report.judge(&Aim::STOCK_SCALING, &name(row), ours[0] / few),
+        match (row.1, with_few) {
+            (12, _) => with_few = Some(ours),
+            (1000, Some(few)) => {
+                report.judge(&Aim::STOCK_SCALING, &name(row), ours[0] / few[0]);
+                report.judge(&Aim::STOCK_LATENCY_SCALING, &name(row), ours[3] / few[3]);
+            }
             _ => {}
         }
     }
@@ -106,7 +109,7 @@ fn measure(bench: &Bench, pair: &Pair, row @ (producer, partitions): Row, rate: 
     // Retention deletes whole segments, so a log grows to twice its limit.
     let touched_bytes = if bench.quick { 0 } else { 2 * kept_bytes * pair.node_count };
     let mut turn = 0;
-    bench.turns(touched_bytes, &sides(pair, row), |(target, setting)| {
+    bench.turns(touched_bytes, &sides(bench, pair, row), |(target, setting)| {
         turn += 1;
         let mut load = bench.stock_load(&format!("{producer}-{partitions}-{rate}-{turn}"), rate)?;
         load.duration = bench.scaled(bench.long_turn);
