@@ -177,13 +177,21 @@ impl ClusterContext {
     }
 
     /// Why a partition is not among the local ones: it does not exist (3), its log cannot be opened (56), or it is led
-    /// elsewhere or still being opened (6).
+    /// elsewhere, still being opened or being removed (6).
     pub fn absent(&self, topic: &str, index: PartitionIndex) -> ErrorCode {
-        let image = self.image();
-        let found = image.topic(topic).and_then(|topic| Some((&topic.name, topic.partitions.get(&index)?)));
-        let Some((name, found)) = found else { return ErrorCode::UnknownTopicOrPartition };
-        let is_opening = image.unopened.partitions.contains(&TopicPartition::new(name.clone(), index));
-        if found.leader == Some(self.node_id()) && !is_opening {
+        let (image, next) = (self.image(), self.next_image());
+        let Some(topic) = image.topic(topic).filter(|topic| topic.partitions.contains_key(&index)) else {
+            return ErrorCode::UnknownTopicOrPartition;
+        };
+
+        let leads_in = |image: &Image| {
+            let partition = image.topic_by_id(topic.id).and_then(|topic| topic.partitions.get(&index));
+            partition.is_some_and(|partition| partition.leader == Some(self.node_id()))
+        };
+        let is_opening = image.unopened.partitions.contains(&TopicPartition::new(topic.name.clone(), index));
+        // A replica is removed before the image that deletes or moves it takes effect.
+        let is_leaving = next.index > image.index && !leads_in(&next);
+        if leads_in(&image) && !is_opening && !is_leaving {
             ErrorCode::KafkaStorageError
         } else {
             ErrorCode::NotLeaderOrFollower
@@ -225,3 +233,39 @@ impl ClusterContext {
 }
 
 const APPLIED_WAIT: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use thalweg_model::Timestamp;
+
+    use super::*;
+    use crate::api::testing;
+    use crate::config::Properties;
+
+    /// Goal: a client hears of no disk error while its topic is deleted. Method: ask about a missing log between two images.
+    #[tokio::test]
+    async fn a_log_that_is_being_removed_is_no_storage_error() {
+        let config = BrokerConfig {
+            broker_id: None,
+            rack: None,
+            coordinators: Vec::new(),
+            log_dirs: Vec::new(),
+            listeners: Vec::new(),
+            properties: Properties::default(),
+        };
+        let cluster = ClusterContext::new(config, Clock::manual(Timestamp(0)).0, Metrics::new());
+        cluster.set_node_id(NodeId(0));
+        cluster.set_image(testing::image(&[("t", 1)]), 1);
+        let error_before = |topics: &[(&str, i32)]| {
+            let mut next = testing::image(topics);
+            next.index = 2;
+            cluster.set_next_image(Arc::new(next));
+            cluster.absent("t", PartitionIndex(0))
+        };
+
+        assert_eq!(error_before(&[("t", 1)]), ErrorCode::KafkaStorageError, "the log should be here");
+        assert_eq!(error_before(&[]), ErrorCode::NotLeaderOrFollower, "deleted");
+        assert_eq!(error_before(&[("u", 1), ("t", 1)]), ErrorCode::NotLeaderOrFollower, "created with another id");
+        assert_eq!(cluster.absent("t", PartitionIndex(1)), ErrorCode::UnknownTopicOrPartition);
+    }
+}
