@@ -48,6 +48,8 @@ fn letters_are_replayed_once_and_only_up_to_the_limit() {
 
     reject(&node, &mut member, 3, 3);
     assert_eq!(replay(&cli, " --dry-run --max-replays 2"), (0, "replayed 3".to_owned()));
+    let predicted = cli.ok("topic replay dlq.t --dry-run --max-replays 1").err;
+    assert!(predicted.contains("would leave 3 letter(s) and exit with 1"), "{predicted}");
     assert_eq!(replay(&cli, " --max-replays 1"), (1, "replay_limit 3".to_owned()));
     assert_eq!(records(&cli, 3).matches('|').count(), 3);
     assert!(cli.run("topic replay dlq.t -G g").err.contains("a --group of its own"));

@@ -96,7 +96,12 @@ impl Replay {
         let printed = self.print(&tally);
         result?;
         match tally.count(Outcome::is_left) {
-            count if count == 0 || self.dry_run => printed,
+            0 => printed,
+            // Released versions exit with 0 here, and scripts go on to the real run.
+            count if self.dry_run => {
+                note(&format!("a real run would leave {} letter(s) and exit with 1", grouped(count)));
+                printed
+            }
             count => Err(Failure::failed(format!(
                 "{} letter(s) were not replayed; they stay in {}, and later runs continue after them",
                 grouped(count),
