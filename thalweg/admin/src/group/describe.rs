@@ -97,7 +97,13 @@ impl GroupStatus {
 
     /// `None` if nobody reads, or not fast enough.
     pub fn drain_ms(&self) -> Option<i64> {
-        lag::drain_ms(self.total_lag(), self.read_rate().unwrap_or(0.0), self.write_rate())
+        let read_rate = self.read_rate().filter(|_| !self.is_stalled());
+        lag::drain_ms(self.total_lag(), read_rate.unwrap_or(0.0), self.write_rate())
+    }
+
+    /// Whether the diagnosis overrules the read rate, which also counts earlier commits and other partitions.
+    pub fn is_stalled(&self) -> bool {
+        self.diagnosis.as_ref().is_some_and(DiagnosisView::prevents_draining)
     }
 
     pub fn total_lag(&self) -> i64 {

@@ -61,6 +61,22 @@ impl DiagnosisView {
     pub fn allows_keeping_up(&self) -> bool {
         matches!(Condition::from_name(&self.condition), Some(Condition::KeepingUp | Condition::Unknown))
     }
+
+    /// Whether the group, or one of its partitions, does not reach the end of the log while this holds.
+    pub(super) fn prevents_draining(&self) -> bool {
+        matches!(
+            Condition::from_name(&self.condition),
+            Some(
+                Condition::WaitingForMember
+                    | Condition::NoMembers
+                    | Condition::Stuck
+                    | Condition::NotCommitting
+                    | Condition::HotPartition
+                    | Condition::FallingBehind
+                    | Condition::WaitingForTransaction
+            )
+        )
+    }
 }
 
 fn summary(condition: Condition, found: &Diagnosis) -> String {

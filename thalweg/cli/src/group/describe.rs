@@ -72,6 +72,9 @@ fn drain_text(status: &GroupStatus) -> String {
         (Some(ms), Some(rate)) => {
             format!("in about {}, consuming {rate:.0}/s, producing {:.0}/s", time::span(ms), status.write_rate())
         }
+        (_, Some(rate)) if status.is_stalled() => {
+            format!("not while the diagnosis holds, consuming {rate:.0}/s, producing {:.0}/s", status.write_rate())
+        }
         (_, Some(rate)) => format!("never, consuming {rate:.0}/s, producing {:.0}/s", status.write_rate()),
         (_, None) if status.is_keeping_up() => "keeping up".to_owned(),
         (_, None) => "- (no recent commits)".to_owned(),
