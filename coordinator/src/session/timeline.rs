@@ -141,6 +141,6 @@ pub(super) const JOINED: &str = "joined";
 pub(super) const EMPTIED: &str = "became empty";
 pub(super) const DELETED: &str = "was deleted";
 pub(super) const REWOUND: &str = "moved back";
-const RESET: &str = "was moved forward";
+pub(super) const RESET: &str = "was moved forward";
 const LOST: &str = "skipped deleted records";
 const REPEAT_MS: i64 = 60_000;

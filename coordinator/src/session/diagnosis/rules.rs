@@ -12,7 +12,7 @@ use super::Membership;
 use crate::session::journal::{Departure, Who};
 use crate::session::logs::Log;
 use crate::session::progress::{Window, ms_between};
-use crate::session::timeline::{EMPTIED, JOINED, REWOUND};
+use crate::session::timeline::{EMPTIED, JOINED, RESET, REWOUND};
 
 pub(super) struct Facts<'a> {
     pub now: MonoTime,
@@ -73,9 +73,14 @@ impl<'a> Facts<'a> {
     }
 
     fn is_running(&self) -> bool {
+        // A seek in a group that has lost its members is no sign of a consumer, but a later commit is.
+        let since_seek_ms = match self.events[..] {
+            [(age_ms, last), (_, before), ..] if last.kind == RESET && before.kind == EMPTIED => age_ms - SEEK_MS,
+            _ => i64::MAX,
+        };
         let is_advancing = |one: &PartitionFacts<'_>| {
             one.commits.is_some_and(|commits| commits.advanced_count() > 0)
-                && self.unmoved_ms(one) < self.patience_ms().max(RUNNING_MS)
+                && self.unmoved_ms(one) < self.patience_ms().max(RUNNING_MS).min(since_seek_ms)
         };
         !self.membership.members.is_empty() || self.partitions.iter().any(is_advancing)
     }
@@ -367,6 +372,8 @@ const BACKLOG_COUNT_MIN: i64 = 100;
 /// More than a broker's longest interval.
 const REPORT_DELAY_MS: i64 = 6_000;
 const RUNNING_MS: i64 = 60_000;
+/// Commits this soon after a seek count as part of it.
+const SEEK_MS: i64 = 1_000;
 const REWOUND_MS: i64 = 600_000;
 const RETURNS_MIN: i64 = 3;
 /// Long enough for a member that exceeds the default `max.poll.interval.ms` again and again.

@@ -9,7 +9,7 @@ use super::{MemberFacts, Membership};
 use crate::session::journal::Who;
 use crate::session::logs::Log;
 use crate::session::progress::{Position, Progress};
-use crate::session::timeline::{EMPTIED, JOINED};
+use crate::session::timeline::{EMPTIED, JOINED, RESET};
 
 /// A group that reads one partition with a retention of an hour.
 #[derive(Default)]
@@ -138,6 +138,31 @@ fn an_absent_group_is_no_problem_if_it_is_linked_or_has_returned_after_as_long()
         scene.events = vec![event(EMPTIED, hours), event(JOINED, hours + 1), event(EMPTIED, hours + 24)];
         assert_eq!(scene.diagnose().is_problem, is_problem, "{hours}");
     }
+}
+
+#[test]
+fn a_seek_is_not_taken_for_a_consumer_of_an_empty_group() {
+    let events = [RESET, EMPTIED].map(|kind| GroupEvent { kind: kind.into(), age_ms: 5_000, ..GroupEvent::default() });
+    let mut scene = Scene { is_empty: true, events: events.into(), ..Scene::default() };
+    scene.pass(1);
+    scene.commit(5);
+    scene.commit(1);
+    scene.pass(5);
+    assert_eq!(scene.diagnose().condition, "no_members");
+    scene.commit(54);
+    assert_eq!(scene.diagnose().condition, "keeping_up");
+}
+
+#[test]
+fn a_member_at_an_open_transaction_is_not_stuck() {
+    let mut scene = Scene::default();
+    scene.pass(1);
+    scene.commit(10);
+    let open = LogBounds { end_offset: 10, high_watermark: 13, has_open_transaction: true, ..LogBounds::default() };
+    scene.log.update(scene.now(), open);
+    scene.second += 30;
+    let found = scene.diagnose();
+    assert_eq!((found.condition.as_str(), found.offset, found.is_problem), ("waiting_for_transaction", 10, false));
 }
 
 #[test]
