@@ -183,7 +183,10 @@ fn remedy(condition: Condition, found: &Diagnosis, commands: &Commands) -> Optio
         }
         Condition::FallingBehind => "add members, up to one for each partition, or speed them up".to_owned(),
         Condition::Unknown => format!("if this lasts, run {}", commands.line("cluster health")),
-        Condition::WaitingForTransaction => format!("find it with {}", commands.line("txn list")),
+        Condition::WaitingForTransaction => format!(
+            "find it with {}; `txn describe` shows the partitions that it blocks, and `txn abort` ends it",
+            commands.line("txn list --open")
+        ),
         Condition::NoMembers
         | Condition::Rewound
         | Condition::Rebalancing
