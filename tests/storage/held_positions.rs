@@ -7,7 +7,7 @@ use thalweg_client::{Client, ClientConfig, ClientError, Consumer, ConsumerConfig
 use thalweg_tests::batch::read_values;
 use thalweg_tests::calls::{Fetch, append, group_id, list_offset, topic_name};
 use thalweg_tests::group::stable_group_on;
-use thalweg_tests::link::{Site, commit, committed_offset};
+use thalweg_tests::link::{Pair, Site, commit, committed_offset};
 use thalweg_tests::{Batch, Cli, Cluster, Conn, DEADLINE, ErrorCode, Node, until_value};
 
 const CREATE: &str = "topic create t -p 1 -c retention.groups=g";
@@ -137,6 +137,8 @@ async fn an_overtaken_member_continues_at_the_start_and_other_consumers_get_an_e
     let (code, records) = fetch("member", 1);
     assert_eq!((code, read_values(&records)), (0, vec!["c".to_owned()]));
     assert_eq!([fetch("other", 1).0, fetch("member", 9).0], [out_of_range; 2]);
+    let warnings = || node.log().matches("group seek GROUP -t t:0 --to earliest").count();
+    until_value("a warning for each of the three errors", warnings, |count| *count == 3);
 
     // An export with the member's client id must still hear of the loss.
     let client = Client::connect(ClientConfig::new(node.addr()).client_id("member")).await.unwrap();
@@ -152,6 +154,52 @@ async fn an_overtaken_member_continues_at_the_start_and_other_consumers_get_an_e
         assert_eq!((code, read_values(&records).len()), (0, 0));
         assert_eq!(records[..8], i64::to_be_bytes(start - 1));
     }
+}
+
+#[test]
+fn a_skip_by_a_consumer_that_is_no_member_comes_with_the_way_back() {
+    let node = Node::start(&[]);
+    let (cli, conn) = (Cli::at(node.addr()), &mut node.conn());
+    let remedy = || cli.json("group describe g")[0]["diagnosis"]["remedy"].to_string();
+    cli.ok(CREATE);
+    write(conn, &["a", "b", "c", "d"]);
+    commit(conn, "g", "t", 1, -1, "");
+    cli.ok("topic trim t --to 2");
+    until_value("the loss", remedy, |remedy: &String| remedy.contains("topic why-kept t"));
+
+    commit(conn, "g", "t", 4, -1, "");
+    until_value("the way back", remedy, |remedy: &String| remedy.contains("seek -t t:0 --to earliest"));
+}
+
+#[test]
+fn a_group_that_is_newer_than_the_backup_starts_at_the_first_held_record() {
+    let mut node = Node::start(&[]);
+    let cli = Cli::at(node.addr());
+    let backup = cli.home().join("backup").display().to_string();
+    cli.ok(CREATE);
+    cli.ok(&format!("cluster backup {backup}"));
+    write(&mut node.conn(), &["a", "b", "c"]);
+    commit(&mut node.conn(), "g", "t", 2, -1, "");
+    cli.ok("topic trim t --to 1");
+
+    node.stop();
+    Cli::nowhere().ok(&format!("cluster restore {backup} --data-dir {} --yes", node.data_dir().display()));
+    node.restart();
+    assert_position(&mut [node.leader_conn("t")], 1);
+}
+
+#[test]
+fn a_group_without_an_offset_starts_at_the_first_held_record_after_a_promotion() {
+    let pair = Pair::start();
+    pair.old.ok(CREATE);
+    pair.write("t", &["a"]);
+    pair.write("t", &["b"]);
+    pair.old.ok("topic trim t --to 1");
+    pair.link("--topics t");
+    pair.until_copied("t");
+
+    pair.new.ok("link promote old");
+    assert_position(&mut [pair.target.leader_conn("t")], 1);
 }
 
 #[tokio::test]

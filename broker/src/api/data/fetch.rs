@@ -90,6 +90,7 @@ pub async fn handle(
     };
     if reads.iter().any(|read| read.error == ErrorCode::OffsetOutOfRange) {
         Box::pin(overtaken::resume(services, cx, committed_only, &plan.wanted, &mut reads)).await;
+        overtaken::log_resets(services, cx, &plan.wanted, &reads);
     }
 
     if let Some(pause) = pause_for_producers(services, cx, &plan, &reads) {

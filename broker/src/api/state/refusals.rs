@@ -46,6 +46,11 @@ impl SharedRefusals {
         }
     }
 
+    /// Counts a line against the limit of logged refusals.
+    pub fn may_log(&self, cluster: &ClusterContext) -> bool {
+        self.log_limit.admit(cluster.clock.mono()).is_some()
+    }
+
     pub fn recent_requests(&self, cluster: &ClusterContext) -> Vec<RefusedRequests> {
         self.requests.lock().unwrap_or_else(PoisonError::into_inner).recent(cluster.clock.mono())
     }

@@ -150,7 +150,15 @@ fn remedy(condition: Condition, found: &Diagnosis, commands: &Commands) -> Optio
             "its consumers will skip or reread records; choose an offset, and preview it with {}",
             of_group(&format!("seek -t {topic}:{partition} --to earliest --dry-run"))
         ),
-        // Only a group that `retention.groups` already names has a cause.
+        // Only a group that `retention.groups` already names has a cause. Only its members continue at the log's start.
+        Condition::LostRecords if !found.cause.is_empty() && found.duration_ms > 0 && found.member.is_none() => {
+            format!(
+                "they cannot be read any more (see {}); a consumer that assigns its partitions may also have skipped the held \
+             records after them: stop it, and preview their return with {}",
+                commands.line(&format!("topic why-kept {topic}")),
+                of_group(&format!("seek -t {topic}:{partition} --to earliest --dry-run"))
+            )
+        }
         Condition::LostRecords if !found.cause.is_empty() => format!(
             "they cannot be read any more; retention.groups does not stop retention.bytes, a trim or a full disk; see {}",
             commands.line(&format!("topic why-kept {topic}"))

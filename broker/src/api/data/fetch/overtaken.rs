@@ -2,7 +2,7 @@
 //!
 //! With error 1 it would reset its offset, by default to the end, and skip the records that are still held for it. A fetch names
 //! no group, so a member is known by its client id, and only while its group's offset is outside the log. Other consumers get
-//! the error.
+//! the error, as does a position beyond the log's end: no response moves a consumer back. The broker logs those errors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use futures_util::future::try_join3;
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_proto::v1;
 use tokio::time::timeout;
+use tracing::warn;
 
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -55,6 +56,33 @@ pub(super) async fn resume(
                 read_past_gap(services, &partition, &wanted[at], from_start, &mut reads[at]).await;
             }
             Ok(Err(_)) | Err(_) => reads[at].error = ErrorCode::OffsetNotAvailable,
+        }
+    }
+}
+
+/// Logs the errors that [`resume`] has left in partitions that hold records for groups.
+///
+/// The coordinator cannot report such a skip, because the next commit looks the same as if the records had been read.
+pub(super) fn log_resets(services: &Services, cx: &RequestContext, wanted: &[Wanted], reads: &[PartitionRead]) {
+    for (wanted, _) in wanted.iter().zip(reads).filter(|(_, read)| read.error == ErrorCode::OffsetOutOfRange) {
+        let topic = local_topic(services, &wanted.key.topic);
+        if let Some(partition) = topic.as_ref().and_then(|topic| topic.partition(wanted.key.partition))
+            && partition.holds.has_groups()
+            && services.refusals.may_log(services)
+        {
+            let (name, index) = (partition.topic.to_string(), partition.index.0);
+            let groups = services.next_image().retention_groups(&name).join(",");
+            let (client, fetch_offset) = (cx.client_name(), wanted.fetch_offset.0);
+            let (log_start_offset, high_watermark) = (partition.log_start_offset().0, partition.high_watermark().0);
+            warn!(
+                client,
+                groups,
+                fetch_offset,
+                log_start_offset,
+                high_watermark,
+                "a consumer outside the log may skip held records; if it reads for one of these groups, stop it and run \
+                 `thalweg group seek GROUP -t {name}:{index} --to earliest --live` before retention deletes them"
+            );
         }
     }
 }
