@@ -34,6 +34,11 @@ fn assert_position(conns: &mut [Conn], expected: i64) {
     }
 }
 
+/// There is no position while the leader changes.
+fn until_position(conn: &mut Conn, expected: i64) {
+    assert_eq!(until_value("a position", || committed_offset(conn, "g", "t").0, |offset| *offset >= 0), expected);
+}
+
 fn conns(cluster: &Cluster) -> Vec<Conn> {
     cluster.addrs().split(',').map(Conn::open).collect()
 }
@@ -185,7 +190,7 @@ fn a_group_that_is_newer_than_the_backup_starts_at_the_first_held_record() {
     node.stop();
     Cli::nowhere().ok(&format!("cluster restore {backup} --data-dir {} --yes", node.data_dir().display()));
     node.restart();
-    assert_position(&mut [node.leader_conn("t")], 1);
+    until_position(&mut node.conn(), 1);
 }
 
 #[test]
@@ -199,7 +204,7 @@ fn a_group_without_an_offset_starts_at_the_first_held_record_after_a_promotion()
     pair.until_copied("t");
 
     pair.new.ok("link promote old");
-    assert_position(&mut [pair.target.leader_conn("t")], 1);
+    until_position(&mut pair.target.conn(), 1);
 }
 
 #[tokio::test]
