@@ -72,7 +72,7 @@ fn drain_text(status: &GroupStatus) -> String {
         (Some(ms), Some(rate)) => {
             format!("in about {}, consuming {rate:.0}/s, producing {:.0}/s", time::span(ms), status.write_rate())
         }
-        (_, Some(rate)) if status.is_stalled() => {
+        (_, Some(rate)) if status.is_stalled() && rate > status.write_rate() => {
             format!("not while the diagnosis holds, consuming {rate:.0}/s, producing {:.0}/s", status.write_rate())
         }
         (_, Some(rate)) => format!("never, consuming {rate:.0}/s, producing {:.0}/s", status.write_rate()),
