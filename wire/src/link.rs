@@ -321,6 +321,8 @@ pub struct LinkedTopic {
     pub term: String,
     /// The source's term when the topic was reversed; empty if none is known.
     pub source_term: String,
+    /// The id of the topic that was copied, in base64; empty if it is not known.
+    pub source_topic_id: String,
     /// The keys that were changed since the promotion, if that is known.
     pub changed_configs: Option<Vec<String>>,
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_model::TopicId;
+use thalweg_model::{PartitionIndex, TopicId};
 use thalweg_proto::v1::linked_item_record::Item;
 use thalweg_proto::v1::{LinkRecord, LinkedTopicRecord, LinkedTopicState};
 use thalweg_wire::link::{FailedPartition, LinkReport, LinkSettings, LinkSummary, LinkedState, LinkedTopic, TopicLink};
@@ -90,6 +90,7 @@ fn topic(image: &Image, record: &LinkedTopicRecord) -> LinkedTopic {
         reversal_count: record.reversal_count,
         term: term(record),
         source_term: record.source_term.clone(),
+        source_topic_id: record.source_topic_id[..].try_into().map(|id| TopicId(id).to_base64()).unwrap_or_default(),
         changed_configs: record.has_own_configs.then(|| changed_configs(image, record)),
         ..LinkedTopic::default()
     };
@@ -100,6 +101,14 @@ fn topic(image: &Image, record: &LinkedTopicRecord) -> LinkedTopic {
         if !one.failure.is_empty() {
             topic.failed_partitions.push(FailedPartition { partition: one.partition, failure: one.failure.clone() });
         }
+    }
+
+    // A failback needs the ends of a deleted topic too. Each partition of a promoted topic has a record.
+    if stored.is_none()
+        && let Ok(id) = record.topic_id[..].try_into().map(TopicId)
+    {
+        let partitions = (0..).map_while(|index| image.linked_partition(id, PartitionIndex(index)));
+        topic.cleared_ends.extend(partitions.filter_map(|one| Some((one.partition, one.cleared_end_offset?))));
     }
     topic
 }

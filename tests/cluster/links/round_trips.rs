@@ -46,6 +46,7 @@ fn round_trips(has_acls: bool) {
         world.change();
         world.promote();
         world.change();
+        world.delete_topics();
         world.reverse();
         world.change();
         world.until_equal();
@@ -73,9 +74,9 @@ impl World {
             })
         });
         let random = StdRng::seed_from_u64(seed);
-        let world =
-            World { primary, standby, reference, topics: vec!["a".to_owned()], random, change_count: 0, has_acls };
-        world.run("topic create a");
+        let topics = Vec::from(["a", "b", "c", "d", "e", "f"].map(str::to_owned));
+        let world = World { primary, standby, reference, topics, random, change_count: 0, has_acls };
+        world.topics.iter().for_each(|topic| world.run(&format!("topic create {topic}")));
         world.run("acl add --principal wide --operation read --topic a --prefixed");
         world
             .both()
@@ -138,6 +139,17 @@ impl World {
             }
             self.run(&line);
         }
+    }
+
+    /// Deletes one topic, and makes another anew. Only a failback deletes a copy, so both are topics that the old primary has.
+    fn delete_topics(&mut self) {
+        let is_old = |topic: &&String| *topic != "a" && !self.standby.configs(topic).is_empty();
+        let mut old: Vec<String> = self.topics.iter().filter(is_old).cloned().collect();
+        let [gone, anew] = [(); 2].map(|()| old.swap_remove(self.random.random_range(0..old.len())));
+        self.run(&format!("topic delete {gone} {anew} --yes"));
+        self.topics.retain(|topic| *topic != gone);
+        self.run(&format!("topic create {anew} -c retention.ms=900000000"));
+        self.run(&format!("topic produce {anew} --value anew"));
     }
 
     fn promote(&mut self) {
@@ -222,6 +234,7 @@ impl Member {
         let acls = Vec::from_iter(acls.into_iter().flatten().filter(|acl| acl["principal"] != "User:wide"));
         let subjects = || registry::until_served(&self.node.registry_url(), "GET /subjects", "").1;
         json!({
+            "topic_count": self.cli.json("topic list").as_array().unwrap().len(),
             "topics": Vec::from_iter(topics),
             "acls": acls,
             "quotas": self.cli.json("quota list"),

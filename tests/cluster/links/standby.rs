@@ -6,7 +6,7 @@ use serde_json::json;
 use thalweg_client::{Acknowledge, Client, ClientConfig, ShareConfig, ShareConsumer};
 use thalweg_tests::link::Pair;
 use thalweg_tests::transaction::Producer;
-use thalweg_tests::{Cli, until_value};
+use thalweg_tests::{Cli, until, until_value};
 
 use super::failback::{read, reverse_line, write};
 use super::following::until_shown;
@@ -114,6 +114,72 @@ fn a_failback_names_deleted_topics_and_groups_and_removes_their_revoked_rights()
     assert_eq!(report["deleted_topics"], json!(["orders.v1"]));
     assert_eq!(report["local_only_groups"], json!(["retired"]));
     until_shown(old, "acl list", &["User:kept", "User:uncopied"], &["User:revoked"]);
+}
+
+/// Method: an open transaction delays the first run, and a file in place of a topic's folder stops it after the hold.
+#[test]
+fn a_failback_deletes_the_topics_that_the_standby_deleted_once_their_records_are_saved() {
+    let pair = Pair::start();
+    let (old, new) = (&pair.old, &pair.new);
+    for topic in ["gone", "anew", "namesake", "t"] {
+        old.ok(&format!("topic create {topic}"));
+        write(old, topic, "copied");
+    }
+    pair.link("--topics .* --standby");
+    new.ok("link promote old");
+    write(old, "gone", "late");
+    new.ok("topic delete gone anew namesake --yes");
+    old.ok("topic delete namesake --yes");
+    for (at, topic) in [(new, "anew"), (old, "namesake")] {
+        at.ok(&format!("topic create {topic}"));
+        write(at, topic, "other");
+    }
+
+    let back = reverse_line(old, "back", &pair.target);
+    let plan = old.ok(&format!("{back} --dry-run")).out;
+    assert!(plan.contains("deletes them here:\n  anew\n  gone\n"), "{plan}");
+    let transaction = Producer::new(&mut pair.source.conn());
+    assert_eq!(transaction.add(&mut pair.source.conn(), 3, "gone", &[0]), [0]);
+    let waiting = old.start(&back);
+    until("the link exists", || old.run("link status back").code == 0);
+    let folder = old.home().join(format!("back-{}", old.json("link status back")["id"].as_str().unwrap()));
+    std::fs::create_dir_all(&folder).unwrap();
+    std::fs::write(folder.join("gone"), "").unwrap();
+    transaction.successor(&mut pair.source.conn());
+    assert!(waiting.end().err.contains("gone is not reversed"));
+    assert_eq!(read(old, "gone -e"), "copied late");
+
+    std::fs::remove_file(folder.join("gone")).unwrap();
+    old.ok(&back);
+    for (file, value) in [("0-0-0-1.unverified.ndjson", "copied"), ("0-1-1-1.lost.ndjson", "late")] {
+        assert!(std::fs::read_to_string(folder.join("gone").join(file)).unwrap().contains(value));
+    }
+    until_shown(old, "topic list", &["anew"], &["gone"]);
+    pair.until_copied("anew");
+    assert_eq!([read(old, "anew -e"), read(old, "namesake -e")], ["other", "other"]);
+}
+
+#[test]
+fn a_topic_or_a_copy_that_was_made_anew_does_not_block_the_second_reversal() {
+    let pair = Pair::start();
+    let (old, new) = (&pair.old, &pair.new);
+    for topic in ["anew", "recopied"] {
+        old.ok(&format!("topic create {topic}"));
+        write(old, topic, "a");
+    }
+    pair.link("--topics .* --standby");
+    new.ok("link promote old");
+    old.ok(&reverse_line(old, "back", &pair.target));
+    old.ok("topic delete recopied --yes");
+    until("the fresh copy", || old.run("topic consume recopied -e").out.trim() == "a");
+    old.ok("link promote back");
+    old.ok("topic delete anew --yes");
+    old.ok("topic create anew");
+    write(old, "anew", "x y");
+
+    new.ok(&reverse_line(new, "old", &pair.source));
+    pair.until_copied("anew");
+    assert_eq!([read(new, "anew -e"), read(new, "recopied -e")], ["x y", "a"]);
 }
 
 /// Method: an ACL on the cluster that lacks DescribeConfigs hides the quotas.

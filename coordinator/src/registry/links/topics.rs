@@ -11,7 +11,7 @@ use thalweg_proto::v1::{
     NewTopic, SourceTopic,
 };
 
-use super::{Change, Checked, checked, invalid, record, shortened};
+use super::{Change, Checked, checked, has_standby, invalid, record, shortened};
 use crate::registry::state::{State, topic_id};
 use crate::registry::{configs, error, topics};
 
@@ -67,6 +67,9 @@ impl Change<'_> {
             topics::create_topics(self.state, self.context, &Vec::from_iter(wanted), request.partitions_max);
         self.records.extend(records);
         for ((position, source), created) in new.iter().zip(created) {
+            // A fresh copy follows the same promotion of the source as the copy that it replaces.
+            let replaced = self.state.links.topic(self.id, &source.name);
+            let source_term = replaced.map(|topic| topic.source_term.clone()).unwrap_or_default();
             results[*position] = checked(created.error).map(|()| {
                 self.push(Kind::LinkedTopic(LinkedTopicRecord {
                     link_id: self.link.link_id.clone(),
@@ -74,6 +77,7 @@ impl Change<'_> {
                     topic_id: created.topic_id,
                     source_topic_id: source.source_topic_id.clone(),
                     configs: source.configs.clone(),
+                    source_term,
                     ..Default::default()
                 }));
             });
@@ -124,13 +128,22 @@ impl Change<'_> {
     }
 }
 
-/// The link copies a deleted topic afresh unless it has promoted it. The topic's record reserves the name meanwhile.
+/// The link copies a deleted topic afresh unless it has promoted it. The topic's record reserves the name meanwhile, except for a
+/// topic that a failback deletes: the source may never have that name again.
 pub(super) fn consequences(state: &State, records: &[Record]) -> Vec<Record> {
     let deleted = records.iter().filter_map(|record| match &record.kind {
         Some(Kind::TopicRemoved(removed)) => state.links.unpromoted(&removed.name, topic_id(&removed.topic_id).ok()?),
         _ => None,
     });
-    deleted.flat_map(|(_, topic)| partition_removals(state, topic)).collect()
+    let mut all = Vec::new();
+    for (_, topic) in deleted {
+        if topic.needs_rewind && has_standby(state) {
+            all.extend(removals(state, topic));
+        } else {
+            all.extend(partition_removals(state, topic));
+        }
+    }
+    all
 }
 
 /// Of the link's records of a topic; the topic itself stays.

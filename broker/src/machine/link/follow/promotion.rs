@@ -104,7 +104,9 @@ fn missing(name: &str, topic: &LocalTopic, round: &Round<'_>) -> Option<String> 
         return Some(format!("the copy has failed: {failure}"));
     }
     let Some(source) = round.catalog.get(name).filter(|source| !topic.is_recreated(source)) else {
-        return Some("the source no longer has this topic, so only --force can promote it".to_owned());
+        let text = "the source no longer has this topic. If it was deleted there on purpose, delete this copy too; \
+                    only --force can promote it";
+        return Some(text.to_owned());
     };
     match source.partition_count {
         None => return Some("the source does not describe its partitions".to_owned()),

@@ -123,6 +123,32 @@ impl Fork {
     }
 }
 
+/// Gives `take` each readable record of a log whose copy the source has deleted. That copy ended at `promoted_at`, but nothing is
+/// left to show that its records were these.
+pub(super) async fn set_aside_all(
+    log: &mut impl Log,
+    promoted_at: Option<Offset>,
+    take: &mut (dyn FnMut(Verdict, &Record) -> Result<(), Failure> + Send),
+) -> Result<(), Failure> {
+    let start = log.offsets().start;
+    let transactions = Transactions::read(log, start, start).await?;
+
+    log.seek(start);
+    while let Some(batch) = log.next().await? {
+        let (header, base) = (&batch.header, batch.header.base_offset);
+        if header.is_control() || transactions.is_aborted(header) {
+            continue;
+        }
+        let is_open =
+            header.is_transactional() && transactions.open.get(&header.producer_id).is_some_and(|first| *first <= base);
+        let is_lost = promoted_at.is_some_and(|end| base >= end) && !is_open;
+        for record in batch.records()?.iter().filter(|record| record.offset >= start) {
+            take(if is_lost { Verdict::Lost } else { Verdict::Unverified }, record)?;
+        }
+    }
+    Ok(())
+}
+
 /// Reads both logs up to their first difference. Returns the offsets from the first to the last equal batch, and the base offset
 /// of the local batch at the difference.
 async fn compare<L: Log>(

@@ -187,7 +187,11 @@ async fn reverse(failback: &mut Failback, survey: &Survey, dir: &Path, report: &
     // Each rewind restarts the link's tasks, so they come together.
     for (subject, topic) in survey.pending.iter().zip(&mut report.topics) {
         if topic.refusal.is_none() {
-            topic.refusal = failback.rewind(subject, topic).await.err().map(|failure| failure.message().to_owned());
+            let changed = match topic.is_deleted {
+                true => failback.delete(subject, topic).await,
+                false => failback.rewind(subject, topic).await,
+            };
+            topic.refusal = changed.err().map(|failure| failure.message().to_owned());
         }
     }
     let done = survey.done.iter().map(|topic| Folder::of_topic(dir, &topic.name, topic.reversal_count));

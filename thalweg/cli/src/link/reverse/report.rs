@@ -38,6 +38,9 @@ pub struct TopicReport {
     pub name: String,
     /// Why the topic is not reversed.
     pub refusal: Option<String>,
+    /// The source has deleted it, so the failback sets all its records aside and deletes it here.
+    #[serde(default)]
+    pub is_deleted: bool,
     pub partitions: Vec<PartitionReport>,
     #[serde(default)]
     pub settings: Vec<Difference>,
@@ -99,8 +102,13 @@ impl Report {
                 self.local_only_topics.join(", ")
             ))?;
         }
+        let deleted = self.topics.iter().filter(|topic| topic.is_deleted && topic.refusal.is_none());
         print_section(
-            "Topics that the source has deleted; they return there after a move back, unless you delete them here",
+            "Topics that the source has deleted; the failback sets all their records aside, and deletes them here",
+            &Vec::from_iter(deleted.map(|topic| topic.name.clone())),
+        )?;
+        print_section(
+            "Topics that the source has deleted, and that return there after a move back; they may have records that it never had",
             &self.deleted_topics,
         )?;
         print_section(

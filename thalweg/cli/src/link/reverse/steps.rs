@@ -1,4 +1,4 @@
-//! The steps of a failback: hold the topics, set records aside, and rewind. Each may be repeated.
+//! The steps of a failback: hold the topics, set records aside, and rewind or delete. Each may be repeated.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -10,10 +10,11 @@ use thalweg_admin::link::order;
 use thalweg_admin::link::status::LinkStatus;
 use thalweg_model::{ErrorCode, Offset};
 use thalweg_wire::link::{Held, HeldTopic, LinkOrder, PartitionRewind};
+use thalweg_wire::records::Record;
 
 use super::files::{Folder, RecordFile};
-use super::history::{Fork, Log, Verdict};
-use super::logs::Site;
+use super::history::{Fork, Log, Verdict, set_aside_all};
+use super::logs::{Extent, Site};
 use super::report::{GroupReport, PartitionReport, TopicReport};
 use super::survey::{GroupOffsets, Subject, Survey, offsets};
 use crate::shared::output::note;
@@ -34,7 +35,7 @@ impl Failback {
         let topics = survey.pending.iter().map(|subject| HeldTopic {
             name: subject.local.name.clone(),
             topic_id: subject.local.id.0,
-            source_topic_id: subject.source.id.0,
+            source_topic_id: subject.source.as_ref().map_or([0; 16], |topic| topic.id.0),
             reversal_count: subject.reversal_count,
             source_term: subject.promoted.as_ref().map(|topic| topic.term.clone()).unwrap_or_default(),
             kept_configs: subject.configs.kept.clone(),
@@ -84,7 +85,7 @@ impl Failback {
     /// Writes the records that the source lacks, if there is a `folder`. A failure becomes the topic's refusal.
     pub async fn compare(&mut self, subject: &Subject, groups: &GroupOffsets, folder: Option<&Folder>) -> TopicReport {
         let (name, settings) = (subject.local.name.clone(), subject.configs.differences.clone());
-        let mut report = TopicReport { name, settings, ..TopicReport::default() };
+        let mut report = TopicReport { name, settings, is_deleted: subject.source.is_none(), ..TopicReport::default() };
         let compared = self.compare_partitions(subject, groups, folder, &mut report).await;
         let stored = compared.and_then(|()| folder.map_or(Ok(()), |folder| folder.store_report(&report)));
         report.refusal = stored.err().map(|failure| failure.message().to_owned());
@@ -98,20 +99,31 @@ impl Failback {
         folder: Option<&Folder>,
         report: &mut TopicReport,
     ) -> Result<(), Failure> {
-        let (mut ours, mut theirs) =
-            (self.local.extent(&subject.local).await?, self.source.extent(&subject.source).await?);
+        let mut ours = self.local.extent(&subject.local).await?;
+        let mut theirs = match &subject.source {
+            Some(topic) => Some(self.source.extent(topic).await?),
+            None => None,
+        };
+
         for partition in 0..ours.topic.partition_count() {
-            let (mut local, mut source) =
-                (self.local.log(&mut ours, partition)?, self.source.log(&mut theirs, partition)?);
+            let mut local = self.local.log(&mut ours, partition)?;
             let promoted_at =
                 subject.promoted.as_ref().and_then(|topic| topic.cleared_ends.get(&partition)).copied().map(Offset);
-            let fork = Fork::find(&mut local, &mut source, subject.is_compacted, promoted_at).await?;
             let [mut lost, mut unverified] = [(); 2].map(|()| RecordFile::new(folder, &subject.local.name, partition));
-            fork.set_aside(&mut local, &mut source, &mut |verdict, record| match verdict {
+            let mut take = |verdict: Verdict, record: &Record| match verdict {
                 Verdict::Lost => lost.push(record),
                 Verdict::Unverified => unverified.push(record),
-            })
-            .await?;
+            };
+            let (common_end, kept_end) = if let Some(theirs) = &mut theirs {
+                let mut source = self.source.log(theirs, partition)?;
+                let fork = Fork::find(&mut local, &mut source, subject.is_compacted, promoted_at).await?;
+                fork.set_aside(&mut local, &mut source, &mut take).await?;
+                (fork.common_end, fork.kept_end)
+            } else {
+                set_aside_all(&mut local, promoted_at, &mut take).await?;
+                (promoted_at.unwrap_or(Offset::ZERO).min(local.offsets().end), Offset::ZERO)
+            };
+
             let (set_aside_count, file) = lost.finish("lost")?;
             let (unverified_count, unverified_file) = unverified.finish("unverified")?;
             let groups = groups.get(&subject.local.name).and_then(|topic| topic.get(&partition)).into_iter().flatten();
@@ -120,8 +132,8 @@ impl Failback {
             report.partitions.push(PartitionReport {
                 partition,
                 end_offset: local.offsets().end.0,
-                common_end_offset: fork.common_end.0,
-                kept_end_offset: fork.kept_end.0,
+                common_end_offset: common_end.0,
+                kept_end_offset: kept_end.0,
                 set_aside_count,
                 file,
                 unverified_count,
@@ -136,10 +148,7 @@ impl Failback {
     pub async fn rewind(&self, subject: &Subject, report: &TopicReport) -> Result<(), Failure> {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            let now = self.local.extent(&subject.local).await?;
-            if !now.offsets.iter().map(|offsets| offsets.end.0).eq(report.partitions.iter().map(|one| one.end_offset)) {
-                return Err(Failure::failed("its log has changed since the comparison; run this command again"));
-            }
+            let now = self.unchanged_extent(subject, report).await?;
             let partitions = now.topic.partitions.iter().zip(&report.partitions).map(|(led, one)| PartitionRewind {
                 leader_epoch: led.leader_epoch.0,
                 common_end_offset: one.common_end_offset,
@@ -161,6 +170,35 @@ impl Failback {
             };
             return Err(Failure::failed(format!("{}; {remedy}", failure.message())));
         }
+    }
+
+    /// Deletes no record that `report` has not covered: the ends are read again, in epochs that began with the hold or later.
+    pub async fn delete(&self, subject: &Subject, report: &TopicReport) -> Result<(), Failure> {
+        let (deadline, name) = (Instant::now() + PATIENCE, &subject.local.name);
+        loop {
+            let now = self.unchanged_extent(subject, report).await?;
+            let mut partitions = now.topic.partitions.iter().zip(&subject.local.partitions);
+            if subject.is_held || partitions.all(|(after, before)| after.leader_epoch.0 > before.leader_epoch.0) {
+                break;
+            }
+            if Instant::now() > deadline {
+                return Err(Failure::failed("it may still take records; run this command again"));
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+
+        let deleted = self.local.client.admin().delete_topic(name).await;
+        deleted.map_err(|error| {
+            Failure::failed(format!("{error}; its records are set aside, so run `thalweg topic delete {name}`"))
+        })
+    }
+
+    async fn unchanged_extent(&self, subject: &Subject, report: &TopicReport) -> Result<Extent, Failure> {
+        let now = self.local.extent(&subject.local).await?;
+        if !now.offsets.iter().map(|offsets| offsets.end.0).eq(report.partitions.iter().map(|one| one.end_offset)) {
+            return Err(Failure::failed("its log has changed since the comparison; run this command again"));
+        }
+        Ok(now)
     }
 }
 

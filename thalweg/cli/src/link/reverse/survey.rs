@@ -20,22 +20,25 @@ pub struct Survey {
     /// The link copies them already.
     pub done: Vec<LinkedTopic>,
     pub local_only: Vec<String>,
-    /// Those of `local_only` that the source has promoted and then deleted.
+    /// Those of `local_only` that the source has promoted and then deleted, and that are no subject for a deletion here.
     pub deleted: Vec<String>,
     pub source_only: Vec<String>,
     /// Pending topics that are not held yet, and that the source shows no promotion of.
     unproven: Vec<String>,
-    /// The source's link that has promoted all pending topics. Its `topics` match only the `deleted` ones.
+    /// The source's link that has promoted all pending topics. Its `topics` match only those that the source has deleted.
     pub source_link: Option<Box<LinkSettings>>,
     /// That link is no standby, and has no copied ACL that would show its access to them.
     may_lack_acls: bool,
     may_lack_quotas: bool,
 }
 
-/// A topic that both clusters have.
+/// A topic to reverse, or to delete as the source has.
 pub struct Subject {
     pub local: TopicInfo,
-    pub source: TopicInfo,
+    /// `None` if the source has deleted its promoted copy. It may have another topic of that name.
+    pub source: Option<TopicInfo>,
+    /// An earlier run has stopped its writes.
+    pub is_held: bool,
     /// On either side.
     pub is_compacted: bool,
     /// The source's promoted copy of this topic, while the source has that link.
@@ -60,7 +63,13 @@ impl Survey {
         // Kafka has no links, and the login may not be allowed to see them.
         let mut their_links = links(source, &there).await.unwrap_or_default();
         their_links.retain(|status| here.cluster_id.as_ref() == Some(&status.link.source_cluster_id));
-        let (ours, theirs) = (by_topic(&our_links), by_topic(&their_links));
+        let (ours, mut theirs) = (by_topic(&our_links), by_topic(&their_links));
+        if link.settings.is_standby {
+            for deleted in deleted_copies(&their_links, &here, &ours) {
+                theirs.entry(deleted.1.name.as_str()).or_insert(deleted);
+            }
+        }
+
         let (is_included, is_excluded) = (matcher(&link.settings.topics)?, matcher(&link.settings.excluded_topics)?);
         let is_new = |name: &&String| !here.topics.contains_key(*name) && is_included(name) && !is_excluded(name);
         let mut survey =
@@ -70,7 +79,9 @@ impl Survey {
                 continue;
             }
             let (ours, theirs) = (ours.get(name.as_str()).copied(), theirs.get(name.as_str()).copied());
-            let Some(counterpart) = there.topics.get(name) else {
+            let is_deleted = theirs.is_some_and(|(_, copy)| copy.partition_count == 0);
+            let counterpart = there.topics.get(name);
+            if counterpart.is_none() && !is_deleted {
                 if let Some((holder, _)) = ours.filter(|(_, stored)| stored.needs_rewind) {
                     return Err(Failure::failed(format!(
                         "the source no longer lists {name}; allow Describe there, or make the topic writable as it is \
@@ -79,7 +90,7 @@ impl Survey {
                 }
                 survey.local_only.push(name.clone());
                 continue;
-            };
+            }
             check_direction(&link.name, ours, theirs)?;
             let is_promoted = ours.is_some_and(|(_, stored)| stored.state == LinkedState::Promoted);
             if let Some((_, stored)) = ours.filter(|(_, stored)| !stored.needs_rewind && !is_promoted) {
@@ -91,13 +102,17 @@ impl Survey {
             }
             survey.pending.push(Subject {
                 local: topic.clone(),
-                source: counterpart.clone(),
+                source: counterpart.filter(|_| !is_deleted).cloned(),
+                is_held: ours.is_some_and(|(_, stored)| stored.needs_rewind),
                 is_compacted: false,
                 promoted: theirs.map(|(_, stored)| stored.clone()),
                 reversal_count: ours.map_or(0, |(_, stored)| stored.reversal_count.saturating_add(is_promoted.into())),
                 configs: Comparison::default(),
             });
         }
+        // A deleted topic is set aside whole, so it may fill the disk.
+        survey.pending.sort_by_key(|subject| subject.source.is_none());
+
         let has_all = |status: &&LinkStatus| {
             let holder = |subject: &Subject| theirs.get(subject.local.name.as_str()).map(|(link, _)| *link);
             survey.pending.iter().all(|subject| holder(subject) == Some(status.link.name.as_str()))
@@ -107,7 +122,9 @@ impl Survey {
         };
         let source_link = their_links.iter().find(has_all);
         survey.deleted = survey.local_only.iter().filter(is_deleted).cloned().collect();
-        survey.source_link = source_link.map(|status| Box::new(copied_by(status, &survey.deleted)));
+        let gone = survey.pending.iter().filter(|subject| subject.source.is_none()).map(|subject| &subject.local.name);
+        let gone: Vec<String> = gone.chain(&survey.deleted).cloned().collect();
+        survey.source_link = source_link.map(|status| Box::new(copied_by(status, &gone)));
         if let Some(status) = source_link.filter(|status| !status.link.settings.is_standby) {
             (survey.may_lack_acls, survey.may_lack_quotas) = (!status.has_acls, !status.has_quotas);
         }
@@ -130,14 +147,15 @@ impl Survey {
         ))
     }
 
-    /// The groups that have offsets in pending topics here, and none at the source.
+    /// The groups that have offsets in reversed topics here, and none at the source.
     pub async fn local_only_groups(&self, local: &Client, source: &Client) -> Result<Vec<String>, Failure> {
         if self.pending.is_empty() {
             return Ok(Vec::new());
         }
         let (here, there) = (offsets(local).await?, offsets(source).await?);
         let mut groups = BTreeSet::new();
-        for partitions in self.pending.iter().filter_map(|subject| here.get(&subject.local.name)) {
+        let reversed = self.pending.iter().filter(|subject| subject.source.is_some());
+        for partitions in reversed.filter_map(|subject| here.get(&subject.local.name)) {
             groups.extend(partitions.values().flat_map(BTreeMap::keys).cloned());
         }
         for group in there.values().flat_map(BTreeMap::values).flat_map(BTreeMap::keys) {
@@ -173,9 +191,10 @@ impl Survey {
     }
 
     async fn read_configs(&mut self, local: &Client, source: &Client) -> Result<(), Failure> {
-        let names: Vec<&str> = self.pending.iter().map(|subject| subject.local.name.as_str()).collect();
+        let reversed: Vec<&mut Subject> = self.pending.iter_mut().filter(|subject| subject.source.is_some()).collect();
+        let names: Vec<&str> = reversed.iter().map(|subject| subject.local.name.as_str()).collect();
         let (ours, theirs) = (configs_of(local, &names).await?, configs_of(source, &names).await?);
-        for ((subject, ours), theirs) in self.pending.iter_mut().zip(ours).zip(theirs) {
+        for ((subject, ours), theirs) in reversed.into_iter().zip(ours).zip(theirs) {
             let mut policies = [&ours, &theirs].into_iter().filter_map(|values| values.get("cleanup.policy"));
             subject.is_compacted = policies.any(|policy| policy.value.to_lowercase().contains("compact"));
             let changed = subject.promoted.as_ref().and_then(|topic| topic.changed_configs.as_deref());
@@ -240,6 +259,25 @@ fn by_topic(links: &[LinkStatus]) -> BTreeMap<&str, Linked<'_>> {
     let all =
         links.iter().flat_map(|status| status.topics.iter().map(|topic| (status.link.name.as_str(), &topic.stored)));
     all.filter(|(_, topic)| topic.partition_count > 0).map(|linked| (linked.1.name.as_str(), linked)).collect()
+}
+
+/// The copies of local topics, by id, that a standby has promoted and then deleted. A topic that a link copies here is left out,
+/// because a running link deletes no topic.
+fn deleted_copies<'a>(theirs: &'a [LinkStatus], here: &Metadata, ours: &BTreeMap<&str, Linked<'_>>) -> Vec<Linked<'a>> {
+    let mut copies = Vec::new();
+    for status in theirs.iter().filter(|status| status.link.settings.is_standby) {
+        for copy in status.topics.iter().map(|topic| &topic.stored) {
+            let is_deleted = copy.state == LinkedState::Promoted && copy.partition_count == 0;
+            let is_same = here.topics.get(&copy.name).is_some_and(|topic| topic.id.to_base64() == copy.source_topic_id);
+            let is_copied = ours
+                .get(copy.name.as_str())
+                .is_some_and(|(_, stored)| !stored.needs_rewind && stored.state != LinkedState::Promoted);
+            if is_deleted && is_same && !is_copied {
+                copies.push((status.link.name.as_str(), copy));
+            }
+        }
+    }
+    copies
 }
 
 fn check_direction(link: &str, ours: Option<Linked<'_>>, theirs: Option<Linked<'_>>) -> Result<(), Failure> {
