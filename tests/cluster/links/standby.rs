@@ -268,6 +268,21 @@ fn a_copy_that_refuses_a_setting_stops_deleting_under_the_old_ones() {
 }
 
 #[test]
+fn a_local_setting_is_reported_as_not_copied_only_until_the_copy_has_its_own() {
+    let (pair, buckets) = (Pair::start(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
+    for (at, bucket) in [&pair.old, &pair.new].into_iter().zip(&buckets) {
+        at.ok(&format!("cluster config set remote.storage.url file://{}", bucket.path().display()));
+    }
+    pair.old.ok("topic create t -c remote.storage.enable=true -c local.retention.ms=100000");
+    pair.link("--topics t");
+    let [tiering, retention] = ["remote.storage.enable=true is not copied", "local.retention.ms=100000 is not copied"];
+    until_shown(&pair.new, "link status old", &[tiering, retention], &[]);
+
+    pair.new.ok("topic alter t --set remote.storage.enable=true");
+    until_shown(&pair.new, "link status old", &[retention], &[tiering]);
+}
+
+#[test]
 fn a_promotion_counts_the_finished_jobs_that_a_queue_gets_again() {
     let pair = Pair::start();
     pair.old.ok("topic create jobs");

@@ -20,8 +20,8 @@ pub(crate) struct Translation {
     pub overrides: BTreeMap<String, String>,
     /// One sentence for each value that should follow and cannot.
     pub losses: Vec<String>,
-    /// Likewise for those that belong to each cluster, or that have no effect here.
-    pub notes: Vec<String>,
+    /// Likewise, by key, for those that belong to each cluster, or that have no effect here.
+    pub notes: BTreeMap<String, String>,
 }
 
 /// `defaults` are the topic defaults that this cluster sets. A default of the source becomes an override only if it differs here.
@@ -31,7 +31,8 @@ pub(crate) fn translate(values: &[SourceValue], defaults: &BTreeMap<String, Stri
     let has_new_timestamp_keys = values.iter().any(|value| value.key == TIMESTAMP_LIMITS[0]);
     let (mut translation, mut may_delete) = (Translation::default(), true);
     for SourceValue { key, value, is_own } in values {
-        let mut note = |reason: &str| translation.notes.push(format!("{key:.200}={value:.200} {reason}"));
+        let mut note =
+            |reason: &str| translation.notes.insert(key.clone(), format!("{key:.200}={value:.200} {reason}"));
         let keys: &[&str] = match key.as_str() {
             "min.insync.replicas" => {
                 let here = default_of(key).unwrap_or_default();
@@ -73,7 +74,8 @@ pub(crate) fn translate(values: &[SourceValue], defaults: &BTreeMap<String, Stri
             match TopicConfig::from_overrides(&alone) {
                 Ok(_) => {
                     let reason = topic_config::why_ignored(key, value);
-                    translation.notes.extend(reason.map(|reason| format!("{key}={value} has no effect: {reason}")));
+                    let text = reason.map(|reason| format!("{key}={value} has no effect: {reason}"));
+                    translation.notes.extend(text.map(|text| ((*key).to_owned(), text)));
                     translation.overrides.extend(alone);
                 }
                 Err(error) if RETENTION_KEYS.contains(key) => {

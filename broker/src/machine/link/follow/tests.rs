@@ -58,7 +58,7 @@ fn values(lines: &[&str]) -> Vec<SourceValue> {
 fn translated(lines: &[&str]) -> (String, String) {
     let translation = configs::translate(&values(lines), &BTreeMap::from([("retention.bytes".into(), "9".into())]), 13);
     let overrides: Vec<_> = translation.overrides.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    (overrides.join(" "), [translation.losses, translation.notes].concat().join("\n"))
+    (overrides.join(" "), [translation.losses, translation.notes.into_values().collect()].concat().join("\n"))
 }
 
 #[test]

@@ -122,7 +122,10 @@ impl Topics {
         let taken = known.map(|known| &known.record.configs);
         let overrides = match config {
             Ok(translation) => {
-                findings.warnings.extend(translation.notes.iter().map(|note| warning("config", name, note)));
+                // The notes assume this cluster's defaults, so they do not apply to a key that is set on the local topic.
+                let is_set_here = |key: &str| configs::stays_local(key) && here.overrides.contains_key(key);
+                let notes = translation.notes.iter().filter(|(key, _)| !is_set_here(key));
+                findings.warnings.extend(notes.map(|(_, note)| warning("config", name, note)));
                 translation.losses.iter().for_each(|loss| findings.miss(name, warning("config", name, loss)));
                 if taken == Some(&translation.overrides) {
                     let differences = here.differences(&translation.overrides);
