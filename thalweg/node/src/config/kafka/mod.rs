@@ -96,7 +96,7 @@ pub fn import(
     if is_coordinator_default {
         // Other nodes may have joined at the default address, so it stays for the settings that 0.4.0 accepted.
         let is_taken = config.broker.listen.iter().any(|one| one.address.port() == default_coordinator.port());
-        let must_move = is_taken || zookeeper.is_some() || sources.choices.uses_mounted_file;
+        let must_move = is_taken || zookeeper.is_some() || sources.choices.mounted_file.is_some();
         config.coordinator.listen = match own_voter_port {
             Some(port) if zookeeper.is_some() => SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)),
             None if must_move && defaults::is_alone(config) => SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),

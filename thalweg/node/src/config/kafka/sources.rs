@@ -18,7 +18,7 @@ pub struct Sources {
     pub file: ConfigFile,
     variables: Variables,
     pub image: Option<Image>,
-    /// Only the first can be applied.
+    /// At most one is applied.
     mounted_files: Vec<MountedFile>,
     /// Data directories on the volumes that were mounted for Kafka. Empty if the node was given its own.
     pub volumes: Vec<PathBuf>,
@@ -29,10 +29,10 @@ pub struct Sources {
 
 /// A node keeps the choices of its first start, each as a file in its data directory. Otherwise an upgrade could apply settings
 /// that were ignored before, or one added flag could drop all of them.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Choices {
     pub uses_variables: bool,
-    pub uses_mounted_file: bool,
+    pub mounted_file: Option<PathBuf>,
     pub advertises_localhost: bool,
 }
 
@@ -84,22 +84,18 @@ impl Sources {
             };
             Choices {
                 uses_variables: is_unconfigured && are_meant,
-                uses_mounted_file: file.is_some(),
+                mounted_file: file.map(|file| file.path.clone()),
                 advertises_localhost: is_unconfigured && is_in_image && !is_in_kubernetes,
             }
         });
         choices.uses_variables = explicit.kafka_env.unwrap_or(choices.uses_variables && !is_toml);
-
-        // `true` may have been set all along, so it gives up a missing file only for variables with listeners.
-        let has_listeners =
-            ["listeners", "advertised.listeners"].iter().any(|key| self.variables.settings.value(key).is_some());
-        let is_file_replaced = explicit.kafka_env.is_some_and(|uses_variables| !uses_variables || has_listeners);
-        choices.uses_mounted_file &= !is_file_replaced || !self.mounted_files.is_empty();
+        choices.mounted_file.take_if(|_| explicit.kafka_env == Some(false));
         choices
     }
 
     fn applied_file(&self) -> Option<&MountedFile> {
-        self.mounted_files.first().filter(|_| self.choices.uses_mounted_file && matches!(self.file, ConfigFile::None))
+        let path = self.choices.mounted_file.as_ref().filter(|_| matches!(self.file, ConfigFile::None))?;
+        self.mounted_files.iter().find(|file| file.path == *path)
     }
 
     /// The file's settings, under the variables.
@@ -111,13 +107,19 @@ impl Sources {
                 ensure!(!settings.0.is_empty(), "{} has no settings; restore the file, or remove it", path.display());
                 settings.clone()
             }
-            // The file may have been all that secured the node.
-            (ConfigFile::None, None) if self.choices.uses_mounted_file => bail!(
-                "this node was configured by a mounted server.properties, which is gone; mount it again, or set \
-                 THALWEG_KAFKA_ENV=true and KAFKA_LISTENERS to replace it with variables, or THALWEG_KAFKA_ENV=false to \
-                 do without both"
-            ),
-            (ConfigFile::None | ConfigFile::Toml, None) => Settings::default(),
+            (ConfigFile::None, None) => {
+                // The file may have been all that secured the node, and no variable shows that it replaces the file.
+                if let Some((path, dir)) = self.choices.mounted_file.as_ref().zip(self.existing_dir.as_ref()) {
+                    bail!(
+                        "this node was configured by {}, which is gone; mount it again. To do without it, move its \
+                         settings to KAFKA_* variables, set THALWEG_KAFKA_ENV=true and delete {}",
+                        path.display(),
+                        dir.join(MOUNTED_FILE).display()
+                    );
+                }
+                Settings::default()
+            }
+            (ConfigFile::Toml, None) => Settings::default(),
         };
         if self.choices.uses_variables {
             settings.0.extend(self.variables.settings.0.clone());
@@ -134,7 +136,8 @@ impl Sources {
         from_kafka: &mut FromKafka,
     ) -> Import {
         let variables = &self.variables;
-        let mut import = Import { choices: self.choices, is_in_image: self.image.is_some(), ..Import::default() };
+        let mut import =
+            Import { choices: self.choices.clone(), is_in_image: self.image.is_some(), ..Import::default() };
         let mut problems = Vec::new();
         import.sources.extend(self.applied_file().map(|file| file.path.display().to_string()));
         if self.choices.uses_variables {
@@ -172,7 +175,8 @@ impl Sources {
     /// Without the one that `--config` names.
     fn ignored_files(&self) -> impl Iterator<Item = &MountedFile> {
         let is_named = |file: &MountedFile| matches!((&self.file, &file.settings), (ConfigFile::Kafka(named), Ok(mounted)) if named.0 == mounted.0);
-        self.mounted_files.iter().skip(usize::from(self.applied_file().is_some())).filter(move |file| !is_named(file))
+        let applied = self.applied_file().map(|file| &file.path);
+        self.mounted_files.iter().filter(move |file| Some(&file.path) != applied && !is_named(file))
     }
 
     fn dropped_security(&self, applied: &Settings, environment: &BTreeMap<String, String>) -> Vec<DroppedSetting> {
@@ -205,20 +209,36 @@ pub fn holds_node(data_dir: &Path) -> bool {
 
 impl Choices {
     fn load(data_dir: &Path) -> Choices {
-        let [uses_variables, uses_mounted_file, advertises_localhost] =
-            MARKERS.map(|(name, _)| data_dir.join(name).exists());
-        Choices { uses_variables, uses_mounted_file, advertises_localhost }
+        let has = |name: &str| data_dir.join(name).exists();
+        // No file has the empty path, so a marker that cannot be read stops the node.
+        let path = || std::fs::read_to_string(data_dir.join(MOUNTED_FILE)).unwrap_or_default();
+        Choices {
+            uses_variables: has(VARIABLES),
+            mounted_file: has(MOUNTED_FILE).then(|| PathBuf::from(path())),
+            advertises_localhost: has(LOCALHOST),
+        }
     }
 
-    pub fn store(self, data_dir: &Path) -> io::Result<()> {
-        let choices = [self.uses_variables, self.uses_mounted_file, self.advertises_localhost];
-        for (is_chosen, (name, text)) in choices.into_iter().zip(MARKERS) {
+    pub fn store(&self, data_dir: &Path) -> io::Result<()> {
+        let path = self.mounted_file.as_ref().map(|path| path.display().to_string());
+        let markers = [
+            (VARIABLES, self.uses_variables.then_some(VARIABLES_TEXT)),
+            (MOUNTED_FILE, path.as_deref()),
+            (LOCALHOST, self.advertises_localhost.then_some(LOCALHOST_TEXT)),
+        ];
+        for (name, text) in markers {
             let marker = data_dir.join(name);
-            if is_chosen && !marker.exists() {
-                create_dir_durable(data_dir)?;
-                checkpoint::replace(&RealDisk, &marker, text.as_bytes())?;
-            } else if !is_chosen && marker.exists() {
-                std::fs::remove_file(&marker)?;
+            match text {
+                // An interrupted first start may have recorded another path.
+                Some(text)
+                    if !marker.exists()
+                        || (name == MOUNTED_FILE && Choices::load(data_dir).mounted_file != self.mounted_file) =>
+                {
+                    create_dir_durable(data_dir)?;
+                    checkpoint::replace(&RealDisk, &marker, text.as_bytes())?;
+                }
+                None if marker.exists() => std::fs::remove_file(&marker)?,
+                Some(_) | None => {}
             }
         }
         Ok(())
@@ -227,12 +247,10 @@ impl Choices {
 
 const OWN_FILES: [&str; 2] = ["coordinator", "logs/thalweg.properties"];
 
-/// In the order of the fields of [`Choices`].
-const MARKERS: [(&str, &str); 3] = [
-    ("kafka-variables", "This node reads KAFKA_* variables. Set THALWEG_KAFKA_ENV=false to stop that.\n"),
-    ("kafka-file", "This node reads a server.properties that is mounted for one of Kafka's images.\n"),
-    (
-        "advertise-localhost",
-        "This node advertises localhost to its container's host. THALWEG_ADVERTISED overrides that.\n",
-    ),
-];
+const VARIABLES: &str = "kafka-variables";
+const VARIABLES_TEXT: &str = "This node reads KAFKA_* variables. Set THALWEG_KAFKA_ENV=false to stop that.\n";
+/// Holds the file's path.
+const MOUNTED_FILE: &str = "kafka-file";
+const LOCALHOST: &str = "advertise-localhost";
+const LOCALHOST_TEXT: &str =
+    "This node advertises localhost to its container's host. THALWEG_ADVERTISED overrides that.\n";

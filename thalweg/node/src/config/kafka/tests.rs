@@ -215,8 +215,13 @@ fn a_mounted_file_is_applied_at_every_start_and_its_coordinator_is_private() {
         let starts = |variables: &str, is_on: bool| {
             container.load_with(variables, Overrides { kafka_env: Some(is_on), ..Overrides::default() }).is_ok()
         };
-        assert!(!starts("KAFKA_NODE_ID=1", true), "{dir}");
-        assert!(starts("KAFKA_LISTENERS=A://:9092", true) && starts("", false), "{dir}");
+        assert!(!starts("KAFKA_LISTENERS=OUT://:9092", true) && starts("", false), "{dir}");
+
+        container.write("etc/kafka/docker/server.properties", "num.partitions=2");
+        assert!(container.refusal("").contains(&format!("{dir}/server.properties, which is gone")), "{dir}");
+
+        std::fs::remove_file(container.refusal("").rsplit("delete ").next().unwrap()).unwrap();
+        assert!(starts("KAFKA_LISTENERS=OUT://:9092", true), "{dir}");
     }
 }
 
