@@ -36,9 +36,14 @@ impl Image {
         let root = image_root(environment)?;
         let table = fs::read(root.join("proc/self/mountinfo")).unwrap_or_default();
         let table = String::from_utf8_lossy(&table);
-        let mount_points = table.lines().filter_map(|line| line.split(' ').nth(4));
-        let mount_points = mount_points.filter(|point| !SYSTEM_DIRS.contains(point));
-        let mount_points = mount_points.map(|point| within(&root, &point.replace("\\040", " "))).collect();
+        let mounts = table.lines().filter_map(|line| {
+            let mut fields = line.split(' ').skip(3);
+            Some((fields.next()?, fields.next()?))
+        });
+        let mount_points = mounts
+            .filter(|(source, point)| !(SYSTEM_DIRS.contains(point) || (*point == OWN_DIR && is_anonymous(source))))
+            .map(|(_, point)| within(&root, &point.replace("\\040", " ")))
+            .collect();
         let config_dir = environment.get("KAFKA_MOUNTED_CONF_DIR").map_or("/bitnami/kafka/config", String::as_str);
         Some(Image { bitnami_config_dir: within(&root, config_dir), root, mount_points })
     }
@@ -62,10 +67,12 @@ impl Image {
         dirs.into_iter().map(|dir| dir.join("kafka_jaas.conf")).filter(|path| may_exist(path)).collect()
     }
 
-    /// The data directories on volumes: of those that Kafka's settings name, and then of Kafka's images.
+    /// The data directories on volumes that the user mounted: our own, those that Kafka's settings name, and those of Kafka's
+    /// images, in this order.
     pub fn volumes(&self, named: impl IntoIterator<Item = PathBuf>) -> Vec<PathBuf> {
+        let own = Some(within(&self.root, OWN_DIR)).filter(|dir| self.mount_points.contains(dir));
         let usual = DATA_DIRS.map(|dir| within(&self.root, dir));
-        named.into_iter().chain(usual).filter(|dir| self.is_on_volume(dir)).collect()
+        own.into_iter().chain(named).chain(usual).filter(|dir| self.is_on_volume(dir)).collect()
     }
 
     pub fn is_on_volume(&self, dir: &Path) -> bool {
@@ -127,6 +134,13 @@ pub fn check_writable(dir: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Whether the source of a mount is a volume that the engine made for the image's `VOLUME`. Engines name those with 64
+/// hexadecimal digits.
+fn is_anonymous(source: &str) -> bool {
+    let is_id = |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+    source.trim_end_matches("/_data").rsplit('/').next().is_some_and(is_id)
+}
+
 fn within(root: &Path, path: &str) -> PathBuf {
     root.join(path.trim_start_matches('/'))
 }
@@ -134,6 +148,9 @@ fn within(root: &Path, path: &str) -> PathBuf {
 fn may_exist(path: &Path) -> bool {
     !path.symlink_metadata().is_err_and(|error| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory))
 }
+
+/// `VOLUME` of deploy/Dockerfile.
+const OWN_DIR: &str = "/var/lib/thalweg";
 
 /// deploy/rootfs creates them, so that a new volume is writable. wurstmeister's image has a folder per container in /kafka.
 const DATA_DIRS: [&str; 5] =

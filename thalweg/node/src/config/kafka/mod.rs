@@ -112,7 +112,7 @@ pub fn import(
     Ok(import)
 }
 
-/// A node with data stays where it is. A new one uses Kafka's log directories, or else a volume that was mounted for Kafka.
+/// A node with data stays where it is. A new one uses Kafka's log directories, or else the first of the user's volumes.
 /// Returns warnings.
 fn choose_data_dir(
     sources: &Sources,
@@ -133,7 +133,8 @@ fn choose_data_dir(
         _ if usable.is_some() => settings.apply_directories(config)?,
         Some(_) => {}
         None => {
-            if let Some(dir) = volumes.iter().find_map(|dir| image?.kafka_data(dir)) {
+            let mut for_kafka = volumes.iter().take_while(|dir| **dir != config.data_dir);
+            if let Some(dir) = for_kafka.find_map(|dir| image?.kafka_data(dir)) {
                 bail!("{} {HOLDS_KAFKA_DATA} mount an empty volume in its place, {COPY_WITH_LINK}", dir.display());
             }
             if let Some(dir) = volumes.first() {
@@ -148,13 +149,13 @@ fn choose_data_dir(
         let (used, ignored) = (used.display(), ignored.display());
         warnings.push(format!("the data directory is {used}; Kafka's log directory {ignored} is not used"));
     }
-    warnings.extend(image.and_then(|image| unused_volume_warning(image, volumes, used)));
+    warnings.extend(image.and_then(|image| unused_volume_warning(image, volumes, used, &config.broker.log_dirs)));
     Ok(warnings)
 }
 
-fn unused_volume_warning(image: &Image, volumes: &[PathBuf], data_dir: &Path) -> Option<String> {
-    let mount_points: Vec<&Path> = volumes.iter().map(|dir| image.mount_point(dir)).collect();
-    let unused = mount_points.first().filter(|_| !mount_points.iter().any(|point| data_dir.starts_with(point)))?;
+fn unused_volume_warning(image: &Image, volumes: &[PathBuf], data_dir: &Path, log_dirs: &[PathBuf]) -> Option<String> {
+    let is_used = |point: &Path| data_dir.starts_with(point) || log_dirs.iter().any(|dir| dir.starts_with(point));
+    let unused = volumes.iter().map(|dir| image.mount_point(dir)).find(|point| !is_used(point))?;
     Some(format!(
         "the volume at {} is not used, because this node's data is in {data_dir}; unless you mounted a volume there too, \
          removing the container loses the data (docs/migrate/compose.md#volumes)",

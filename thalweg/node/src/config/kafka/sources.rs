@@ -20,7 +20,7 @@ pub struct Sources {
     pub image: Option<Image>,
     /// At most one is applied.
     mounted_files: Vec<MountedFile>,
-    /// Data directories on the volumes that were mounted for Kafka. Empty if the node was given its own.
+    /// Data directories on the volumes that the user mounted. Empty if the node was given its own.
     pub volumes: Vec<PathBuf>,
     /// The data directory, unless the node is new.
     pub existing_dir: Option<PathBuf>,

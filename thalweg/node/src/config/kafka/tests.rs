@@ -140,8 +140,12 @@ struct Container(tempfile::TempDir);
 impl Container {
     fn new(mount_points: &[&str]) -> Container {
         let container = Container(tempfile::tempdir().unwrap());
-        let mounts = ["/", "/tmp", "/var/lib/thalweg"].iter().chain(mount_points);
-        let lines: Vec<String> = mounts.map(|point| format!("2 1 8:1 /a {point} rw - ext4 /dev/sda1 rw")).collect();
+        let line = |source: &str, point: &str| format!("2 1 8:1 {source} {point} rw - ext4 /dev/sda1 rw");
+        let mounts = ["/", "/tmp"].iter().chain(mount_points);
+        let mut lines: Vec<String> = mounts.map(|point| line("/docker/volumes/data/_data", point)).collect();
+        if !mount_points.contains(&"/var/lib/thalweg") {
+            lines.push(line(&format!("/docker/volumes/{}/_data", "9f".repeat(32)), "/var/lib/thalweg"));
+        }
         container.write("proc/self/mountinfo", &lines.join("\n"));
         container
     }
@@ -313,6 +317,23 @@ fn a_new_node_uses_the_volume_of_kafkas_image_and_an_old_one_stays() {
     }
     let container = Container::new(&[]);
     assert_eq!(container.start("").unwrap().0.data_dir, container.path("var/lib/thalweg"));
+}
+
+#[test]
+fn a_volume_at_our_own_folder_comes_first_and_an_unused_one_is_reported() {
+    let start = |file: &str, variables: &str, dir: &str, unused: &str| {
+        let container = Container::new(&["/kafka", "/var/lib/thalweg"]);
+        container.write(file, "");
+        for _ in 0..2 {
+            let (config, warnings) = container.start(variables).unwrap();
+            assert_eq!(config.data_dir, container.path(dir), "{file}");
+            assert!(warnings.contains(&format!("{unused} is not used")), "{warnings}");
+        }
+    };
+    start("kafka/client.properties", "", "var/lib/thalweg", "/kafka");
+    start("kafka/kafka-logs-1f2e/meta.properties", "", "var/lib/thalweg", "/kafka");
+    start("kafka/thalweg/coordinator/CURRENT", "", "kafka/thalweg", "/var/lib/thalweg");
+    start("kafka/client.properties", "KAFKA_LOG_DIRS=@ROOT/kafka/a", "kafka/a", "/var/lib/thalweg");
 }
 
 #[test]
