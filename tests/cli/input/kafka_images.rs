@@ -1,6 +1,7 @@
 //! What was written for Kafka's container images. The user's home stands for the image's root.
 
 use std::fs;
+use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 
 use thalweg_tests::node::{binary, free_addr};
@@ -22,6 +23,20 @@ fn a_zookeeper_broker_is_ready_with_its_topics() {
     let _node = Started::new(&cli, &format!("{IMAGE} {variables} thalweg start"));
     cli.run_until("topic describe jobs", |ran| ran.out.contains("compact"));
     assert_eq!(cli.json("topic list")[0]["partitions"], 3);
+}
+
+#[test]
+fn a_failed_first_start_does_not_count_as_a_node_with_data() {
+    let cli = Cli::nowhere();
+    let start = format!("{IMAGE} THALWEG_COORDINATOR_LISTEN=127.0.0.1:0 THALWEG_LISTEN=127.0.0.1:0 thalweg start");
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let failing = format!("{start} --http {}", taken.local_addr().unwrap());
+    assert!(shell(&cli, &failing).err.contains("for HTTP"));
+    let refused = shell(&cli, &format!("KAFKA_TLS_CLIENT_AUTH=required {failing}"));
+    assert!(refused.err.contains("NOT APPLIED") && !refused.err.contains("for HTTP"), "{refused:?}");
+
+    drop(Started::new(&cli, &start));
+    assert!(!cli.home().join("var/lib/thalweg/first-start").exists());
 }
 
 #[test]

@@ -42,7 +42,11 @@ pub fn run(arguments: StartArguments, ignored_variables: Option<String>) -> Resu
     kafka::refuse_for_node(&config)?;
     import.prepare_start(&config.data_dir)?;
     let stop_with = if arguments.stop_with_parent { StopWith::Parent } else { StopWith::Signals };
+    let data_dir = config.data_dir.clone();
     startup::run(config, stop_with, |node| {
+        if let Err(error) = import.finish_start(&data_dir) {
+            tracing::warn!(target: LOG_TARGET, %error, "cannot record in the data directory that this node has started");
+        }
         if let Some(registry) = node.schema_registry() {
             stdio::say(&format!("{SCHEMA_REGISTRY_LINE}{registry}"));
         }

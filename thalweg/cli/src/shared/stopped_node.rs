@@ -182,6 +182,7 @@ impl StoppedNode {
         let section = &self.config.coordinator;
         // The coordinator corrects its own address when it starts.
         let own = CoordinatorPeer { id: section.number(), address: section.listen.to_string() };
+        config::mark_if_new(self.data_dir())?;
         if let Some(kept) = self.dir.replace(|store| fill(store, own))? {
             note(&format!("The old store is kept in {}.", kept.display()));
         }

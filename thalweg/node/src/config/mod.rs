@@ -32,7 +32,7 @@ use self::environment::variables;
 use self::instance::{InstanceFile, raise_coordinator_id};
 use self::join::JoinArguments;
 use self::kafka::{ConfigFile, Import, Settings};
-pub use self::kafka::{FromKafka, Variables};
+pub use self::kafka::{FromKafka, Variables, mark_if_new};
 pub use self::listeners::{Advertise, Listen};
 use self::membership::Membership;
 pub use self::overrides::Overrides;

@@ -12,6 +12,7 @@ mod variables;
 mod zookeeper;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -22,6 +23,7 @@ use thalweg_common::values;
 
 use self::image::Image;
 use self::security::DroppedSetting;
+pub use self::sources::mark_if_new;
 use self::sources::{Choices, Sources, holds_node};
 pub use self::variables::Variables;
 use super::{NodeConfig, Overrides};
@@ -54,10 +56,11 @@ pub struct Import {
     pub sources: Vec<String>,
     pub warnings: Vec<String>,
     pub not_needed: Vec<String>,
-    /// Why a new node must not start. For a node with data these are warnings.
+    /// Why a new node must not start. For a node that has been ready these are warnings.
     refusals: Vec<String>,
     choices: Choices,
     is_in_image: bool,
+    has_settings: bool,
 }
 
 /// Applies the image's defaults to `config`, then Kafka's settings, and then the other `overrides`.
@@ -171,12 +174,20 @@ impl Import {
         if self.is_in_image {
             image::check_writable(data_dir)?;
         }
-        self.choices.store(data_dir).with_context(|| {
+
+        // Outside the image, a node without Kafka's settings has no choices to record.
+        let is_first_start = self.choices.is_first_start && (self.is_in_image || self.has_settings);
+        Choices { is_first_start, ..self.choices.clone() }.store(data_dir).with_context(|| {
             format!(
-                "cannot write to the data directory {}; set KAFKA_LOG_DIRS to a writable volume",
+                "cannot write to the data directory {}; mount a writable volume there, or set KAFKA_LOG_DIRS to one",
                 data_dir.display()
             )
         })
+    }
+
+    /// To be called when the node is ready. From then on it keeps its choices.
+    pub fn finish_start(&self, data_dir: &Path) -> io::Result<()> {
+        Choices { is_first_start: false, ..self.choices.clone() }.store(data_dir)
     }
 }
 

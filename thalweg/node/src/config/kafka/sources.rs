@@ -22,7 +22,7 @@ pub struct Sources {
     mounted_files: Vec<MountedFile>,
     /// Data directories on the volumes that the user mounted. Empty if the node was given its own.
     pub volumes: Vec<PathBuf>,
-    /// The data directory, unless the node is new.
+    /// The data directory, if it has a node's files.
     pub existing_dir: Option<PathBuf>,
     pub choices: Choices,
 }
@@ -34,6 +34,8 @@ pub struct Choices {
     pub uses_variables: bool,
     pub mounted_file: Option<PathBuf>,
     pub advertises_localhost: bool,
+    /// The node has never been ready, so it is still new: its next start chooses again, and may be refused.
+    pub is_first_start: bool,
 }
 
 impl Sources {
@@ -73,7 +75,9 @@ impl Sources {
 
     fn choose(&self, explicit: &Overrides, is_in_kubernetes: bool) -> Choices {
         let is_toml = matches!(self.file, ConfigFile::Toml);
-        let mut choices = self.existing_dir.as_deref().map(Choices::load).unwrap_or_else(|| {
+        let stored = self.existing_dir.as_deref().map(Choices::load);
+        let mut choices = stored.unwrap_or(Choices { is_first_start: true, ..Choices::default() });
+        if choices.is_first_start {
             let is_unconfigured = !is_toml && !explicit.describe_a_node();
             let is_in_image = self.image.is_some();
             let may_use_file = matches!(self.file, ConfigFile::None) && explicit.kafka_env.unwrap_or(is_unconfigured);
@@ -82,12 +86,12 @@ impl Sources {
                 Some(file) => !file.replaces_variables,
                 None => self.variables.settings.describe_a_node() || (is_in_image && !self.variables.names.is_empty()),
             };
-            Choices {
-                uses_variables: is_unconfigured && are_meant,
-                mounted_file: file.map(|file| file.path.clone()),
-                advertises_localhost: is_unconfigured && is_in_image && !is_in_kubernetes,
-            }
-        });
+            choices.uses_variables = is_unconfigured && are_meant;
+            // The file of a failed start is still required.
+            choices.mounted_file = choices.mounted_file.or(file.map(|file| file.path.clone()));
+            choices.advertises_localhost = is_unconfigured && is_in_image && !is_in_kubernetes;
+        }
+
         choices.uses_variables = explicit.kafka_env.unwrap_or(choices.uses_variables && !is_toml);
         choices.mounted_file.take_if(|_| explicit.kafka_env == Some(false));
         choices
@@ -136,8 +140,12 @@ impl Sources {
         from_kafka: &mut FromKafka,
     ) -> Import {
         let variables = &self.variables;
-        let mut import =
-            Import { choices: self.choices.clone(), is_in_image: self.image.is_some(), ..Import::default() };
+        let mut import = Import {
+            choices: self.choices.clone(),
+            is_in_image: self.image.is_some(),
+            has_settings: !applied.0.is_empty(),
+            ..Import::default()
+        };
         let mut problems = Vec::new();
         import.sources.extend(self.applied_file().map(|file| file.path.display().to_string()));
         if self.choices.uses_variables {
@@ -168,7 +176,7 @@ impl Sources {
         }
         let dropped = from_kafka.dropped_security.iter();
         problems.extend(dropped.map(|dropped| format!("{}; {}", dropped.problem, dropped.remedy)));
-        if self.existing_dir.is_some() { &mut import.warnings } else { &mut import.refusals }.extend(problems);
+        if self.choices.is_first_start { &mut import.refusals } else { &mut import.warnings }.extend(problems);
         import
     }
 
@@ -207,6 +215,14 @@ pub fn holds_node(data_dir: &Path) -> bool {
     !data_dir.as_os_str().is_empty() && ["coordinator", "logs"].iter().any(|name| data_dir.join(name).exists())
 }
 
+/// To be called before a restore fills `data_dir`. If that has no node yet, the next start counts as the first.
+pub fn mark_if_new(data_dir: &Path) -> io::Result<()> {
+    if holds_node(data_dir) {
+        return Ok(());
+    }
+    Choices { is_first_start: true, ..Choices::default() }.store(data_dir)
+}
+
 impl Choices {
     fn load(data_dir: &Path) -> Choices {
         let has = |name: &str| data_dir.join(name).exists();
@@ -216,12 +232,14 @@ impl Choices {
             uses_variables: has(VARIABLES),
             mounted_file: has(MOUNTED_FILE).then(|| PathBuf::from(path())),
             advertises_localhost: has(LOCALHOST),
+            is_first_start: has(FIRST_START),
         }
     }
 
     pub fn store(&self, data_dir: &Path) -> io::Result<()> {
         let path = self.mounted_file.as_ref().map(|path| path.display().to_string());
         let markers = [
+            (FIRST_START, self.is_first_start.then_some(FIRST_START_TEXT)),
             (VARIABLES, self.uses_variables.then_some(VARIABLES_TEXT)),
             (MOUNTED_FILE, path.as_deref()),
             (LOCALHOST, self.advertises_localhost.then_some(LOCALHOST_TEXT)),
@@ -247,6 +265,8 @@ impl Choices {
 
 const OWN_FILES: [&str; 2] = ["coordinator", "logs/thalweg.properties"];
 
+const FIRST_START: &str = "first-start";
+const FIRST_START_TEXT: &str = "This node has not been ready yet.\n";
 const VARIABLES: &str = "kafka-variables";
 const VARIABLES_TEXT: &str = "This node reads KAFKA_* variables. Set THALWEG_KAFKA_ENV=false to stop that.\n";
 /// Holds the file's path.

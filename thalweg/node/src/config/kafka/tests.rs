@@ -183,6 +183,7 @@ impl Container {
         let (config, import) = self.load_with(variables, Overrides::default())?;
         import.prepare_start(&config.data_dir)?;
         std::fs::create_dir_all(config.data_dir.join("coordinator"))?;
+        import.finish_start(&config.data_dir)?;
         Ok((config, import.warnings.join("\n")))
     }
 
@@ -261,6 +262,26 @@ fn a_security_setting_that_is_not_applied_stops_a_new_node_and_is_reported_by_an
             let (config, warnings) = container.start(variables).unwrap();
             assert!(warnings.contains(named) && !config.from_kafka.dropped_security.is_empty(), "{warnings}");
         }
+    }
+}
+
+#[test]
+fn a_node_is_new_until_it_has_been_ready() {
+    for is_restored in [false, true] {
+        let container = Container::new(&[]);
+        let data_dir = container.path("var/lib/thalweg");
+        if is_restored {
+            mark_if_new(&data_dir).unwrap();
+        } else {
+            container.load_with("", Overrides::default()).unwrap().1.prepare_start(&data_dir).unwrap();
+        }
+        container.write("var/lib/thalweg/coordinator/CURRENT", "");
+        assert!(container.refusal("KAFKA_TLS_CLIENT_AUTH=required").contains("NOT APPLIED"));
+
+        container.write("mnt/shared/config/server.properties", LOGIN);
+        assert!(has_login(&container.start("").unwrap().0));
+        mark_if_new(&data_dir).unwrap();
+        assert!(container.start("KAFKA_TLS_CLIENT_AUTH=required").unwrap().1.contains("NOT APPLIED"));
     }
 }
 
