@@ -1,4 +1,4 @@
-"""The rules of Glue, Polaris and Unity Catalog, imitated by a proxy before SeaweedFS, and tokens that end early."""
+"""The rules of Glue, Polaris, Unity Catalog and BigLake, imitated by a proxy before SeaweedFS, and tokens that end early."""
 
 import json
 import time
@@ -67,6 +67,32 @@ def test_a_catalog_that_cannot_vend(scene):
         assert not asked
         scene.forget(scene.send())
         scene.refused(["AWS_ACCESS_KEY_ID", "refused to vend credentials"], via=url, env={"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": ""})
+
+
+def test_a_catalog_that_needs_headers_and_extends_the_location(scene):
+    """BigLake with credential vending. Its suffix is a folder, which SeaweedFS refuses, and its files are in GCS."""
+    def handle(request):
+        if not request.is_for_catalog:
+            assert "x-goog-user-project" not in request.headers, request
+            return request.forward()
+        if request.headers["x-goog-user-project"] != "shop":
+            return answer(403, error={"code": 403, "message": "the API requires a quota project", "status": "PERMISSION_DENIED"})
+        if request.path == "/v1/config?warehouse=gs%3A%2F%2Flake":
+            return answer(200, overrides={"prefix": "projects/1/catalogs/lake"})
+        if "/tables" in request.path and request.headers[DELEGATION] != "vended-credentials":
+            return refusal(f"{DELEGATION} header must be present")
+        request.path = "/v1/" + request.path.removeprefix("/v1/projects/1/catalogs/lake/")
+        if is_create(request):
+            request.body = json.dumps(json.loads(request.body) | {"location": location}).encode()
+            request.headers.replace_header("Content-Length", str(len(request.body)))
+        return request.forward()
+
+    location = f"s3://warehouse/kafka/{scene.name}-suffix"
+    flags = ["--warehouse=gs://lake", "--location", location.removesuffix("-suffix")]
+    with proxied(scene.lake, handle) as url:
+        assert "header.x-goog-user-project" in scene.export(*flags, via=url, code=1)
+        scene.step(*flags, "--catalog-property=header.x-goog-user-project=shop", via=url)
+    assert all(task.file.file_path.startswith(location) for task in scene.table().scan().plan_files())
 
 
 def test_vended_keys_that_expire_between_two_writes(scene):
