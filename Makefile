@@ -285,6 +285,7 @@ test-last-upgrade: test-packages build
 test-upgrade: test-packages build
 	tests/releases/upgrade
 	tests/compat/evolving-columns --release "$(CACHE)/releases/40f7143"
+	tests/tables/run --exec tests/tables/upgrade.py "$(CACHE)/releases/935f664" $(OR_SKIP)
 
 .PHONY: semver
 semver: test-packages
