@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use url::Url;
 use uuid::Uuid;
 
+use crate::files::check_location;
 use crate::manifest::DAY;
 use crate::properties::{CREDENTIALS, Properties};
 use crate::transport::{Login, Response, Transport};
@@ -94,6 +95,10 @@ impl Catalog {
 
     /// Creates the namespace and the table unless they exist.
     pub async fn create(&self, table: &NewTable<'_>) -> Result<(), Error> {
+        if let Some(location) = table.location {
+            check_location(location)?;
+        }
+
         let url = below(&self.namespaces, &[&self.namespace]);
         let mut namespace = self.transport.send(url.clone(), None).await?;
         if namespace.status == StatusCode::NOT_FOUND {

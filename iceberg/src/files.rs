@@ -82,6 +82,16 @@ impl Files {
     }
 }
 
+/// For a new table. A catalog may accept a location that the export cannot write to, and the table then keeps it.
+pub(crate) fn check_location(location: &str) -> Result<(), Error> {
+    let is_absolute = location.contains(":/") || location.starts_with('/');
+    if is_absolute && access(location, &Properties::default(), Properties::default()).is_ok() {
+        return Ok(());
+    }
+    let form = "--location is a URL in S3, GCS or ADLS, such as s3://BUCKET/PREFIX, or an absolute path";
+    Err(Error::Unusable(form.to_owned()))
+}
+
 fn access(location: &str, config: &Properties, mut variables: Properties) -> Result<Access, Error> {
     let unsupported = || Error::Unusable(format!("its location {location} is not in S3, GCS, ADLS or a directory"));
     // The location must not add parameters to the bucket's URL.

@@ -39,6 +39,15 @@ def test_a_catalog_that_chooses_no_location(scene):
     assert given == "s3://warehouse/kafka/given" and derived.startswith("s3://warehouse/kafka/derived-"), locations
 
 
+def test_a_wrong_location(scene):
+    for location in ("", "warehouse/kafka/forgotten", "hdfs:///kafka"):
+        assert "--location is a URL" in scene.export("--location", location, code=1)
+    assert not scene.lake.catalog.table_exists(scene.table_name)
+
+    assert "--location" not in scene.step("--location", "s3://warehouse/kafka/first")
+    assert "is in s3://warehouse/kafka/first, and --location" in scene.step("--location", "s3://warehouse/kafka/second")
+
+
 def test_a_catalog_without_partition_transforms(scene):
     def handle(request):
         return refusal("no transforms") if is_create(request) and json.loads(request.body)["partition-spec"]["fields"] else request.forward()

@@ -112,8 +112,18 @@ impl Rounds<'_> {
             self.catalog.create(&new).await.map_err(of_table)?;
             table = self.catalog.load().await.map_err(of_table)?;
         }
-        self.has_seen_table = true;
-        table.ok_or_else(|| Failure::not_found("it was dropped or renamed; repeating the command creates a new one"))
+        let is_first_round = !std::mem::replace(&mut self.has_seen_table, true);
+        let Some(table) = table else {
+            return Err(Failure::not_found("it was dropped or renamed; repeating the command creates a new one"));
+        };
+
+        // BigLake adds a suffix to the location.
+        let location = &table.metadata.location;
+        let is_elsewhere = |wanted: &str| !location.starts_with(wanted.trim_end_matches('/'));
+        if is_first_round && self.export.table.location.as_deref().is_some_and(is_elsewhere) {
+            note(&format!("the table is in {}, and --location does not move it", printable(location)));
+        }
+        Ok(table)
     }
 
     /// Where the round starts, and what it reads, from the most urgent range.
