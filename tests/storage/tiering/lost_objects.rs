@@ -88,6 +88,7 @@ fn segments_stay_while_one_of_their_objects_is_archived() {
         tiered.until_health_says(&[broker, "t-0: uploaded segments stay on the disk", "is archived"]);
     }
     assert_eq!([0, 1].map(|broker| tiered.on_disk(broker)), [[0, 1, 2]; 2]);
+    until("the reason", || tiered.cli.ok("topic why-kept t").out.contains("the bucket refuses a read"));
 
     s3.heal();
     tiered.until_evicted(3);

@@ -8,6 +8,7 @@ use thalweg_wire::inspect::SegmentReport;
 
 use super::segment_report;
 use crate::partition::partitions::Partition;
+use crate::partition::tier::state::Activity;
 
 /// What decides whether a segment may leave the disk.
 pub(super) struct LocalRetention {
@@ -15,6 +16,8 @@ pub(super) struct LocalRetention {
     log_start_offset: Offset,
     uploaded_end_offset: Offset,
     high_watermark: Offset,
+    /// The bucket refused the last check before an eviction, as it does for an archived object.
+    is_eviction_refused: bool,
 }
 
 impl LocalRetention {
@@ -26,11 +29,13 @@ impl LocalRetention {
             None if tier.config.is_copy_disabled || partition.config().cleanup_policy.compact => return None,
             None => Offset(0),
         };
+        let is_eviction_refused = tier.status().problems.contains_key(&Activity::Eviction);
         Some(LocalRetention {
             config: tier.config,
             log_start_offset: partition.log_start_offset(),
             uploaded_end_offset,
             high_watermark: partition.high_watermark(),
+            is_eviction_refused,
         })
     }
 
@@ -63,6 +68,10 @@ impl LocalRetention {
         let is_uploaded = report.size_bytes > 0 && report.next_offset <= self.uploaded_end_offset.0;
         match verdict {
             Verdict::Goes(DeleteReason::LogStart { .. }) => {}
+            Verdict::Goes(_) if is_uploaded && self.is_eviction_refused => {
+                report.why = "the bucket refuses a read of uploaded records; see `thalweg cluster health`".to_owned();
+                (report.is_held, report.rule) = (true, "upload".to_owned());
+            }
             _ if is_uploaded => report.why += "; the bucket has its records",
             Verdict::Goes(_) | Verdict::Behind(_) => {
                 let from = self.uploaded_end_offset.0.max(report.base_offset);
@@ -93,6 +102,7 @@ mod tests {
             log_start_offset: Offset(10),
             uploaded_end_offset: Offset(25),
             high_watermark: Offset(40),
+            is_eviction_refused: false,
         };
         let age = |i: i64| SegmentAge {
             base_offset: Offset(10 * i),
