@@ -15,6 +15,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use thalweg_broker::config::security::Protocol;
 use thalweg_coordinator::JoinToken;
 use thalweg_node_tls::Mode;
+use tokio::net::TcpSocket;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
@@ -33,7 +34,7 @@ enum Given<'a> {
 ///
 /// # Errors
 /// One sentence with cause and remedy: a token that is garbled, foreign, revoked or expired; a data directory with data of
-/// its own; listeners that the cluster could not reach; nobody who answers.
+/// its own; listeners that the cluster could not reach; a port in use; nobody who answers.
 pub async fn join(config: &mut NodeConfig, arguments: &JoinArguments) -> Result<()> {
     let token: Option<JoinToken> = arguments.token.as_deref().map(str::parse).transpose().context("--token")?;
     if let Some(known) = Membership::load(&config.data_dir)? {
@@ -72,6 +73,7 @@ pub async fn join(config: &mut NodeConfig, arguments: &JoinArguments) -> Result<
         bail!("the token is of a cluster with node identity; leave node.authentication=off out");
     }
     check_listeners(config, address, mode)?;
+    check_ports_are_free(config)?;
     let answer = ask::ask(config, address, &token).await?;
     let membership = Membership {
         cluster_id: answer.cluster_id,
@@ -172,6 +174,34 @@ fn check_listeners(config: &NodeConfig, address: &str, mode: Option<Mode>) -> Re
     Ok(())
 }
 
+/// The node opens its ports only after it has joined. If one were in use, it would exit and stay in the cluster as a node that is down.
+fn check_ports_are_free(config: &NodeConfig) -> Result<()> {
+    let mut ports = vec![(config.http.listen, "--http")];
+    if config.has_role(Role::Coordinator) {
+        ports.push((config.coordinator.listen, "--coordinator-listen"));
+    }
+    if config.has_role(Role::Broker) {
+        ports.extend(config.listeners()?.iter().map(|listener| (listener.address, "--listen")));
+    }
+    if let Some(address) = config.schema_registry.listen.0.filter(|_| !config.schema_registry.optional) {
+        ports.push((address, "--schema-registry"));
+    }
+
+    for (address, flag) in ports {
+        if try_bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
+            bail!("cannot listen on {address}: the port is in use; choose another address with {flag}");
+        }
+    }
+    Ok(())
+}
+
+/// Binds without listening, so that no client connects and no other process is kept from the port.
+fn try_bind(address: SocketAddr) -> std::io::Result<()> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)
+}
+
 /// From which of this machine's addresses another one is reached. Nothing is sent.
 pub fn local_address(to: &str) -> Option<IpAddr> {
     let any: [SocketAddr; 2] = [([0, 0, 0, 0], 0).into(), (Ipv6Addr::UNSPECIFIED, 0).into()];
@@ -224,6 +254,27 @@ mod tests {
         membership().store(folder.path()).unwrap();
         let foreign = refused(&mut config, Some("127.0.0.1:1"), Some(&other));
         assert!(foreign.contains("belongs to cluster AAAA") && foreign.contains("of cluster BAAA"), "{foreign}");
+    }
+
+    #[test]
+    fn a_node_with_a_port_in_use_does_not_join() {
+        let folder = tempfile::tempdir().unwrap();
+        let token = JoinToken::new("AAAAAAAAAAAAAAAAAAAAAA", 1, [1; 16]).to_string();
+        let free = SocketAddr::from(([127, 0, 0, 1], 0));
+        let other_process = std::net::TcpListener::bind(free).unwrap();
+        let taken = other_process.local_addr().unwrap();
+
+        for flag in ["--http", "--coordinator-listen", "--listen", "--schema-registry"] {
+            let address = |of: &str| if of == flag { taken } else { free };
+            let mut config = config(folder.path());
+            config.http.listen = address("--http");
+            config.coordinator.listen = address("--coordinator-listen");
+            config.broker.listen = vec![address("--listen").to_string().parse().unwrap()];
+            config.schema_registry.listen.0 = Some(address("--schema-registry"));
+
+            let message = refused(&mut config, Some(&taken.to_string()), Some(&token));
+            assert!(message.contains(&format!("{taken}: the port is in use")) && message.ends_with(flag), "{message}");
+        }
     }
 
     #[test]
