@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use thalweg_model::Durability;
 
-use super::figures::Throughput;
+use super::figures::{HEADER, Throughput, row};
 use super::{Bench, in_turn, of_both};
 use crate::load::{Batch, ConsumeLoad, Limits, ProduceLoad, Target, Topic, Wanted, consume, produce};
 use crate::loops;
@@ -102,29 +102,3 @@ fn measure(bench: &Bench, table: &mut Table, shape: &Shape, logs: &[Log], file: 
     }
     Ok(())
 }
-
-fn row(table: &mut Table, load: &str, system: &str, throughput: &Throughput, share: &str) {
-    table.row(vec![
-        load.to_owned(),
-        system.to_owned(),
-        throughput.mb_per_s.show(),
-        throughput.k_records_per_s.show(),
-        throughput.k_records_per_cpu_s.show(),
-        throughput.server_cpu_s_per_gb.show(),
-        throughput.client_cpu_s_per_gb.show(),
-        percent(throughput.client_busy.median()),
-        share.to_owned(),
-    ]);
-}
-
-const HEADER: [&str; 9] = [
-    "load",
-    "system",
-    "MB/s",
-    "1000 records/s",
-    "1000 records a server CPU s",
-    "server CPU, s/GB",
-    "client CPU, s/GB",
-    "client busy",
-    "of the bare loop",
-];

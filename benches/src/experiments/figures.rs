@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::load::Outcome;
 use crate::loops::Moved;
+use crate::report::{Table, percent};
 use crate::stats::{Series, cpu_s_per_gb, mb_per_s};
 
 /// Throughput and what it cost, over several runs.
@@ -38,3 +39,30 @@ impl Throughput {
         self.client_busy.push(client.as_secs_f64() / elapsed.as_secs_f64() / client_threads as f64);
     }
 }
+
+/// Adds a row to a table with the columns of [`HEADER`].
+pub fn row(table: &mut Table, load: &str, system: &str, throughput: &Throughput, share: &str) {
+    table.row(vec![
+        load.to_owned(),
+        system.to_owned(),
+        throughput.mb_per_s.show(),
+        throughput.k_records_per_s.show(),
+        throughput.k_records_per_cpu_s.show(),
+        throughput.server_cpu_s_per_gb.show(),
+        throughput.client_cpu_s_per_gb.show(),
+        percent(throughput.client_busy.median()),
+        share.to_owned(),
+    ]);
+}
+
+pub const HEADER: [&str; 9] = [
+    "load",
+    "system",
+    "MB/s",
+    "1000 records/s",
+    "1000 records a server CPU s",
+    "server CPU, s/GB",
+    "client CPU, s/GB",
+    "client busy",
+    "of the bare loop",
+];

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use thalweg_model::Durability;
 
-use super::figures::Throughput;
+use super::figures::{HEADER, Throughput, row};
 use super::{Bench, in_turn, of_both, synced_bytes};
 use crate::load::{Batch, Limits, ProduceLoad, Target, Topic, Wanted, produce};
 use crate::loops;
@@ -136,30 +136,5 @@ fn once(target: &Target, durability: Durability, load: &ProduceLoad) -> Result<c
     Ok(outcome)
 }
 
-fn row(table: &mut Table, load: &str, system: &str, throughput: &Throughput, share: &str) {
-    table.row(vec![
-        load.to_owned(),
-        system.to_owned(),
-        throughput.mb_per_s.show(),
-        throughput.k_records_per_s.show(),
-        throughput.k_records_per_cpu_s.show(),
-        throughput.server_cpu_s_per_gb.show(),
-        throughput.client_cpu_s_per_gb.show(),
-        percent(throughput.client_busy.median()),
-        share.to_owned(),
-    ]);
-}
-
-const HEADER: [&str; 9] = [
-    "load",
-    "system",
-    "MB/s",
-    "1000 records/s",
-    "1000 records a server CPU s",
-    "server CPU, s/GB",
-    "client CPU, s/GB",
-    "client busy",
-    "of the bare loop",
-];
 /// A just-in-time compiler gets some; a native broker does not need it.
 const WARM_UP: std::time::Duration = std::time::Duration::from_millis(200);
