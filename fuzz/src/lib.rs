@@ -2,6 +2,7 @@
 
 pub mod avro_targets;
 pub mod bucket_targets;
+pub mod corpus_replay;
 pub mod counting_allocator;
 pub mod group_targets;
 pub mod iceberg_targets;

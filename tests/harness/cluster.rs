@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 use kafka_protocol::messages::MetadataResponse;
@@ -15,9 +14,9 @@ use tempfile::TempDir;
 
 use crate::calls::{metadata, until_current};
 use crate::cli::Cli;
-use crate::node::{binary, free_addr, http_get};
+use crate::node::{binary, free_addr, http_get, wait_for_ready};
 use crate::relay::Relay;
-use crate::{Conn, DEADLINE, ErrorCode, tethered, until_some, until_value, variables};
+use crate::{Conn, ErrorCode, tethered, until_some, until_value, variables};
 
 /// Dropped: every process is killed, and the directory removed unless the test failed.
 pub struct Cluster {
@@ -418,17 +417,7 @@ fn spawn(config: &Path) -> Child {
 
 /// Returns once the node said `ready`.
 fn until_ready(mut child: Child, config: &Path) -> Child {
-    let lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines();
-    let (ready, wait) = mpsc::channel();
-    // Reads on after `ready`: a full pipe would stop the node.
-    thread::spawn(move || {
-        for line in lines.map_while(Result::ok) {
-            if line.contains("ready") {
-                let _ = ready.send(());
-            }
-        }
-    });
-    if wait.recv_timeout(DEADLINE).is_err() {
+    if !wait_for_ready(&mut child) {
         let _ = child.kill();
         let _ = child.wait();
         panic!("a node is not ready:\n{}", fs::read_to_string(config.with_extension("log")).unwrap_or_default());

@@ -196,6 +196,17 @@ fn spawn(data_dir: &Path, addr: &str, http: &str, settings: &[String]) -> Result
         .stderr(log)
         .spawn()
         .map_err(|e| format!("{} does not start: {e}", binary().display()))?;
+    if wait_for_ready(&mut child) {
+        return Ok(child);
+    }
+    let _ = child.kill();
+    let status = child.wait().map_err(|e| e.to_string())?;
+    let said = fs::read_to_string(log_file(data_dir)).unwrap_or_default();
+    Err(format!("the node ended with {status} before it was ready:\n{}", tail(&said, 60)))
+}
+
+/// Returns whether the node printed `ready` before it ended or the deadline passed.
+pub(crate) fn wait_for_ready(child: &mut Child) -> bool {
     let lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines();
     let (ready, wait) = mpsc::channel();
     // Reads on after `ready`: a full pipe would stop the node.
@@ -206,13 +217,7 @@ fn spawn(data_dir: &Path, addr: &str, http: &str, settings: &[String]) -> Result
             }
         }
     });
-    if wait.recv_timeout(DEADLINE).is_ok() {
-        return Ok(child);
-    }
-    let _ = child.kill();
-    let status = child.wait().map_err(|e| e.to_string())?;
-    let said = fs::read_to_string(log_file(data_dir)).unwrap_or_default();
-    Err(format!("the node ended with {status} before it was ready:\n{}", tail(&said, 60)))
+    wait.recv_timeout(DEADLINE).is_ok()
 }
 
 /// Beside the data directory, so that it is not part of what the node recovers.

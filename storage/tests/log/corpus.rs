@@ -1,26 +1,11 @@
 //! Replays the fuzz corpus on the stable compiler: what fuzzing once found stays mended.
 
-use std::fs;
-use std::path::Path;
-
 use thalweg_model::Timestamp;
 use thalweg_model::topic_config::TimestampType;
 use thalweg_wire::batch::set_max_timestamp;
 
+use crate::corpus_replay::replay;
 use crate::storage_targets;
-
-fn replay(target: &str, run: fn(&[u8])) {
-    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../fuzz/corpus").join(target);
-    let mut count = 0;
-    for entry in fs::read_dir(&dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display())) {
-        let path = entry.unwrap().path();
-        let bytes = fs::read(&path).unwrap();
-        let survived = std::panic::catch_unwind(|| run(&bytes));
-        assert!(survived.is_ok(), "{}", path.display());
-        count += 1;
-    }
-    assert!(count > 0, "no corpus in {}", dir.display());
-}
 
 #[test]
 fn segments_of_the_corpus_are_survived() {

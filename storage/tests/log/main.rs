@@ -2,6 +2,8 @@
 
 mod cleaner;
 mod corpus;
+#[path = "../../../fuzz/src/corpus_replay.rs"]
+mod corpus_replay;
 #[path = "../../../fuzz/src/counting_allocator.rs"]
 mod counting_allocator;
 mod crash;

@@ -3,6 +3,8 @@
 mod allocation;
 mod batches;
 mod corpus;
+#[path = "../../../fuzz/src/corpus_replay.rs"]
+mod corpus_replay;
 #[path = "../../../fuzz/src/counting_allocator.rs"]
 mod counting_allocator;
 mod differential;
