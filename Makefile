@@ -90,6 +90,7 @@ build: packages
 release: packages
 	@$(call rocksdb_beside)
 	cargo build --release -p thalweg $(CROSS_FLAGS)
+	deploy/notices "$(BUILT)/release/thalweg" "$(BUILT)/release/thalweg.notices"
 
 run: build
 	$(TARGET)/debug/thalweg dev
