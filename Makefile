@@ -14,8 +14,8 @@
 # docs/internals/testing.md lists the other targets.
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
-.PHONY: help packages test-packages all-packages rocksdb build release run install dist test-install test-upgrade test-alerts accidents
-.PHONY: test test-slow test-jobs test-kafka chaos chaos-full compat compat-full apps lint verify fix docs sim fuzz bench bench-full count
+.PHONY: help packages test-packages all-packages build release run install dist test-install test-upgrade test-alerts accidents
+.PHONY: test test-slow test-jobs test-kafka chaos compat compat-full apps lint verify fix docs sim fuzz bench bench-full count
 
 PREFIX ?= /usr/local
 FUZZ_SECONDS ?= 60
@@ -44,7 +44,7 @@ cpu_of_arm64 := aarch64
 CPU := $(if $(ARCH),$(or $(cpu_of_$(ARCH)),$(error ARCH is amd64 or arm64, not $(ARCH))))
 export THALWEG_CROSS_CPU := $(filter-out $(shell uname -m),$(CPU))
 ifneq ($(THALWEG_CROSS_CPU),)
-CROSS_GOALS := packages rocksdb release install dist image rootfs test-dist
+CROSS_GOALS := packages release install dist image rootfs test-dist
 $(if $(filter-out $(CROSS_GOALS),$(MAKECMDGOALS)),$(error only these targets take another ARCH: $(CROSS_GOALS)))
 CROSS_FLAGS := --target $(CPU)-unknown-linux-gnu --config 'target.$(CPU)-unknown-linux-gnu.linker="$(CPU)-linux-gnu-gcc"'
 BUILT := $(TARGET)/$(CPU)-unknown-linux-gnu
@@ -79,9 +79,6 @@ test-packages:
 
 all-packages:
 	@deploy/system-packages all
-
-rocksdb: packages
-	@deploy/rocksdb/build >/dev/null
 
 build: packages
 	@$(call rocksdb_beside,--dev)
@@ -179,13 +176,6 @@ test-client-kafka: test-packages build
 apps: test-packages build
 	tests/compat/apps/run $(APPS) $(OR_SKIP)
 
-.PHONY: test-migration test-failover
-test-migration: test-packages build
-	tests/compat/apps/run migration migration_tls
-
-test-failover: test-packages build
-	tests/compat/apps/run failover
-
 lint: test-packages
 	.ci/lint-scripts
 	tests/tidy/citations
@@ -244,8 +234,6 @@ chaos-overload: all-packages build
 bench-overload: all-packages $(RELEASE_BUILD)
 	THALWEG_BIN="$(RELEASE_BIN)" tests/chaos/overload --seconds 60 --write docs/reference/benchmarks.md
 
-chaos-full: chaos chaos-long
-
 chaos-long: all-packages test-jobs
 	tests/chaos/moves --megabytes $(MOVES_MEGABYTES)
 	tests/chaos/moves --megabytes $(MOVES_MEGABYTES) --kill
@@ -299,11 +287,8 @@ check-macos: packages
 	rustup target add aarch64-apple-darwin
 	CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true cargo check -p thalweg-client --examples --target aarch64-apple-darwin
 
-# Both install their tool into the user's cache, once.
-.PHONY: semver-full deny
-semver-full: packages
-	tests/releases/semver-full
-
+# Installs its tool into the user's cache, once.
+.PHONY: deny
 deny: packages
 	tests/harness/from-conda cargo-deny=0.19.0 cargo-deny check --hide-inclusion-graph licenses bans sources $(OR_SKIP)
 
