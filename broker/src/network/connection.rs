@@ -1,9 +1,11 @@
-//! One client connection: requests in, replies out in the same order.
+//! Reads the requests of one client connection, and sends their responses in the same order.
 //!
-//! A produce request has two phases. The first (decode, validate, enqueue) runs in the order of arrival and fixes the order of
-//! records; the second waits for the log, and meanwhile the next produce request may be taken. So have offset commits and
-//! heartbeats, whose order is that of the calls to the coordinators. Any other request runs alone: it starts when everything
-//! before it is answered and nothing is taken before its answer has left.
+//! Produce requests are pipelined. The first phase (decode, validate, enqueue) runs in the order of arrival and fixes the
+//! order of the records. The second waits for the log, and meanwhile the connection may start the next produce request.
+//! Offset commits and heartbeats are pipelined too, and the calls to the coordinators keep their order.
+//!
+//! Any other request runs alone: it starts after all earlier responses, and no later request starts before its response
+//! is sent.
 
 use std::io;
 use std::sync::Arc;
@@ -52,11 +54,11 @@ pub struct Connection {
     stream: Socket,
     /// `None` on a PLAINTEXT listener.
     session: Option<Box<Session>>,
-    /// From a node certificate, in place of a session.
+    /// The subject of the peer's node certificate, which replaces a session.
     broker: Option<Box<Subject>>,
     services: Arc<Services>,
     info: Arc<ConnectionInfo>,
-    /// Of the first request, to name the client if a later one cannot be read.
+    /// The client id of the first request. Names the client if a later request cannot be read.
     client_id: Option<Box<str>>,
     input: Input,
     pending: Pending,
@@ -67,7 +69,7 @@ pub struct Connection {
     codecs: CodecHistory,
     /// The next request, which must wait until `pending` is empty.
     held: Option<Frame>,
-    /// If the client is a broker that follows this one.
+    /// Set if the client is a follower's replica fetcher.
     follower: Option<Box<FollowerConnection>>,
     last_active: Instant,
     idle_max: Duration,
@@ -112,7 +114,7 @@ impl Connection {
         self.broker.is_some()
     }
 
-    /// Whether the client has logged in. If not, the connection must end.
+    /// Runs the login. Returns whether it succeeded; if not, the connection must end.
     pub(super) async fn log_in(
         &mut self,
         authenticator: Arc<Authenticator>,
@@ -126,14 +128,15 @@ impl Connection {
         self.session.is_some()
     }
 
-    /// Runs until the client leaves, breaks the protocol or is idle for too long, or until `stop`: then what was taken is still
-    /// answered, unless it only waits for others.
+    /// Runs until the client disconnects, breaks the protocol or is idle for too long, or until `stop`. After `stop`,
+    /// started requests are still answered, except long polls such as Fetch.
     pub async fn run(mut self, stop: CancellationToken) {
         let user = self.session.as_ref().and_then(|session| session.user.as_deref());
         let caller = match self.broker.as_ref().and_then(|subject| subject.broker()) {
             Some(id) => Caller::of_broker(NodeId(id)),
             None => Caller::new(user, self.session.is_some()),
         };
+
         let revoked = self.broker.take().zip(self.services.node_tls().cloned());
         let revoked = OptionFuture::from(revoked.map(|(subject, tls)| Box::pin(tls.revoked(*subject))));
         let busy = Arc::clone(&self.throttle.busy);
@@ -148,10 +151,12 @@ impl Connection {
                 Ok(()) = withdrawals.changed() => Err(Ended::Withdrawn),
             }
         };
+
         if let Err(ended) = outcome {
             let client = caller.client_name(self.client_id.as_deref().unwrap_or_default(), self.info.peer);
             ended.report(&self.services, &self.info, &client);
         }
+
         if let Some(follower) = self.follower.as_ref().and_then(|connection| connection.follower()) {
             let services = self.services;
             drop((self.stream, self.follower));
@@ -166,6 +171,7 @@ impl Connection {
     async fn serve(&mut self, stop: &CancellationToken) -> Result<(), Ended> {
         let timer = tokio::time::sleep(self.idle_max);
         tokio::pin!(timer);
+
         loop {
             self.write_done().await?;
             if self.pending.is_empty()
@@ -181,13 +187,15 @@ impl Connection {
                 }
                 continue;
             }
+
             let stopping = stop.is_cancelled();
             let may_read = !stopping && self.held.is_none() && self.pending.has_room() && !self.input.is_exhausted();
             let has_pending = !self.pending.is_empty();
             if !may_read && !has_pending {
                 return Ok(());
             }
-            // Only ever brought forward here; a deadline that has moved back is noticed when the timer fires.
+
+            // The timer only moves earlier here. A postponed deadline is noticed when the timer fires.
             if self.deadline() < timer.deadline() {
                 timer.as_mut().reset(self.deadline());
             }
@@ -211,7 +219,7 @@ impl Connection {
         }
     }
 
-    /// The front request's own time limit, or the connection's, which is not idle while it waits for an answer of ours.
+    /// The oldest pending request's deadline, or else the idle timeout. A connection with pending requests is not idle.
     fn deadline(&self) -> Instant {
         let active = if self.pending.is_empty() { self.last_active } else { Instant::now() };
         self.pending.deadline().unwrap_or(active + self.idle_max)
@@ -227,12 +235,12 @@ impl Connection {
         }
     }
 
-    /// Takes a request and those that have arrived with it: together their records cost one write, and so do their answers. An
-    /// answer for each would wake the client for each, and the client's next request us.
+    /// Starts `first` and the requests that have already arrived behind it. Their records then share one write, and so do
+    /// their responses. Separate responses would wake the client for each, and its next requests would wake the broker.
     async fn take_all(&mut self, first: Frame) -> Result<(), Ended> {
         let mut appends = Vec::new();
         let taken = self.take_with(first, &mut appends).await;
-        // Also before the connection ends because of what came behind them.
+        // The started requests are appended even if a later one ends the connection.
         self.append(appends).await?;
         taken
     }
@@ -255,19 +263,22 @@ impl Connection {
         }
     }
 
-    /// Begins a request that need not wait; holds any other.
+    /// Starts a request that can be pipelined, and puts any other in `held`.
     async fn take(&mut self, frame: Frame, appends: &mut Vec<Append>) -> Result<(), Ended> {
         self.last_active = Instant::now();
         self.services.metrics.request_bytes.inc_by(frame.bytes.len() as u64 + 4);
         self.client_id
             .get_or_insert_with(|| prefix(&header::client_id_of(&frame.bytes).unwrap_or_default(), 64).into());
+
         let expires_at = self.session.as_ref().and_then(|session| session.expires_at);
         if expires_at.is_some_and(|at| at <= self.last_active) && key(&frame.bytes) != Some(Api::SaslHandshake) {
             return Err(Ended::SessionExpired);
         }
+
         if self.pending.admits(key(&frame.bytes)) {
             return self.begin(frame, appends).await;
         }
+
         if self.pending.are_heartbeats() {
             self.services.consumers.hurry_heartbeats();
             self.services.groups.hurry_heartbeats();
@@ -276,10 +287,12 @@ impl Connection {
         Ok(())
     }
 
+    /// Runs the first phase of a pipelined request, and adds the request to `pending`.
     async fn begin(&mut self, frame: Frame, appends: &mut Vec<Append>) -> Result<(), Ended> {
         let (header, body) = header::read_request_header(&frame.bytes)?;
         let cx = self.context(header);
         let muted_until = self.throttle.charge_request(&self.services, &cx, frame.bytes.len());
+
         if cx.header.api == Api::Produce {
             let starting = produce::start(&self.services, cx, &body, frame.share, appends, Some(&mut self.codecs));
             let mut produce = tokio::select! {
@@ -299,9 +312,10 @@ impl Connection {
         Ok(())
     }
 
-    /// Passes the batches of the last requests to their logs, in order.
+    /// Passes the batches of the requests just started to their logs, in order. Waits while a write budget is full.
     async fn append(&mut self, appends: Vec<Append>) -> Result<(), Ended> {
         let appends = produce::verify(&self.services, &mut self.validator, appends).await;
+
         let Some(last) = self.pending.last_produce() else { return Ok(()) };
         let deadline = last.admission_deadline;
         let delayed = push_back::append_admitted(&self.services, &last.cx, &mut self.recent_bytes, appends).await;
@@ -312,7 +326,8 @@ impl Connection {
 
         // Boxed, so that other connections do not carry its state.
         let outcome = Box::pin(self.wait_for_room(delayed, deadline)).await;
-        // The batches that were stored keep their full time, or the client would send them again.
+
+        // Stored batches keep their full timeout, or the client would send them again.
         while matches!(outcome, Err(Ended::Busy))
             && let Some(deadline) = self.pending.deadline()
         {
@@ -324,8 +339,10 @@ impl Connection {
         outcome
     }
 
-    /// Answers earlier requests meanwhile. Batches are dropped only together with the connection, so that no later batch overtakes
-    /// them, and never with `acks=0`, whose client does not send them again.
+    /// Appends the delayed batches as the budgets admit them, and answers earlier requests meanwhile.
+    ///
+    /// Batches are dropped only together with the connection, so that no later batch overtakes them. Batches with
+    /// `acks=0` are never dropped, because their client does not send them again.
     async fn wait_for_room(&mut self, delayed: Vec<Delayed>, deadline: Instant) -> Result<(), Ended> {
         let may_drop = delayed.iter().flat_map(|one| &one.appends).all(|one| one.required != RequiredAcks::None);
         let (services, appended) = (Arc::clone(&self.services), Notify::new());
@@ -334,7 +351,7 @@ impl Connection {
             appended.notify_one();
             Ok::<(), Ended>(())
         };
-        // A future of its own, so that a client that does not read its answers keeps no reservation.
+        // A separate future, so that a client that does not read its responses keeps no reservation.
         let answering = async {
             loop {
                 tokio::select! {
@@ -349,7 +366,7 @@ impl Connection {
         futures_util::future::try_join(appending, answering).await.map(drop)
     }
 
-    /// Runs a request to its end and sends the answer.
+    /// Handles a request that cannot be pipelined, and sends its response.
     async fn answer_alone(&mut self, frame: Frame, stop: &CancellationToken) -> Result<(), Ended> {
         let Frame { bytes, share } = frame;
         let is_renewal = |session: &Session| session.mechanism.is_some() && key(&bytes) == Some(Api::SaslHandshake);
@@ -358,6 +375,7 @@ impl Connection {
             let is_renewed = Box::pin(self.log_in(Arc::clone(&previous.authenticator), Some(renewal), stop)).await;
             return if is_renewed { Ok(()) } else { Err(Ended::RenewalFailed) };
         }
+
         let upgraded = list_offsets_v0::upgrade_request(&bytes);
         let (is_upgraded, bytes) = (upgraded.is_some(), upgraded.unwrap_or(bytes));
         let (header, body) = match header::read_request_header(&bytes) {
@@ -375,12 +393,14 @@ impl Connection {
             }
             Err(error) => return Err(error.into()),
         };
+
         let key = header.api;
         let cx = self.context(header);
         self.services.metrics.count_api(key);
         if key == Api::Metadata && api::state::staleness::sends_away(&self.services, &cx, &mut self.stale) {
             return Err(Ended::Withdrawn);
         }
+
         let is_fetch = throttle::is_fetch(key);
         let muted_until = if is_fetch { None } else { self.throttle.charge_request(&self.services, &cx, bytes.len()) };
         let mut reply = if key == Api::Fetch && self.throttle.defers_fetch(&self.services, &cx, &body) {
@@ -394,14 +414,14 @@ impl Connection {
                 }
             };
             tokio::pin!(answer);
-            // The client chooses how long these wait.
+            // The client chooses how long these requests wait, so shutdown and the request budget may end them.
             let may_park = key == Api::Fetch || dispatch::ends_with_input(key);
             let budget = self.input.budget().clone();
             loop {
                 tokio::select! {
                     biased;
                     reply = &mut answer => break reply?,
-                    // Dropping the answer cancels it, with the calls that it makes.
+                    // Dropping `answer` cancels the handler and its calls.
                     ended = self.input.end_of(&self.stream, &arrived), if !self.input.has_ended() => {
                         ended?;
                         if dispatch::ends_with_input(key) {
@@ -414,7 +434,8 @@ impl Connection {
                 }
             }
         };
-        // Before the response is sent, which a client can delay.
+
+        // Frees the request's memory before the send, which a client can delay.
         drop((bytes, body, share));
         if is_upgraded && let Reply::Frame(frame) = &mut reply {
             *frame = list_offsets_v0::downgrade_response(frame).ok_or(CloseReason::NotServed { api: key })?;
@@ -422,12 +443,13 @@ impl Connection {
         if is_fetch && self.follower.is_none() {
             self.throttle.charge_fetch(&self.services, &cx, &mut reply);
         }
+
         self.send(reply).await?;
         self.last_active = Instant::now();
         Ok(())
     }
 
-    /// Sends the answers of all begun requests at the front that are done, in one write.
+    /// Sends the responses of the finished requests at the front of `pending`, in one write.
     async fn write_done(&mut self) -> Result<(), Ended> {
         let frames = self.pending.take_answers(&self.services)?;
         if !frames.is_empty() {
@@ -447,7 +469,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Nearly every frame fits the socket's buffer: one system call and no waiting.
+    /// Nearly every frame fits the socket's buffer, so this first tries one write that does not wait.
     async fn send_frame(&mut self, frame: Bytes) -> Result<(), Ended> {
         let total = frame.len() as u64;
         let written = match self.stream.try_write(&frame) {
@@ -474,7 +496,8 @@ impl Connection {
     }
 }
 
-/// Waits for the client to leave. Returns whether it must then count the produce request in `frame` as failed.
+/// Waits for the client to disconnect. Returns whether the produce request in `frame` expects a response, so that the
+/// client must count it as failed.
 async fn is_given_up(tcp: &TcpStream, info: &Arc<ConnectionInfo>, frame: &Bytes) -> bool {
     Box::pin(abandoned(tcp)).await;
     header::read_request_header(frame).is_ok_and(|(header, body)| {
@@ -482,7 +505,7 @@ async fn is_given_up(tcp: &TcpStream, info: &Arc<ConnectionInfo>, frame: &Bytes)
     })
 }
 
-/// A client that does not read its answer is cut off as an idle one is.
+/// Limits a send to `limit`, so that a client that does not read is disconnected like an idle one.
 async fn in_time(limit: Duration, sending: impl Future<Output = io::Result<Sent>>) -> Result<Sent, Ended> {
     match tokio::time::timeout(limit, sending).await {
         Ok(sent) => Ok(sent?),
@@ -490,12 +513,12 @@ async fn in_time(limit: Duration, sending: impl Future<Output = io::Result<Sent>
     }
 }
 
-/// What the frame asks for; `None` if that is not known here.
+/// The API of a request frame; `None` for an unknown key.
 fn key(frame: &[u8]) -> Option<Api> {
     frame.first_chunk().and_then(|code| Api::from_code(i16::from_be_bytes(*code)))
 }
 
-/// Bytes of records, from which on nothing more is waited for: they should still be in the processor's cache when they are written.
+/// The bytes of records at which collecting stops, so that they are still in the CPU's cache when they are written.
 const TAKEN_TOGETHER_MAX: usize = 256 << 10;
-/// So that checked records do not wait while the next request waits for the codec pool.
+/// Limits the collecting, so that validated records do not wait while the next request waits for the codec pool.
 const TAKING_TIME_MAX: Duration = Duration::from_millis(10);

@@ -17,8 +17,10 @@ use crate::api::services::Services;
 use crate::machine::replication::timed_size::TimedSize;
 use crate::transport::request_budget::BudgetShare;
 
-/// In the order of arrival, which is that of the answers. All are of one kind at a time: a commit says what became of records,
-/// and a heartbeat that what came before is done, so none overtakes another.
+/// The pipelined requests in the order of arrival, which is also the order of the responses.
+///
+/// All have the same API, so that one kind never overtakes another: a commit refers to earlier records, and a heartbeat
+/// confirms that earlier work is done.
 #[derive(Default)]
 pub struct Pending {
     requests: VecDeque<Request>,
@@ -31,14 +33,14 @@ pub struct Pending {
 struct Request {
     work: Work,
     started: Instant,
-    /// Of the produce requests that were in flight when it began, itself included.
+    /// The bytes of the produce requests that were in flight when this one began, including its own.
     queued_bytes: usize,
 }
 
 enum Work {
-    /// Its records have their place in the order; the logs have not said yet what became of them.
+    /// The batches are ordered, and the request waits for their outcomes.
     Produce(PendingProduce),
-    /// Has its place among the calls to the coordinators, which keep their order.
+    /// The call is queued for the coordinators, and that queue keeps the order.
     Call(Call),
 }
 
@@ -47,7 +49,7 @@ struct Call {
     key: Api,
     answer: Answer,
     reply: Option<Result<Reply, CloseReason>>,
-    /// The memory of its frame counts until it is answered.
+    /// The frame's memory counts against the request budget until the request is answered.
     _share: BudgetShare,
 }
 
@@ -58,25 +60,25 @@ impl Pending {
         self.requests.is_empty()
     }
 
-    /// Whether one more may be begun before the first is answered.
+    /// Whether another request may start before the oldest is answered.
     pub fn has_room(&self) -> bool {
         self.requests.len() < REQUESTS_MAX && self.produce_bytes < self.window.bytes()
     }
 
-    /// Whether a request of this kind need not run alone and need not wait until what is under way is answered.
+    /// Whether a request with this API can be pipelined behind the pending ones.
     pub(crate) fn admits(&self, key: Option<Api>) -> bool {
         match self.requests.front().map(|request| &request.work) {
             None => {
                 matches!(key, Some(Api::Produce | Api::OffsetCommit | Api::Heartbeat | Api::ConsumerGroupHeartbeat))
             }
             Some(Work::Produce(_)) => key == Some(Api::Produce),
-            // Resolving a pattern could let the next one overtake it.
+            // While it resolves a topic pattern, the next heartbeat could overtake it.
             Some(Work::Call(call)) if call.key == Api::ConsumerGroupHeartbeat => false,
             Some(Work::Call(call)) => key == Some(call.key),
         }
     }
 
-    /// Whether what follows waits for answers to heartbeats.
+    /// Whether the pending requests are heartbeats.
     pub fn are_heartbeats(&self) -> bool {
         let is_heartbeat = |key| matches!(key, Api::Heartbeat | Api::ConsumerGroupHeartbeat);
         matches!(self.requests.front(), Some(Request { work: Work::Call(call), .. }) if is_heartbeat(call.key))
@@ -94,7 +96,7 @@ impl Pending {
         }
     }
 
-    /// Begins to work on the answer: a commit or heartbeat has its place in the order once this returns.
+    /// Polls `answer` once, which fixes the order of the commit or heartbeat among the calls to the coordinators.
     pub(crate) fn begin_call(&mut self, key: Api, answer: Answer, started: Instant, share: BudgetShare) {
         let mut call = Call { key, answer, reply: None, _share: share };
         call.try_finish();
@@ -118,14 +120,14 @@ impl Pending {
         }
     }
 
-    /// The first request's time is up.
+    /// Times out the oldest request.
     pub fn expire(&mut self) {
         if let Some(Request { work: Work::Produce(produce), .. }) = self.requests.front_mut() {
             produce.expire();
         }
     }
 
-    /// The answers of all requests at the front that are done, in their order.
+    /// Removes the finished requests at the front, and returns their response frames in order.
     ///
     /// # Errors
     /// The connection must end; see [`CloseReason`].
@@ -168,7 +170,7 @@ impl Work {
 }
 
 impl Call {
-    /// Goes on as far as that needs no waiting.
+    /// Polls the handler once. Returns whether it has finished.
     fn try_finish(&mut self) -> bool {
         if self.reply.is_none() {
             self.reply = self.answer.as_mut().now_or_never();
@@ -192,7 +194,7 @@ impl Call {
     }
 }
 
-/// Under way at a time; clients keep 5 produce requests.
+/// The most requests in flight on a connection. Clients usually keep 5 produce requests in flight.
 const REQUESTS_MAX: usize = 64;
 const WINDOW_BYTES_MIN: usize = 512 << 10;
 /// Well below `replica.lag.time.max.ms` and the timeouts of clients.

@@ -83,7 +83,9 @@ pub(super) async fn append_delayed(services: &Services, delayed: Vec<Delayed>) {
     futures_util::future::join_all(directories).await;
 }
 
-/// Returns what is notified when one of the shares gets its turn; `None` if no batch needs followers.
+/// Requests a share of the commit budget for each partition with `acks=all` batches and followers in its ISR.
+///
+/// Returns the signal that one of the shares is admitted; `None` if no batch needs followers.
 fn request_commit_shares(
     services: &Services,
     budget: &DirBudget,
@@ -126,7 +128,7 @@ fn take_waiting(appends: &mut Vec<Append>) -> Vec<Append> {
     appends.extract_if(.., |append| waiting.contains(&append.partition.number)).collect()
 }
 
-/// Takes a turn at the disk for each piece, so that a request of any size exceeds the budget by little.
+/// Reserves the disk's budget piece by piece, so that a request of any size exceeds the budget by little.
 async fn append_in_turns(services: &Services, budget: &Arc<DirBudget>, mut appends: Vec<Append>) {
     while !appends.is_empty() {
         let mut bytes = 0;

@@ -13,15 +13,15 @@ use super::replication::budget::CommitShare;
 use super::txn_write::TxnWrite;
 use super::wakeups;
 
-/// What becomes of one partition's batch.
+/// The result of appending one partition's batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppendOutcome {
     pub error: ErrorCode,
-    /// A sentence for people, when there is more to say than the code does.
+    /// The error message for the client, if it says more than the code.
     pub message: Option<String>,
     /// Positions in the batch of the records that are at fault.
     pub record_indexes: Vec<i32>,
-    /// Of the first record; [`Offset::NONE`] on any error.
+    /// The offset of the first record; [`Offset::NONE`] on any error.
     pub base_offset: Offset,
     /// [`Timestamp::NONE`] unless the broker stamped the records.
     pub log_append_time: Timestamp,
@@ -45,7 +45,7 @@ impl AppendOutcome {
     }
 }
 
-/// The outcomes of one request's partitions, as they come in.
+/// Collects the outcomes of one request's batches.
 #[derive(Debug)]
 pub struct Acks {
     left: AtomicUsize,
@@ -53,7 +53,7 @@ pub struct Acks {
     waker: AtomicWaker,
 }
 
-/// The duty to say what became of one partition's batch. If it is dropped without an answer, it reports a timeout.
+/// The handle that reports one batch's outcome. Dropping it without an outcome reports a timeout.
 #[derive(Debug)]
 pub struct Ack {
     acks: Arc<Acks>,
@@ -68,14 +68,14 @@ pub struct Ack {
 }
 
 impl Acks {
-    /// For `count` partitions; returns the duties in order.
+    /// Returns the collector, and an [`Ack`] for each of `count` partitions in order.
     pub fn new(count: usize) -> (Arc<Acks>, impl Iterator<Item = Ack>) {
         let acks = Arc::new(Acks {
             left: AtomicUsize::new(count),
             outcomes: Mutex::new(vec![None; count]),
             waker: AtomicWaker::new(),
         });
-        let duties = (0..count).map({
+        let handles = (0..count).map({
             let acks = Arc::clone(&acks);
             move |index| Ack {
                 acks: Arc::clone(&acks),
@@ -86,7 +86,7 @@ impl Acks {
                 commit_share: None,
             }
         });
-        (acks, duties)
+        (acks, handles)
     }
 
     pub fn is_done(&self) -> bool {
@@ -98,11 +98,11 @@ impl Acks {
             return Poll::Ready(());
         }
         self.waker.register(context.waker());
-        // Again: the last outcome may have come in before the waker stood.
+        // Checks again, because the last outcome may have arrived before the waker was registered.
         if self.is_done() { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// Takes the outcomes; what is not there yet counts as `missing`.
+    /// Takes the outcomes. A batch that has none yet fails with `missing`.
     pub fn take(&self, missing: ErrorCode) -> Vec<AppendOutcome> {
         let mut outcomes = self.outcomes.lock().expect("no code panics while it holds this lock");
         let taken = std::mem::take(&mut *outcomes).into_iter();
@@ -112,7 +112,7 @@ impl Acks {
     fn answer(&self, index: usize, outcome: AppendOutcome) {
         {
             let mut outcomes = self.outcomes.lock().expect("no code panics while it holds this lock");
-            // Gone if the request ran out of time.
+            // The slots are gone if the request has timed out.
             if let Some(slot) = outcomes.get_mut(index) {
                 *slot = Some(outcome);
             }
@@ -152,12 +152,12 @@ mod tests {
 
     #[test]
     fn a_request_is_done_when_every_partition_has_answered_in_any_order() {
-        let (acks, duties) = Acks::new(2);
-        let mut duties: Vec<Ack> = duties.collect();
+        let (acks, handles) = Acks::new(2);
+        let mut handles: Vec<Ack> = handles.collect();
         assert!(poll(&acks).is_pending());
-        duties.pop().unwrap().answer(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower));
+        handles.pop().unwrap().answer(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower));
         assert!(poll(&acks).is_pending());
-        duties.pop().unwrap().answer(AppendOutcome::failed(ErrorCode::CorruptMessage));
+        handles.pop().unwrap().answer(AppendOutcome::failed(ErrorCode::CorruptMessage));
         assert!(poll(&acks).is_ready());
         let errors: Vec<ErrorCode> =
             acks.take(ErrorCode::RequestTimedOut).iter().map(|outcome| outcome.error).collect();
@@ -166,14 +166,14 @@ mod tests {
 
     #[test]
     fn a_forgotten_duty_and_one_that_comes_too_late_leave_nobody_waiting() {
-        let (acks, duties) = Acks::new(2);
-        let mut duties: Vec<Ack> = duties.collect();
-        drop(duties.pop());
+        let (acks, handles) = Acks::new(2);
+        let mut handles: Vec<Ack> = handles.collect();
+        drop(handles.pop());
         let outcomes = acks.take(ErrorCode::NotLeaderOrFollower);
         let errors: Vec<ErrorCode> = outcomes.iter().map(|outcome| outcome.error).collect();
         assert_eq!(errors, [ErrorCode::NotLeaderOrFollower, ErrorCode::RequestTimedOut]);
         assert_eq!(outcomes[0].base_offset, Offset::NONE);
-        duties.pop().unwrap().answer(AppendOutcome::failed(ErrorCode::None));
+        handles.pop().unwrap().answer(AppendOutcome::failed(ErrorCode::None));
         assert!(poll(&acks).is_ready());
     }
 }

@@ -1,12 +1,12 @@
-//! A worker thread's inbox: many senders, one thread that takes everything that is there at once.
+//! A thread's inbox. It has many senders and one receiver, which takes all queued messages at once.
 
 use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-/// Messages in the order of arrival. Only what clients cause counts against the bound: everything else has one message
-/// under way per partition.
+/// Messages in the order of arrival. Only those that clients cause count against the bound; of the others, a partition
+/// has one in flight.
 #[derive(Debug)]
 pub struct Mailbox<M> {
     inner: Mutex<Inner<M>>,
@@ -18,7 +18,7 @@ pub struct Mailbox<M> {
 struct Inner<M> {
     messages: Vec<M>,
     sleeping: bool,
-    /// The worker is to look up, though there is no message.
+    /// The worker must wake up, even without a message.
     nudged: bool,
     closed: bool,
 }
@@ -40,15 +40,16 @@ impl<M> Mailbox<M> {
             return;
         }
         inner.messages.push(message);
+
         let wake = std::mem::take(&mut inner.sleeping);
-        // Outside the lock: whoever wakes needs it at once.
+        // Unlocks first, because the woken thread needs the lock at once.
         drop(inner);
         if wake {
             self.arrived.notify_one();
         }
     }
 
-    /// Whether the worker sleeps and has nothing to wake up for.
+    /// Whether the worker sleeps and its queue is empty.
     pub fn is_asleep(&self) -> bool {
         let inner = self.inner.lock().expect("no code panics while it holds this lock");
         inner.sleeping && inner.messages.is_empty()
@@ -65,7 +66,7 @@ impl<M> Mailbox<M> {
         }
     }
 
-    /// Waits for room first. Whoever takes the message calls [`Mailbox::made_room`].
+    /// Waits for room, then sends. The receiver must call [`Mailbox::made_room`] for this message.
     pub async fn send_bounded(&self, message: M) {
         if let Ok(permit) = self.room.acquire().await {
             permit.forget();
@@ -79,8 +80,8 @@ impl<M> Mailbox<M> {
         }
     }
 
-    /// Swaps everything that is there into `taken`, which must be empty. Sleeps until there is something or a nudge, for at
-    /// most `patience`.
+    /// Swaps all queued messages into `taken`, which must be empty. Sleeps for at most `patience` until a message or a
+    /// nudge arrives.
     pub fn take(&self, taken: &mut Vec<M>, patience: Option<Duration>) {
         let mut inner = self.inner.lock().expect("no code panics while it holds this lock");
         if inner.messages.is_empty() && patience != Some(Duration::ZERO) {
@@ -95,18 +96,19 @@ impl<M> Mailbox<M> {
             };
             inner.sleeping = false;
         }
+
         inner.nudged = false;
         std::mem::swap(&mut inner.messages, taken);
     }
 
-    /// The worker is going: what comes from now on is dropped, and so is what still waits.
+    /// Drops the queued messages and all later ones. The worker calls it when it ends.
     pub fn close(&self) {
         let left = {
             let mut inner = self.inner.lock().expect("no code panics while it holds this lock");
             inner.closed = true;
             std::mem::take(&mut inner.messages)
         };
-        // Outside the lock: a dropped message may answer somebody.
+        // Outside the lock, because dropping a message can complete a request.
         drop(left);
         self.room.close();
     }

@@ -1,7 +1,7 @@
 //! Postpones the wake-ups that work on many partitions causes until that work ends.
 //!
-//! A fetch or a replica fetcher that is woken by the first partition would run at once, find a part of the news, and be woken
-//! again for the rest. Only the wake-up waits: a task that runs for another reason sees every change.
+//! A fetch or a replica fetcher that is woken by the first partition would run at once, see only some of the changes, and
+//! be woken again for the rest. Only the wake-up is postponed: a task that runs for another reason sees every change.
 
 use std::cell::RefCell;
 use std::task::Waker;

@@ -1,6 +1,7 @@
-//! Worker threads: each owns the logs of the partitions that hash to it and is the only one to write them.
+//! The worker threads. Each owns the logs of the partitions that hash to it, and is their only writer.
 //!
-//! One drain of the mailbox is one write per log, so that load makes batches by itself. Nothing here waits for a disk's sync.
+//! A worker drains its mailbox and then writes once per log, so writes grow with the load. Syncs run on the flush threads.
+//! While a worker sleeps, another thread may run a short task on its state instead of waking it.
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -32,7 +33,7 @@ pub struct Workers {
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// What workers share.
+/// The services that all workers share.
 #[derive(Clone)]
 pub struct WorkerEnv {
     pub clock: Clock,
@@ -47,15 +48,17 @@ pub struct WorkerEnv {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gone;
 
-/// How many threads of connections may write to logs themselves at a time: one less than there are, so that disks that stand still
-/// never take all of them.
+/// Counts the network threads that may still write to logs inline. It starts at one less than their number, so that a
+/// stalled disk never blocks all of them.
 struct InlinePermits(AtomicUsize);
 
 impl InlinePermits {
-    fn receive<T>(&self, work: T, act: impl FnOnce(T) -> Result<(), T>) -> Result<(), T> {
+    /// Runs `act` under a permit. Returns `work` if there is no permit, or if `act` returns it.
+    fn try_run<T>(&self, work: T, act: impl FnOnce(T) -> Result<(), T>) -> Result<(), T> {
         if self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, |free| free.checked_sub(1)).is_err() {
             return Err(work);
         }
+
         let result = act(work);
         self.0.fetch_add(1, Ordering::AcqRel);
         result
@@ -75,6 +78,7 @@ impl Workers {
             let worker = Worker { handle: Arc::clone(handle) };
             threads.push(std::thread::Builder::new().name(format!("worker-{number}")).spawn(move || worker.run())?);
         }
+
         let net_threads = tokio::runtime::Handle::try_current().map_or(1, |net| net.metrics().num_workers());
         Ok(Workers {
             handles,
@@ -91,9 +95,9 @@ impl Workers {
         ((spread >> 32) as usize).wrapping_add(partition.0.unsigned_abs() as usize) % self.handles.len()
     }
 
-    /// Hands batches to the owners of their logs, in order; waits while too many wait there already.
+    /// Passes batches to the workers that own their logs, in order. Waits while a worker's mailbox is full.
     ///
-    /// They are written here and now if the worker sleeps: waking it, and being woken by it, would take longer.
+    /// If a worker sleeps, the calling thread writes its batches, which is faster than two wake-ups.
     pub async fn append(&self, appends: Vec<Append>) {
         for (handle, appends) in wakeups::deferred(|| grouped(|| self.append_inline(appends))) {
             handle.mailbox.send_bounded(Message::Append(appends)).await;
@@ -107,9 +111,9 @@ impl Workers {
             let appends = extract(&mut left, |append| append.partition.worker == worker);
             let handle = &self.handles[worker];
             let bytes: usize = appends.iter().map(|append| append.batch.len()).sum();
-            let written = match bytes <= WRITTEN_HERE_MAX {
+            let written = match bytes <= INLINE_BYTES_MAX {
                 true => {
-                    self.inline_permits.receive(appends, |appends| handle.try_run_inline(appends, WorkerState::append))
+                    self.inline_permits.try_run(appends, |appends| handle.try_run_inline(appends, WorkerState::append))
                 }
                 false => Err(appends),
             };
@@ -118,7 +122,7 @@ impl Workers {
         queued
     }
 
-    /// Gives a log into the hands of its worker.
+    /// Transfers a partition's writer to its worker.
     pub fn give(&self, writer: PartitionWriter) {
         let worker = writer.partition().worker;
         self.handles[worker].mailbox.send(Message::Take(Box::new(writer)));
@@ -127,7 +131,7 @@ impl Workers {
     /// Runs `question` on the thread that owns the partition.
     ///
     /// # Errors
-    /// Nobody owns it any more.
+    /// The worker has stopped, or no longer owns the partition.
     pub async fn ask<T: Send + 'static>(
         &self,
         partition: &Arc<Partition>,
@@ -135,7 +139,7 @@ impl Workers {
     ) -> Result<T, Gone> {
         let (sender, receiver) = oneshot::channel();
         self.tell(partition, move |writer| {
-            // Nobody waits any more: as good as answered.
+            // The caller may have stopped waiting.
             let _ = sender.send(question(writer));
         });
         receiver.await.map_err(|_| Gone)
@@ -169,7 +173,7 @@ impl Workers {
                 let message = Message::Fetched(extract(&mut left, |(partition, _)| partition.worker == worker));
                 let handle = &self.handles[worker];
                 let done = match is_short {
-                    true => self.inline_permits.receive(message, |message| handle.try_control(message)),
+                    true => self.inline_permits.try_run(message, |message| handle.try_control(message)),
                     false => Err(message),
                 };
                 if let Err(message) = done {
@@ -179,8 +183,8 @@ impl Workers {
         });
     }
 
-    /// Runs `question` for many partitions, with one message per worker; answers in the order of `asked`. For what does not
-    /// write to logs.
+    /// Runs `question` for many partitions, with one message per worker. Returns the results in the order of `asked`.
+    /// `question` must not write to logs.
     pub async fn ask_each<Q: Send + 'static, T: Send + 'static>(
         &self,
         asked: Vec<(Arc<Partition>, Q)>,
@@ -202,6 +206,7 @@ impl Workers {
             by_worker[partition.worker].push((index, partition.number, asked));
             answers.push(Err(Gone));
         }
+
         let mut receivers = Vec::new();
         for (handle, share) in self.handles.iter().zip(by_worker).filter(|(_, share)| !share.is_empty()) {
             let (sender, receiver) = oneshot::channel();
@@ -210,7 +215,7 @@ impl Workers {
                 let answer =
                     |(index, number, asked): (usize, u64, Q)| Some((index, question(writers.get_mut(&number)?, asked)));
                 let answers: Vec<(usize, T)> = wakeups::deferred(|| share.into_iter().filter_map(answer).collect());
-                // Nobody waits any more: as good as answered.
+                // The caller may have stopped waiting.
                 let _ = sender.send(answers);
             }));
             if let Err(task) = if is_short { handle.try_control(task) } else { Err(task) } {
@@ -218,6 +223,7 @@ impl Workers {
             }
             receivers.push(receiver);
         }
+
         for receiver in receivers {
             for (index, answer) in receiver.await.unwrap_or_default() {
                 answers[index] = Ok(answer);
@@ -226,7 +232,7 @@ impl Workers {
         answers
     }
 
-    /// Runs `order` for every log, without waiting for it. For what does not write to logs.
+    /// Runs `order` for every writer, without waiting for it. `order` must not write to logs.
     pub fn tell_all(&self, order: impl Fn(&mut PartitionWriter) + Send + Sync + Clone + 'static) {
         for handle in &self.handles {
             let order = order.clone();
@@ -236,24 +242,26 @@ impl Workers {
         }
     }
 
-    /// Takes a log out of the hands of its worker.
+    /// Takes a partition's writer back from its worker.
     ///
     /// # Errors
-    /// Nobody owns it any more.
+    /// The worker has stopped, or no longer owns the partition.
     pub async fn release(&self, partition: &Arc<Partition>) -> Result<Box<PartitionWriter>, Gone> {
         self.release_all(std::slice::from_ref(partition)).await.pop().map(Box::new).ok_or(Gone)
     }
 
-    /// As [`Workers::release`], with one message per worker. Leaves out the logs that nobody owns any more.
+    /// As [`Workers::release`], with one message per worker. Omits the partitions that no worker owns.
     pub(crate) async fn release_all(&self, partitions: &[Arc<Partition>]) -> Vec<PartitionWriter> {
         let mut by_worker: Vec<Vec<u64>> = vec![Vec::new(); self.handles.len()];
         partitions.iter().for_each(|partition| by_worker[partition.worker].push(partition.number));
+
         let mut receivers = Vec::new();
         for (handle, numbers) in self.handles.iter().zip(by_worker).filter(|(_, numbers)| !numbers.is_empty()) {
             let (sender, receiver) = oneshot::channel();
             handle.mailbox.send(Message::Release(numbers, sender));
             receivers.push(receiver);
         }
+
         let mut released = Vec::with_capacity(partitions.len());
         for receiver in receivers {
             released.extend(receiver.await.unwrap_or_default());
@@ -261,11 +269,12 @@ impl Workers {
         released
     }
 
-    /// Stops every worker after what waits has been done. Logs that were not released are dropped as they are. Blocks.
+    /// Stops every worker after its queued messages, and blocks until then. Unreleased logs are dropped as they are.
     pub fn stop(&self) {
         for handle in &self.handles {
             handle.mailbox.send(Message::Stop);
         }
+
         let threads = std::mem::take(&mut *self.threads.lock().expect("no code panics while it holds this lock"));
         for thread in threads {
             if thread.join().is_err() {
@@ -309,6 +318,7 @@ impl Worker {
         let mut flushed = Vec::new();
         let mut appends = 0;
         let mut stop = false;
+
         for message in messages.drain(..) {
             match message {
                 Message::Append(group) => {
@@ -317,12 +327,13 @@ impl Worker {
                 }
                 Message::Flushed(outcomes) => flushed.extend(outcomes),
                 other => {
-                    // It must find what came before it done.
+                    // Earlier appends are written first, so that this message sees them.
                     state.settle(handle);
                     stop |= state.control(other, handle);
                 }
             }
         }
+
         handle.mailbox.made_room(appends);
         state.settle(handle);
         wakeups::deferred(|| state.flushed(flushed, handle));
@@ -344,5 +355,5 @@ impl Drop for Worker {
     }
 }
 
-/// At a time: the other connections of the thread wait meanwhile.
-const WRITTEN_HERE_MAX: usize = 2 << 20;
+/// The most bytes that a network thread writes inline for one worker. Its other connections wait meanwhile.
+const INLINE_BYTES_MAX: usize = 2 << 20;

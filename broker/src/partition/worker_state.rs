@@ -28,11 +28,11 @@ pub(super) struct WorkerHandle {
 
 pub(super) struct WorkerState {
     env: WorkerEnv,
-    /// By the partition's number. Boxed: a table has up to twice as many places as entries, and an owner is some 1 KiB.
+    /// By partition number. Boxed, because a table has up to twice as many slots as entries, and a writer is about 1 KiB.
     writers: Writers,
     /// Partitions with batches to be written.
     touched: Vec<u64>,
-    /// When partitions whose records may wait for it want to be flushed.
+    /// The deadlines of postponed flushes, with their partition numbers.
     due: BTreeSet<(MonoTime, u64)>,
 }
 
@@ -59,7 +59,7 @@ impl Hasher for NumberHasher {
 }
 
 pub(super) enum Message {
-    /// What one connection sent at a time.
+    /// Batches that one connection received together.
     Append(Vec<Append>),
     Flushed(Vec<(u64, FlushOutcome)>),
     Take(Box<PartitionWriter>),
@@ -67,7 +67,7 @@ pub(super) enum Message {
     Ask(u64, Question),
     /// This worker's part of a leader's response.
     Fetched(Vec<(Arc<Partition>, Fetched)>),
-    /// Looks at any of a worker's logs; does not write to them.
+    /// A task that may use any of the worker's writers, but does not write to their logs.
     WithWriters(WithWriters),
     /// By partition number.
     Release(Vec<u64>, oneshot::Sender<Vec<PartitionWriter>>),
@@ -80,7 +80,7 @@ impl WorkerHandle {
         WorkerHandle { mailbox: Mailbox::new(mailbox_bound), state: Mutex::new(state) }
     }
 
-    /// For the worker itself.
+    /// Locks the state for the worker thread.
     pub fn state(&self) -> MutexGuard<'_, WorkerState> {
         self.state.lock().expect("a worker ends when a log of its own has panicked")
     }
@@ -97,13 +97,15 @@ impl WorkerHandle {
         })
     }
 
-    /// Does `work` here and now if the worker sleeps and its state is not locked. It sleeps only when all that was sent before
-    /// is done, so what one thread sends and does stays in its order.
+    /// Runs `act` on the calling thread if the worker sleeps and its state is not locked. Otherwise returns `work`.
+    ///
+    /// The worker sleeps only after it has handled every message, so inline work never overtakes a thread's own messages.
     pub fn try_run_inline<T>(self: &Arc<Self>, work: T, act: impl FnOnce(&mut WorkerState, T)) -> Result<(), T> {
         let mut state = match self.state.try_lock() {
             Ok(state) if self.mailbox.is_asleep() => state,
             Ok(_) | Err(TryLockError::WouldBlock | TryLockError::Poisoned(_)) => return Err(work),
         };
+
         let due = state.due.first().map(|(due, _)| *due);
         // The lock is released before the wake-ups, so that the woken tasks can work inline too.
         let sooner = wakeups::deferred(move || {
@@ -111,8 +113,9 @@ impl WorkerHandle {
             state.settle(self);
             state.due.first().is_some_and(|(now, _)| due.is_none_or(|due| *now < due))
         });
+
         if sooner {
-            // It sleeps until a later moment.
+            // The worker's sleep would end after the new flush deadline.
             self.mailbox.nudge();
         }
         Ok(())
@@ -133,19 +136,21 @@ impl WorkerState {
                         self.touched.push(number);
                     }
                 }
-                // Between losing the partition and hearing of it.
+                // The partition was released after the request looked it up.
                 None => append.ack.answer(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower)),
             }
         }
     }
 
-    /// Writes what was appended, and starts the flushes that this asks for.
+    /// Writes the enqueued batches, once per log, and starts the flushes that they need.
     pub fn settle(&mut self, handle: &Arc<WorkerHandle>) {
         if self.touched.is_empty() {
             return;
         }
+
         let mono = self.env.clock.mono();
         let moment = Moment { mono, wall: self.env.clock.bounds().latest, may_lead: self.env.lease.may_lead(mono) };
+
         let mut touched = std::mem::take(&mut self.touched);
         for number in touched.drain(..) {
             if let Some(writer) = self.writers.get_mut(&number) {
@@ -165,6 +170,7 @@ impl WorkerState {
         if outcomes.is_empty() {
             return;
         }
+
         let now = self.now();
         for (number, outcome) in outcomes {
             if let Some(writer) = self.writers.get_mut(&number) {
@@ -172,6 +178,7 @@ impl WorkerState {
             }
             self.after(number, now, handle);
         }
+
         self.env.flushers.update_budgets();
     }
 
@@ -183,6 +190,7 @@ impl WorkerState {
             }
             self.after(partition.number, now, handle);
         }
+
         self.env.flushers.update_budgets();
     }
 
@@ -205,7 +213,7 @@ impl WorkerState {
                 let released =
                     numbers.iter().filter_map(|number| self.writers.remove(number)).map(|writer| *writer).collect();
                 self.due.retain(|(_, number)| self.writers.contains_key(number));
-                // Whoever asked has gone: the logs close here.
+                // If the caller has stopped waiting, the logs close here.
                 let _ = sender.send(released);
             }
             Message::Stop => return true,
@@ -218,7 +226,7 @@ impl WorkerState {
         self.env.clock.mono()
     }
 
-    /// How long nothing has to be flushed; `None`: as things are, never.
+    /// The time until the next flush deadline; `None` if there is none.
     pub fn patience(&self) -> Option<Duration> {
         self.due.first().map(|(due, _)| due.since(self.now()))
     }
@@ -227,24 +235,25 @@ impl WorkerState {
         if self.due.first().is_none_or(|(due, _)| *due > now) {
             return;
         }
-        // Each once: whoever is due again at once must not keep out what has arrived meanwhile.
+
+        // Each partition is handled once, so that one that is due again at once cannot starve the mailbox.
         let later = self.due.split_off(&(now.plus(Duration::from_nanos(1)), 0));
         for (_, number) in std::mem::replace(&mut self.due, later) {
             self.after(number, now, handle);
         }
     }
 
-    /// A broken invariant: what stands here is not served any more.
+    /// Takes all of the worker's partitions offline, after a panic.
     pub fn fail(&mut self) {
         self.writers.values_mut().for_each(|writer| writer.fail());
     }
 
-    /// Drops what is left: nobody works here any more.
+    /// Drops the remaining writers when the worker ends.
     pub fn close(&mut self) {
         self.writers.clear();
     }
 
-    /// Starts the flush that a partition wants now, or notes when it will want one.
+    /// Starts the flush that a partition needs now, or records its flush deadline.
     fn after(&mut self, number: u64, now: MonoTime, handle: &Arc<WorkerHandle>) {
         let Some(writer) = self.writers.get_mut(&number) else { return };
         if let Some(ticket) = writer.wanted_flush(now) {

@@ -1,4 +1,7 @@
-//! The single writer of one replica: its log and its replica machine.
+//! The single writer of one replica. It joins the log, the replica's state machine and the waiting acknowledgements.
+//!
+//! A produced batch is enqueued, appended and parked in `appending`. A flush or a follower's fetch then advances the
+//! counted offset or the high watermark, and `advance` acknowledges the batches below them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,23 +51,23 @@ pub struct Append {
     pub record_count: i32,
     pub required: RequiredAcks,
     pub ack: Ack,
-    /// The request's memory counts until all its batches are written, and no longer. Else what waits for followers could take all the
-    /// room that their fetches need.
+    /// The request's memory counts until all its batches are written, and no longer. Otherwise requests that wait for
+    /// followers could use up the budget that the followers' fetches need.
     pub memory: Arc<BudgetShare>,
 }
 
-/// When a producer wants to hear of its records.
+/// When a batch is acknowledged: the producer's `acks`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequiredAcks {
-    /// Only of errors.
+    /// At once. The producer learns only of errors.
     None,
-    /// When the leader counts them.
+    /// When the records are below the leader's counted offset, which with flushed durability means synced.
     Leader,
-    /// When they are below the high watermark.
+    /// When the records are below the high watermark.
     All,
 }
 
-/// What a topic's configuration comes to for one of its logs.
+/// The settings that a topic's configuration gives one of its replicas.
 #[derive(Clone, Debug)]
 pub struct Configuration {
     pub topic: TopicConfig,
@@ -72,12 +75,14 @@ pub struct Configuration {
     pub log: LogConfig,
 }
 
-/// Everything that only one thread may touch of a partition.
+/// The part of a partition's state that only its worker may use.
 pub struct PartitionWriter {
     partition: Arc<Partition>,
     log: PartitionLog,
     replica: Replica,
+    /// Acknowledgements with `acks=1`.
     by_counted: Waiters<(Ack, AppendOutcome)>,
+    /// Acknowledgements with `acks=all`.
     by_high_watermark: Waiters<(Ack, AppendOutcome)>,
     inbox: Vec<Append>,
     verifications: Verifications,
@@ -87,13 +92,13 @@ pub struct PartitionWriter {
     is_budgeted: bool,
     /// A follower that fetches nothing until its flush ends, because the directory's budget is full.
     is_paused: bool,
-    /// Where records may wait for a flush: its latest moment.
+    /// The deadline of a postponed flush.
     flush_due: Option<MonoTime>,
     /// When to repeat a flush that a shortage refused.
     flush_retry: Option<MonoTime>,
-    /// A follower that lacks something of what its leader's followers have in common.
+    /// Whether this follower lacks records below the leader's high watermark.
     is_behind: bool,
-    /// While another broker leads: to the task that fetches from it.
+    /// The link to the replica fetcher, while another broker leads.
     link: Option<FetchLink>,
     /// As of the last registration; see [`PartitionWriter::is_linked`].
     was_linked: bool,
@@ -103,12 +108,12 @@ pub struct PartitionWriter {
     env: WorkerEnv,
 }
 
-/// What one write of appends was told about the world.
+/// The clocks and the lease, sampled once for a round of appends.
 #[derive(Clone, Copy, Debug)]
 pub struct Moment {
     pub mono: MonoTime,
     pub wall: Timestamp,
-    /// Whether the broker's lease stands.
+    /// Whether the broker's lease is valid.
     pub may_lead: bool,
 }
 
@@ -126,6 +131,7 @@ impl PartitionWriter {
         let tombstones = TombstoneGuard::new(log.removal_state());
         partition.compaction.publish(tombstones.mark());
         let is_budgeted = is_budgeted(&partition.config());
+
         PartitionWriter {
             unsynced: UnsyncedBytes::new(env.flushers.budget(&partition.dir)),
             is_budgeted,
@@ -166,14 +172,14 @@ impl PartitionWriter {
         &self.replica
     }
 
-    /// When a flush will be wanted that is not wanted yet. What was to be flushed may have been cut, or its disk may have failed.
+    /// The deadline of the next flush. `None` also if the unflushed records were truncated, or the disk has failed.
     pub fn flush_due(&self) -> Option<MonoTime> {
         self.flush_retry
             .or(self.flush_due)
             .filter(|_| !self.flush_under_way && self.unflushed() > 0 && !self.partition.is_offline())
     }
 
-    /// Lets everybody know how far things have come.
+    /// Advances the high watermark, wakes the waiting fetches, and acknowledges the batches that are now complete.
     fn advance(&mut self) {
         // Acknowledgements come last: a producer that reads its own record must find it, also through a fetch session, which
         // skips the partition until it is signalled.
@@ -184,10 +190,11 @@ impl PartitionWriter {
             self.partition.waiters.tell();
             self.partition.followers.tell();
         }
+
         for (ack, outcome) in self.by_counted.pass(self.replica.counted()) {
             ack.answer(outcome);
         }
-        // Also without a move: a repeated batch may wait for what was passed long ago.
+        // Even if the high watermark did not move, because a duplicate batch may wait for an offset below it.
         for (ack, outcome) in self.by_high_watermark.pass(self.replica.high_watermark()) {
             ack.answer(outcome);
         }
@@ -205,6 +212,7 @@ impl PartitionWriter {
             // An idle log would keep the files of its last roll open for ever.
             return if self.log.has_unsynced_roll() { self.start_flush() } else { None };
         }
+
         let config = self.partition.config();
         let wanted = match config.durability {
             Durability::Flushed if self.may_flush_late() => self.flush_due.is_some_and(|due| due <= now),
@@ -217,13 +225,14 @@ impl PartitionWriter {
         if wanted { self.start_flush() } else { None }
     }
 
-    /// A flush whatever the topic's policy says.
+    /// Starts a flush regardless of the topic's policy.
     pub fn start_flush(&mut self) -> Option<FlushTicket> {
         if self.flush_under_way {
             return None;
         }
+
         (self.flush_due, self.flush_retry) = (None, None);
-        // None: there is nothing to flush, or the directory has failed, of which this partition will hear.
+        // Without a ticket there is nothing to flush, or the directory has failed, which is reported separately.
         let ticket = self.log.flush_ticket()?;
         self.flush_under_way = true;
         self.unsynced.flush_began();
@@ -236,8 +245,9 @@ impl PartitionWriter {
         }
     }
 
-    /// Nobody must wait for a flush that does not come: the records were refused, truncated or synced in another way, the log has
-    /// failed, or its topic now postpones its syncs.
+    /// Releases this log's share of the sync budget unless a flush is running or near, so that no writer waits for a
+    /// flush that never comes. That happens when the records were refused, truncated or synced in another way, the log
+    /// has failed, or its topic now postpones its syncs.
     pub(super) fn leave_budget_unless_flushing(&mut self, now: MonoTime) {
         if !self.flush_under_way && self.flush_due().is_none_or(|due| due.since(now) > 2 * FLUSH_DELAY_MAX) {
             self.unsynced.forget();
@@ -245,7 +255,8 @@ impl PartitionWriter {
         }
     }
 
-    /// Holds up everybody whose partitions this thread owns, so it is for what is rare. Returns whether the disk works.
+    /// Syncs on this thread, which blocks all of the worker's partitions, so it is for rare events. Returns whether the
+    /// disk works.
     fn flush_now(&mut self) -> bool {
         match self.log.sync() {
             Ok(flushed_offset) => {
@@ -272,6 +283,7 @@ impl PartitionWriter {
                 self.publish_synced_counted();
                 self.report_counted(counted);
                 self.resume_fetching();
+
                 if self.unflushed() > 0 && self.flush_due.is_none() {
                     self.flush_due = self.due_after(now);
                 }
@@ -282,19 +294,20 @@ impl PartitionWriter {
         }
     }
 
-    /// Takes what the coordinator says of the partition, and with it perhaps another role.
+    /// Applies the partition's registration from the coordinator, which may change this replica's role.
     ///
-    /// `link`: to the fetcher of the leader that it names, if that is another broker.
+    /// `link` leads to the fetcher for the registration's leader, if that is another broker.
     pub fn registered(&mut self, registration: &PartitionImage, link: Option<FetchLink>) {
         let now = self.env.clock.mono();
         let node = self.replica.node();
         if self.refuses_foreign_epochs(registration) {
             return;
         }
+
         let is_arriving = registration.adding.contains(&node) && !registration.isr.contains(&node);
         match self.replica.registered(now, registration) {
             Change::Nothing if self.tiering.is_none() => return,
-            // The head may have changed.
+            // The tiered head may have changed.
             Change::Nothing => {
                 self.check_opening();
                 return self.announce_role(now);
@@ -326,17 +339,20 @@ impl PartitionWriter {
                 self.fail_waiters(ErrorCode::NotLeaderOrFollower);
             }
         }
+
         // Else: 1. a write waits for a follower that has won an unclean election; 2. we reach the coordinators again; 3. we
         // first hear that the follower left the ISR, and acknowledge; 4. the record is truncated (REPLICATION B10).
         if !self.env.lease.may_lead(now) {
             fail_all(&mut self.by_high_watermark, ErrorCode::NotLeaderOrFollower);
         }
+
         self.guard_registered(registration, now);
         self.check_opening();
+
         let has_arrived = self.partition.is_arriving() && !is_arriving;
         self.partition.publish_arriving(is_arriving);
         if has_arrived {
-            // It may be leaving off; from now on it is waited for.
+            // The fetcher may be pacing this replica as a move. From now on, producers wait for it.
             self.ask_again();
         }
         self.announce_role(now);
@@ -346,7 +362,7 @@ impl PartitionWriter {
     fn announce_role(&mut self, now: MonoTime) {
         self.publish_leader();
         if self.replica.leader().is_some_and(|leader| !leader.has_min_isr()) {
-            // The records stay and may still commit; who waits is told what is known.
+            // The records stay in the log and may still commit. The error tells their producers so.
             fail_all(&mut self.by_high_watermark, ErrorCode::NotEnoughReplicasAfterAppend);
         }
         self.advance();
@@ -355,7 +371,7 @@ impl PartitionWriter {
         self.partition.followers.tell();
     }
 
-    /// Whoever waits here for records to be counted waits in vain.
+    /// Fails every waiting acknowledgement with `error`.
     fn fail_waiters(&mut self, error: ErrorCode) {
         // The log may be truncated before this replica leads again.
         self.verifications = Verifications::default();
@@ -363,16 +379,18 @@ impl PartitionWriter {
         fail_all(&mut self.by_counted, error);
     }
 
-    /// Takes another configuration; [`PartitionWriter::configured`] does what follows from it. Where the image has a new registration, too,
-    /// that comes in between: `min.insync.replicas` is never held against the ISR of another time. Else: 1. a leader is
-    /// replaced and does not hear of it; 2. the number is lowered; 3. it hears of both, the number first; 4. alone in its old
-    /// epoch, it passes for enough.
+    /// Applies a new configuration. The caller then applies the same image's registration, if it is new, and last calls
+    /// [`PartitionWriter::configured`], so that `min.insync.replicas` is never compared with an outdated ISR.
+    ///
+    /// Otherwise: 1. a leader is replaced and does not learn of it; 2. `min.insync.replicas` is lowered; 3. the leader
+    /// applies the setting before the registration; 4. alone in its old epoch, it counts as enough replicas.
     pub fn configure(&mut self, configuration: Configuration) {
         self.replica.configure(configuration.settings);
         if !self.replica.has_synced_counted() {
-            // Whatever it was to wait for: until then a loss of power costs this replica its place.
+            // Flushes at once. Until then, the coordinators cannot rely on this replica after a power loss.
             self.flush_due = Some(self.env.clock.mono());
         }
+
         self.publish_synced_counted();
         self.is_budgeted = is_budgeted(&configuration.topic);
         self.log.set_config(configuration.log);
@@ -385,7 +403,7 @@ impl PartitionWriter {
         self.advance();
     }
 
-    /// After the log's start has moved.
+    /// Updates the replica and wakes the fetches after the log start offset has moved.
     pub fn log_started(&mut self) {
         self.replica.log_started(self.partition.view().log_start_offset());
         self.partition.publish_high_watermark(self.replica.high_watermark());
@@ -393,7 +411,7 @@ impl PartitionWriter {
         self.partition.followers.tell();
     }
 
-    /// A shortage leaves the start as it is. `false`: the disk failed.
+    /// Returns `false` if the disk failed. A shortage leaves the log start offset unchanged.
     fn raise_log_start(&mut self, start: Offset) -> bool {
         if self.log.advance_log_start(start).is_err_and(|error| error.shortage().is_none()) {
             self.fail();
@@ -410,6 +428,7 @@ impl PartitionWriter {
             self.partition.publish_offline();
             self.partition.integrity().failed(self.partition.tp(), Cause::Io);
         }
+
         self.replica.failed();
         self.unfollow();
         self.publish_leader();
@@ -418,11 +437,12 @@ impl PartitionWriter {
         self.partition.followers.tell();
     }
 
-    /// Gives the log back, with nobody waiting any more.
+    /// Fails all queued and waiting appends with `error`, and returns the log.
     pub fn into_log(mut self, error: ErrorCode) -> PartitionLog {
         for append in self.inbox.drain(..) {
             append.ack.answer(AppendOutcome::failed(error));
         }
+
         self.unfollow();
         self.fail_waiters(error);
         self.partition.publish_follower(None);
@@ -453,13 +473,13 @@ impl PartitionWriter {
         self.partition.publish_synced_counted(self.replica.has_synced_counted());
     }
 
-    /// Nobody waits for what a replica on its way in has on disk before it has caught up: it leaves the disk to those that are
-    /// waited for, and syncs more at a time.
+    /// No producer waits for a moving replica before it has caught up. It therefore syncs more at a time, and leaves the
+    /// disk to the in-sync replicas.
     fn may_flush_late(&self) -> bool {
         self.is_behind && self.partition.is_arriving()
     }
 
-    /// Records that a power cut would take.
+    /// The number of records that a power loss could remove.
     fn unflushed(&self) -> i64 {
         self.replica.log_end_offset().since(self.replica.flushed_offset())
     }
@@ -476,7 +496,7 @@ impl PartitionWriter {
     }
 }
 
-/// How a log that was just opened becomes a replica.
+/// Creates the replica's state machine for a log that was just opened.
 pub fn replica_of(node: NodeId, settings: ReplicaSettings, partition: &Partition) -> Replica {
     Replica::new(node, settings, ends_of(partition), partition.high_watermark())
 }
@@ -502,6 +522,6 @@ impl std::fmt::Debug for PartitionWriter {
     }
 }
 
-/// How long records of a replica on its way in may wait for a flush: short enough that a sync never has much to write.
+/// How long a moving replica may postpone a flush. Short enough that a sync never has much to write.
 const LATE_FLUSH: Duration = Duration::from_millis(250);
 const FLUSH_RETRY: Duration = Duration::from_millis(250);

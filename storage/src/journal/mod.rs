@@ -25,8 +25,8 @@ use crate::dir_state::DirState;
 use crate::dir_state::identity;
 use crate::dir_state::meta_properties::MetaProperties;
 
-/// A flush of more bytes syncs its segment: writing them twice would cost more than the sync that it saves. Below this size the
-/// holder of the ticket chooses.
+/// A flush of more bytes syncs its segment, because writing them twice would cost more than the sync that it saves.
+/// Below this size, the ticket's holder chooses between the journal and the segment.
 pub(crate) const ENTRY_BYTES_MAX: u32 = 128 << 10;
 
 /// Segments that a checkpoint writes at a time. More would delay the syncs of the journal.
@@ -47,7 +47,7 @@ pub(crate) struct Journal {
 
 #[derive(Debug, Default)]
 struct Checkpoint {
-    /// When the last one began.
+    /// When the last checkpoint began.
     began: Option<MonoTime>,
     is_running: bool,
     is_urgent: bool,
@@ -72,9 +72,11 @@ impl Journal {
         if self.exists() || checkpoint.is_closed {
             return Ok(());
         }
+
         let writer = Writer::create(dir, id, bytes_max)?;
         identity::write_meta(&*dir.disk, &dir.path, meta, Some(id))?;
         *lock(&self.writer) = Some(writer);
+
         // The id is random, so markers from other journals match no token of this one.
         self.next_token.store(id, Ordering::Relaxed);
         self.exists.store(true, Ordering::Release);
@@ -87,8 +89,10 @@ impl Journal {
         let mut checkpoint = lock(&self.checkpoint);
         checkpoint.is_closed = true;
         dir.tail_buffer.close();
+
         checkpoint.unsynced.extend(lock(&self.writer).take().into_iter().flat_map(Writer::into_segments));
         sync_segments(dir, &mut checkpoint.unsynced, 0)?;
+
         if identity::journal_id(&*dir.disk, &dir.path)?.is_some() || self.exists() {
             identity::write_meta(&*dir.disk, &dir.path, meta, None)?;
             self.exists.store(false, Ordering::Release);
@@ -97,7 +101,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Makes as many of the entries durable as fit, and takes those out.
+    /// Makes as many entries durable as fit in the journal, and sets those to `None`.
     pub fn commit(&self, dir: &DirState, entries: &mut [&mut Option<PendingEntry>]) -> io::Result<()> {
         lock(&self.writer).as_mut().map_or(Ok(()), |writer| writer.commit(dir, entries))
     }
@@ -108,6 +112,7 @@ impl Journal {
         let mut checkpoint = lock(&self.checkpoint);
         let mut locked = lock(&self.writer);
         let Some(writer) = locked.as_mut() else { return Ok(schedule::IDLE_PERIOD) };
+
         let mut age = now.since(*checkpoint.began.get_or_insert(now));
         if !checkpoint.is_running {
             checkpoint.is_urgent = self.is_checkpoint_wanted.swap(false, Ordering::Relaxed);
@@ -119,10 +124,12 @@ impl Journal {
             checkpoint.segment_count = checkpoint.unsynced.len();
             (checkpoint.began, checkpoint.is_running, age) = (Some(now), true, Duration::ZERO);
         }
+
         let is_urgent = checkpoint.is_urgent || self.is_checkpoint_wanted.load(Ordering::Relaxed);
         let left_count = if is_urgent { 0 } else { schedule::left(writer.usage(), checkpoint.segment_count, age) };
         drop(locked);
         sync_segments(dir, &mut checkpoint.unsynced, left_count)?;
+
         if checkpoint.unsynced.is_empty() {
             let excess = lock(&self.writer).as_mut().map(|writer| writer.release_other(dir)).transpose()?.flatten();
             checkpoint.is_running = false;

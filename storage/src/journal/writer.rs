@@ -20,7 +20,7 @@ pub(super) struct Writer {
     next: Header,
     /// The sequence of the first frame in `active`.
     first_active: u64,
-    /// Those with entries in `active`.
+    /// The segments that have entries in `active`.
     segments: Vec<Arc<JournaledSegment>>,
     is_full: bool,
     is_other_missing: bool,
@@ -54,6 +54,7 @@ impl Writer {
             is_other_missing: false,
             frame: Frame::default(),
         };
+
         writer.other.file.write_at(&[0; BLOCK_BYTES], 0)?;
         writer.other.file.sync_data()?;
         writer.frame.clear();
@@ -114,6 +115,7 @@ impl Writer {
         if end + BLOCK <= self.active.len {
             return Ok(true);
         }
+
         let ahead = if frame_bytes * 4 < GROWTH_BYTES_MAX { end.min(GROWTH_BYTES_MAX) } else { BLOCK };
         let len = (end + ahead).min(self.file_bytes_max);
         self.is_full = end + BLOCK > len || dir.space.spare_bytes()? / SPARE_SPACE_DIVISOR < len;
@@ -128,10 +130,12 @@ impl Writer {
         if dir.is_offline() {
             return Err(io::Error::other("the log dir is offline"));
         }
+
         let bytes = self.frame.seal(self.next);
         self.active.file.write_at(bytes, self.active.position)?;
         // Before the lock is released: no frame may follow one whose sync failed.
         self.active.file.sync_data().inspect_err(|cause| dir.fail("syncing the journal", cause))?;
+
         self.active.position += bytes.len() as u64;
         self.active.len = self.active.len.max(self.active.position);
         self.next.sequence += 1;
@@ -167,6 +171,7 @@ impl Writer {
         self.next.oldest_needed = self.first_active;
         self.frame.clear();
         self.write_frame(dir)?;
+
         if self.other.len < 2 * self.other.position {
             return Ok(None);
         }

@@ -28,11 +28,11 @@ type AppendResults = SmallVec<[Result<AppendInfo, AppendError>; INLINE_BATCHES]>
 pub enum AppendOrigin {
     /// A client, or the broker itself: offsets are assigned, sequences are checked.
     Client,
-    /// The leader's log: the bytes are taken as they are (REPLICATION F3).
+    /// The leader's log: the bytes are written unchanged (REPLICATION F3).
     Replica,
 }
 
-/// [`AppendOrigin`], which is closed, and its addition.
+/// [`AppendOrigin`] plus `Link`. The public enum is released and cannot gain a variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     Client,
@@ -48,7 +48,7 @@ impl Origin {
     }
 }
 
-/// Where a batch went.
+/// The offsets and time that the log gave a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendInfo {
     pub base_offset: Offset,
@@ -56,16 +56,16 @@ pub struct AppendInfo {
     pub last_offset: Offset,
     /// [`Timestamp::NONE`] unless the topic stamps records itself.
     pub log_append_time: Timestamp,
-    /// It was here already; nothing was written.
+    /// The batch was in the log already, so nothing was written.
     pub duplicate: bool,
 }
 
-/// Batches that are decided but not written.
+/// Batches that are accepted but not written yet.
 #[derive(Debug, Default)]
 struct Staged {
-    /// Where the first goes.
+    /// The position of the first batch in the active segment.
     position: u32,
-    /// The active segment without them; `None` while there are none.
+    /// The active segment's state before these batches; `None` while there are none.
     before: Option<Savepoint>,
     batches: SmallVec<[StagedBatch; INLINE_BATCHES]>,
     aborted: Vec<AbortedTxn>,
@@ -73,9 +73,9 @@ struct Staged {
 
 #[derive(Debug)]
 struct StagedBatch {
-    /// In the caller's list.
+    /// The batch's index in the caller's list.
     number: usize,
-    /// Written in place of the batch's own.
+    /// The stamped header, which is written in place of the batch's own.
     header: Option<HeaderBytes>,
 }
 
@@ -94,14 +94,14 @@ impl PartitionLog {
         self.append_batches(&[batch], now, leader_epoch, origin).pop().unwrap_or(Err(AppendError::LogDirOffline))
     }
 
-    /// Appends validated batches in order, as one write per segment; answers for each.
+    /// Appends validated batches in order, with one write per segment. Returns a result for each batch.
     ///
-    /// For [`AppendOrigin::Client`] base offset, `leader_epoch` and, if the topic says so, `now` are
-    /// written in place of the batches' own. For [`AppendOrigin::Replica`] they carry all that already. On return
-    /// the kernel has the bytes and readers see them; they are not synced.
+    /// [`AppendOrigin::Client`] stamps the base offset, `leader_epoch` and, with `LogAppendTime`, `now` into each header.
+    /// Batches of [`AppendOrigin::Replica`] have these already. On return the kernel has the bytes and readers see them,
+    /// but they are not synced.
     ///
-    /// A client's batch that is refused does not stop the ones after it, a leader's does: a copy has no holes. A failed write
-    /// stops everything for good, unless it was for lack of space: then the log is as before the write.
+    /// A client's refused batch does not stop the later ones. A leader's does, because a copy must have no holes. After a
+    /// write that failed for lack of space, the log is as before the write. Any other failed write stops it for good.
     pub fn append_many(
         &mut self,
         batches: &[&[u8]],
@@ -151,29 +151,33 @@ impl PartitionLog {
         let mut staged = Staged { position: self.active.size, ..Staged::default() };
         let mut has_hole = false;
         let mut is_refused = false;
+
         for number in 0..batches.len() {
             // A smaller batch must not overtake one that found no space.
             if is_refused {
                 results.push(Err(self.dir.space.refusal()));
                 continue;
             }
-            // Behind a batch that a copy could not take, the next one would leave a hole.
+            // After a copied batch was refused, the next one would leave a hole.
             if has_hole {
                 let base_offset = BatchHeader::read(batches[number]).map_or(Offset::NONE, |header| header.base_offset);
                 let log_end_offset = self.active.next_offset;
                 results.push(Err(AppendError::OffsetOutOfOrder { base_offset, log_end_offset }));
                 continue;
             }
+
             let result = self.stage(batches, number, &mut staged, &mut results, now, leader_epoch, origin);
             has_hole = origin.is_copy() && result.is_err();
             is_refused = origin == Origin::Client && matches!(result, Err(AppendError::DiskFull { .. }));
             results.push(result);
         }
+
         // A failure is in `results`.
         let _ = self.write_staged(batches, &mut staged, &mut results, origin);
         results
     }
 
+    /// Validates batch `number`, assigns its offsets and adds it to `staged`. A duplicate is not staged.
     fn stage(
         &mut self,
         batches: &[&[u8]],
@@ -190,6 +194,7 @@ impl PartitionLog {
             Origin::Client => BatchHeader { base_offset: self.active.next_offset, leader_epoch, ..header },
             Origin::Replica | Origin::Link => header,
         };
+
         let marker = if header.is_control() && header.size_bytes() <= CONTROL_BATCH_MAX {
             parse_marker(batches[number])
         } else {
@@ -206,6 +211,7 @@ impl PartitionLog {
             };
             return Ok(AppendInfo { base_offset, last_offset, log_append_time, duplicate: true });
         }
+
         match self.dir.reserve_space(header.size_bytes()) {
             Err(AppendError::DiskFull { .. }) if marker.is_some() && self.dir.space.admits_marker() => {}
             reserved => reserved?,
@@ -213,15 +219,18 @@ impl PartitionLog {
         if header.base_offset > self.active.next_offset {
             self.change(PartitionLog::mark_gaps).map_err(|error| self.dir.append_error(&error))?;
         }
+
         if self.must_roll(&header, now, origin) {
             self.write_staged(batches, staged, results, origin)?;
             self.roll(now)?;
             staged.position = self.active.size;
         }
+
         staged.before.get_or_insert_with(|| self.active.savepoint());
         // A gap at the start of the log belongs to the epoch of the first batch.
         let is_first = self.active.next_offset == self.log_start_offset();
         self.epochs.assign(header.leader_epoch, if is_first { self.active.next_offset } else { header.base_offset });
+
         let mut log_append_time = Timestamp::NONE;
         let mut stamped = None;
         if origin != Origin::Replica {
@@ -233,6 +242,7 @@ impl PartitionLog {
             }
         }
         staged.batches.push(StagedBatch { number, header: stamped });
+
         let (base_offset, last_offset) = (header.base_offset, header.last_offset());
         check!(InvariantId::Log2, base_offset >= self.active.next_offset, "{base_offset} after {:?}", self.active);
         self.producers.note_placeholder(&header);
@@ -242,11 +252,12 @@ impl PartitionLog {
         Ok(AppendInfo { base_offset, last_offset, log_append_time, duplicate: false })
     }
 
-    /// The checks that need no more than the batch and the log's end.
+    /// The checks that need only the batch and the log's end.
     fn validate(&self, batch: &[u8], leader_epoch: LeaderEpoch, origin: Origin) -> Result<BatchHeader, AppendError> {
         if self.dir.is_offline() {
             return Err(AppendError::LogDirOffline);
         }
+
         let mut header = BatchHeader::read(batch).map_err(|error| AppendError::Malformed(error.to_string()))?;
         if origin == Origin::Link {
             header.leader_epoch = leader_epoch;
@@ -254,13 +265,15 @@ impl PartitionLog {
         if header.size_bytes() != batch.len() || header.last_offset_delta < 0 {
             return Err(AppendError::Malformed("not exactly one batch".to_owned()));
         }
+
         // `segment.bytes` may have been larger when the leader wrote the batch.
         if origin == Origin::Client && header.size_bytes() > self.config.segment_bytes as usize {
             let (batch_bytes, segment_bytes) = (batch.len(), self.config.segment_bytes);
             return Err(AppendError::BatchTooLarge { batch_bytes, segment_bytes });
         }
+
         let log_end_offset = self.active.next_offset;
-        // The epoch of a leader's batch never falls either; recovery would take it for stale bytes.
+        // The epochs of a leader's batches never fall. Recovery would treat such a batch as stale bytes.
         let is_stale = self.epochs.latest().is_some_and(|last| header.leader_epoch < last.epoch);
         // No segment could hold it. The cleaner leaves no such gap, because it keeps the last batch of each segment.
         let is_too_far = header.last_offset().since(log_end_offset) > i64::from(i32::MAX);
@@ -270,8 +283,8 @@ impl PartitionLog {
         Ok(header)
     }
 
-    /// Writes what is staged. If that fails, every one of those batches failed: after a shortage they are rolled back, after
-    /// any other error the log dir is offline.
+    /// Writes the staged batches. If the write fails, all of them fail: a shortage rolls them back, and any other error
+    /// takes the log dir offline.
     fn write_staged(
         &mut self,
         batches: &[&[u8]],
@@ -282,7 +295,7 @@ impl PartitionLog {
         let Some(before) = staged.before.take() else { return Ok(()) };
         let written = self.try_write(batches, staged).map_err(|cause| self.dir.log_error("a write", cause));
         if let Err(error) = &written {
-            // Also repeats of the batches that were not written.
+            // This includes duplicates of the batches that were not written.
             for result in results {
                 if result.as_ref().is_ok_and(|info| info.last_offset >= before.active.next_offset) {
                     *result = Err(self.dir.append_error(error));
@@ -295,6 +308,7 @@ impl PartitionLog {
                 }
             }
         }
+
         staged.batches.clear();
         staged.aborted.clear();
         staged.position = self.active.size;
@@ -305,6 +319,7 @@ impl PartitionLog {
         if self.dir.is_offline() {
             return Err(io::Error::other("the log dir is offline"));
         }
+
         let mut parts = SmallVec::<[IoSlice<'_>; 2 * INLINE_BATCHES]>::with_capacity(2 * staged.batches.len());
         for StagedBatch { number, header } in &staged.batches {
             let batch = batches[*number];
@@ -313,11 +328,13 @@ impl PartitionLog {
                 None => parts.push(IoSlice::new(batch)),
             }
         }
+
         let segment = &self.active.segment;
         segment.log()?.write_vectored_at(&parts, u64::from(staged.position))?;
         if !staged.aborted.is_empty() {
             segment.txn_index.append(&staged.aborted)?;
         }
+
         // From here on these offsets are taken, whatever happens to the derived files.
         self.view.publish_first_unstable(self.producers.first_unstable_offset());
         segment.publish_end(SegmentEnd { next_offset: self.active.next_offset, size: self.active.size });

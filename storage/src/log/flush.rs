@@ -13,20 +13,20 @@ use crate::epochs::file::UnsavedEpochs;
 use crate::error::LogError;
 use crate::journal::Journal;
 
-/// The files of a log that were written since the last flush. One at a time per log.
+/// The files of a log that were written since the last flush. A log has at most one ticket in flight.
 #[derive(Debug)]
 #[must_use = "the log hands out no other ticket before it hears of this one"]
 pub struct FlushTicket {
     dir: Arc<DirState>,
     journal: Arc<Journal>,
     work: FlushWork,
-    /// Set when there are others than the file has.
+    /// Set if the leader epochs differ from those in the checkpoint file.
     epochs: Option<UnsavedEpochs>,
     up_to: Offset,
     generation: u64,
 }
 
-/// How a flush went; goes back to [`crate::PartitionLog::flushed`].
+/// The result of a flush, for [`crate::PartitionLog::flushed`].
 #[derive(Debug)]
 #[must_use = "the log does not know that it is flushed until it is told"]
 pub struct FlushOutcome {
@@ -48,11 +48,13 @@ impl FlushTicket {
         let Some(first) = tickets.first() else { return };
         let (dir, journal) = (Arc::clone(&first.dir), Arc::clone(&first.journal));
         tickets.retain(|ticket| ticket.work.entry.is_some() && Arc::ptr_eq(&ticket.dir, &dir));
+
         let mut entries: Vec<_> = tickets.iter_mut().map(|ticket| &mut ticket.work.entry).collect();
         if let Err(cause) = journal.commit(&dir, &mut entries) {
             // Each ticket reports it if the dir went offline.
             dir.log_error("writing the journal", cause);
         }
+
         // A ticket with an entry has no other file than that entry's segment.
         tickets.into_iter().filter(|ticket| ticket.work.entry.is_none()).for_each(|ticket| ticket.work.files.clear());
     }
@@ -61,7 +63,7 @@ impl FlushTicket {
     /// shortage keeps the epochs or names from being saved, the next ticket has them again.
     pub fn sync(self) -> FlushOutcome {
         let result = match self.sync_all() {
-            // Another log's failure may have lost pages of this one: the disk is not to be believed (G2).
+            // Another log's failed sync may have lost pages of this one, so this success cannot be trusted (G2).
             Ok(()) if self.dir.is_offline() => Err(LogError::LogDirOffline),
             other => other.map_err(|cause| self.dir.log_error("a sync", cause)),
         };
@@ -80,7 +82,7 @@ impl FlushTicket {
 }
 
 impl PartitionLog {
-    /// What is to be synced, if anything is and no other ticket is out.
+    /// A ticket for the unsynced data; `None` if there is none, a ticket is in flight, or the log dir is offline.
     pub fn flush_ticket(&mut self) -> Option<FlushTicket> {
         self.ticket(true)
     }
@@ -91,6 +93,7 @@ impl PartitionLog {
         if is_clean || self.flush.is_in_flight() || self.dir.is_offline() {
             return None;
         }
+
         let mut work = self.flush.begin(&self.active, may_journal);
         let epochs = self.epochs.take_unsaved();
         work.entry.take_if(|_| epochs.is_some());
@@ -105,8 +108,8 @@ impl PartitionLog {
         })
     }
 
-    /// Begins to write the last `bytes` of the log to the disk, as far as they are in its last segment: a flush that comes much later
-    /// then holds up nobody else's.
+    /// Starts the writeback of the log's last `bytes`, as far as they are in the active segment. A much later flush then
+    /// has little to write, and delays no other log's flush.
     pub fn write_out(&self, bytes: usize) {
         if let Ok(file) = self.active.segment.log() {
             let size = u64::from(self.active.size);
@@ -130,6 +133,7 @@ impl PartitionLog {
             self.epochs.mark_unsaved();
             return Err(*error);
         }
+
         let is_current = outcome.generation == self.flush.generation() || mutant!("flush-generation");
         if is_current && outcome.up_to > self.flushed_offset() {
             check!(InvariantId::Log3, outcome.up_to <= self.active.next_offset);
@@ -138,8 +142,8 @@ impl PartitionLog {
         Ok(self.flushed_offset())
     }
 
-    /// Syncs everything here and now, also what a ticket that is out was to sync. Blocks for as long as the disk takes; returns the
-    /// flushed offset, which is the log's end.
+    /// Syncs everything on the calling thread, including the files of a ticket in flight. Blocks on the disk. Returns the
+    /// flushed offset, which is the log end offset.
     ///
     /// # Errors
     /// [`LogError::LogDirOffline`].
@@ -147,12 +151,15 @@ impl PartitionLog {
         if self.dir.is_offline() {
             return Err(LogError::LogDirOffline);
         }
+
         let is_in_flight = self.flush.suspend();
         if is_in_flight {
             self.epochs.mark_unsaved();
         }
+
         let outcome = self.ticket(false).map(FlushTicket::sync);
         let flushed = outcome.map_or(Ok(self.flushed_offset()), |outcome| self.flushed(outcome));
+
         if is_in_flight {
             // The other flush may still save its older epochs. The next one corrects that.
             self.epochs.mark_unsaved();

@@ -1,11 +1,11 @@
 //! Produce (key 0, versions 3-13; 0-2 are advertised but refused): appends record batches.
 //!
-//! - Two phases: [`start`] decodes and validates in the order of the connection; the answer comes when the logs
-//!   have said what became of each batch, or when `timeout_ms` has passed (error 7; the records may still be there).
-//! - acks 0: no answer, an error closes the connection. 1: the leader counts the records. -1: they are below the high
-//!   watermark. Anything else: error 21.
-//! - Exactly one batch per partition, which stays where it was received: its header is copied when it is written, with the
-//!   right offset and epoch. The records are copied only for clients that leave out the largest timestamp.
+//! - [`start`] decodes and validates requests in the order of the connection. The response follows when every batch has
+//!   an outcome, or when `timeout_ms` has passed (error 7; the records may still be in the log).
+//! - With acks 0 there is no response, and an error closes the connection. Acks 1 waits for the leader's counted offset,
+//!   and acks -1 for the high watermark. Any other value is error 21.
+//! - Each partition has exactly one batch, which stays in the receive buffer. Only its header is copied, to stamp the
+//!   offset and epoch. The records are copied only to correct the largest timestamp or to change the codec.
 //! - A partition named twice is refused (42): Kafka loses one of the batches.
 //! - From version 10 on, error 6 names the current leader (KIP-951).
 //! - A transactional batch is verified first, and acks 1 counts as -1. From version 12 on it adds its partition to the transaction.
@@ -59,7 +59,7 @@ use crate::transport::request_budget::BudgetShare;
 #[derive(Debug)]
 pub struct PendingProduce {
     pub(crate) cx: RequestContext,
-    /// `None`: unknown, refused with every partition.
+    /// `None` for an invalid `acks`, which fails every partition.
     required: Option<RequiredAcks>,
     topics: Vec<Topic>,
     acks: Arc<Acks>,
@@ -73,7 +73,7 @@ pub struct PendingProduce {
     pub(crate) body_bytes: usize,
 }
 
-/// What to answer under which name, in the request's order.
+/// A topic and its partitions as the response lists them, in the request's order.
 #[derive(Debug)]
 struct Topic {
     name: String,
@@ -81,12 +81,13 @@ struct Topic {
     partitions: Vec<i32>,
 }
 
-/// The first phase: checks everything and puts what is to be written behind what is in `appends`.
+/// The first phase: decodes, authorizes and validates the request, and adds the accepted batches to `appends`.
+///
+/// `memory` is the share of the request budget that `body` holds. Without `history`, this never waits and decompresses on
+/// the calling thread.
 ///
 /// # Errors
 /// The body is not a Produce request.
-///
-/// `memory`: what `body` takes of the budget. Without `history` it never waits, and decompresses on the calling thread.
 pub(crate) async fn start(
     services: &Services,
     cx: RequestContext,
@@ -105,7 +106,7 @@ pub(crate) async fn start(
     };
 
     let count: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
-    let (acks, mut duties) = Acks::new(count);
+    let (acks, mut ack_handles) = Acks::new(count);
     let memory = Arc::new(memory);
     appends.reserve(count.min(RESERVED_APPENDS_MAX));
     let mut checker = Checker::new(services, cx.version(), history);
@@ -126,7 +127,7 @@ pub(crate) async fn start(
         let partitions = topic.partition_data.iter().map(|data| data.index).collect();
         let mut seen = (count > 1).then(|| seen.entry(topic.name.clone()).or_default());
         for data in topic.partition_data {
-            let Some(mut ack) = duties.next() else { break };
+            let Some(mut ack) = ack_handles.next() else { break };
             if let Some(code) = refusal {
                 ack.answer(AppendOutcome::failed(code));
                 continue;
@@ -162,7 +163,7 @@ pub(crate) async fn start(
         }
         topics.push(Topic { name: topic.name, id: topic.topic_id, partitions });
     }
-    drop((duties, access));
+    drop((ack_handles, access));
 
     if !checker.codec_time.is_zero() {
         services.saturation.used(Resource::Cpu, "", checker.codec_time.as_micros() as u64, || cx.client_name());
@@ -217,7 +218,7 @@ fn find_topic(services: &Services, version: i16, topic: &mut TopicProduceData) -
 /// The transaction of one request.
 struct Transaction {
     id: Option<Arc<str>>,
-    /// Of the first transactional batch.
+    /// The producer of the first transactional batch.
     producer: Option<(ProducerId, ProducerEpoch)>,
 }
 
@@ -243,12 +244,12 @@ impl Transaction {
 }
 
 impl PendingProduce {
-    /// When the answer goes out whatever the logs have said.
+    /// When the request times out, even if batches still lack an outcome.
     pub fn deadline(&self) -> Instant {
         self.deadline
     }
 
-    /// The deadline has passed.
+    /// Marks the request as timed out.
     pub fn expire(&mut self) {
         self.expired = true;
     }
@@ -261,10 +262,10 @@ impl PendingProduce {
         if self.expired { Poll::Ready(()) } else { self.acks.poll_done(context) }
     }
 
-    /// Appends the answer's frame to `out`; nothing for acks 0.
+    /// Appends the response frame to `out`, or nothing for acks 0.
     ///
     /// # Errors
-    /// acks 0 and a partition failed: the only way to tell the client is to close.
+    /// A partition failed with acks 0. Closing the connection is the only way to tell the client.
     pub(crate) fn write_answer(self, services: &Services, out: &mut BytesMut) -> Result<(), CloseReason> {
         let outcomes = self.acks.take(ErrorCode::RequestTimedOut);
         if outcomes.iter().any(|outcome| outcome.error.is_error()) {
@@ -305,7 +306,7 @@ pub(crate) struct Checker<'a> {
     now: Timestamp,
     version: i16,
     history: Option<&'a mut CodecHistory>,
-    /// Spent on batches that need a codec, without the waits.
+    /// The time spent on batches that need a codec, without waits for the pool.
     codec_time: Duration,
 }
 
@@ -333,6 +334,7 @@ impl<'a> Checker<'a> {
             self.codec_time += began.elapsed();
             checked
         };
+
         if is_cheap {
             // A failure may be due to the lower limit, so only the full check refuses a batch.
             if let Ok(checked) = attempt(INLINE_UNPACKED_BYTES_MAX) {
@@ -340,6 +342,7 @@ impl<'a> Checker<'a> {
             }
             history.costly_bytes = Some(batch.len());
         }
+
         // Boxed, so that other connections do not carry its state.
         Box::pin(self.services.codec_pool.run(history, batch.len(), || attempt(ProduceRules::UNPACKED_BYTES_MAX))).await
     }
@@ -358,13 +361,16 @@ fn check(now: Timestamp, version: i16, partition: &Partition, mut batch: Bytes, 
     if checked.header.compression() != Some(Compression::None) {
         check_record_sizes(&batch, partition.codecs().record_bytes_max)?;
     }
+
     if config.message_timestamp_type == TimestampType::CreateTime
         && (checked.header.max_timestamp != checked.max_timestamp
             || checked.header.timestamp_type() == TimestampType::LogAppendTime)
     {
-        // Some clients leave the header's at -1; lookups by time trust it. And only a broker can know the time of appending.
-        batch = mended(&batch, checked.max_timestamp);
+        // Some clients leave the header's largest timestamp at -1, and lookups by time rely on it. Also, only a broker
+        // may mark a batch as `LogAppendTime`.
+        batch = with_max_timestamp(&batch, checked.max_timestamp);
     }
+
     let codec = wanted_codec(config.compression_type).filter(|codec| checked.header.compression() != Some(*codec));
     if let Some(codec) = codec {
         batch = recompress_at(&batch, codec, partition.codecs()).map_err(refused)?;
@@ -377,10 +383,11 @@ fn check(now: Timestamp, version: i16, partition: &Partition, mut batch: Bytes, 
             return Err(AppendOutcome::failed_because(ErrorCode::MessageTooLarge, message));
         }
     }
+
     Ok((batch, checked.header))
 }
 
-/// `max.decompressed.message.bytes`. A topic that sets it pays for a second pass over the batch.
+/// Enforces `max.decompressed.message.bytes`. A topic that sets it pays for a second pass over the batch.
 fn check_record_sizes(batch: &[u8], bytes_max: u32) -> Result<(), AppendOutcome> {
     if bytes_max as usize >= ProduceRules::UNPACKED_BYTES_MAX {
         return Ok(());
@@ -394,7 +401,8 @@ fn check_record_sizes(batch: &[u8], bytes_max: u32) -> Result<(), AppendOutcome>
     })
 }
 
-fn mended(batch: &[u8], max_timestamp: Timestamp) -> Bytes {
+/// A copy of `batch` whose header has `CreateTime` and `max_timestamp`.
+fn with_max_timestamp(batch: &[u8], max_timestamp: Timestamp) -> Bytes {
     let mut batch = BytesMut::from(batch);
     if let Some((header, records)) = batch.split_first_chunk_mut() {
         batch::set_max_timestamp(header, records, TimestampType::CreateTime, max_timestamp);
@@ -428,10 +436,10 @@ fn refused(error: BatchError) -> AppendOutcome {
 /// For a smaller batch, the change of threads can cost more than the decompression.
 const INLINE_BYTES_MAX: usize = 32 << 10;
 const INLINE_UNPACKED_BYTES_MAX: usize = 256 << 10;
-/// For all batches of a request.
+/// The inline decompression time of all batches of a request.
 const INLINE_TIME_MAX: Duration = Duration::from_micros(500);
 /// A larger request may consist of partitions that are refused.
 const RESERVED_APPENDS_MAX: usize = 1_024;
-/// For a request without a timeout. Kafka answers that after its own append, which here takes a sync.
+/// For a request without a timeout. Kafka answers such a request after its local append, which here includes a sync.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 const TOPIC_ID_VERSION_MIN: i16 = 13;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use thalweg_model::Offset;
 
-/// Waiters of one mark of one partition, in the order of their offsets.
+/// The waiters for one mark of a partition, such as its high watermark.
 #[derive(Debug)]
 pub struct Waiters<T> {
     /// Invariant: sorted by offset; equal offsets in the order of arrival.
@@ -24,25 +24,24 @@ impl<T> Waiters<T> {
 
     /// Parks `waiter` until the mark is at least `until` (exclusive end of its records).
     pub fn park(&mut self, until: Offset, waiter: T) {
-        // Nearly always at the end: only a repeated batch waits for an offset that lies further back.
+        // Nearly always at the end. Only a duplicate batch waits for an earlier offset.
         let at = self.queue.partition_point(|(offset, _)| *offset <= until);
         self.queue.insert(at, (until, waiter));
     }
 
-    /// Takes out, in order, whoever waited for no more than `mark`.
+    /// Removes the waiters whose offset is at most `mark`, in order.
     pub fn pass(&mut self, mark: Offset) -> impl Iterator<Item = T> + '_ {
         let passed = self.queue.partition_point(|(offset, _)| *offset <= mark);
         self.queue.drain(..passed).map(|(_, waiter)| waiter)
     }
 
-    /// Frees the room of waiters that have left. Of thousands of partitions, few are written to at a time.
+    /// Frees an empty queue's memory. Of thousands of partitions, few are written to at a time.
     pub fn rest(&mut self) {
         if self.queue.is_empty() {
             self.queue = VecDeque::new();
         }
     }
 
-    /// Takes out everybody.
     pub fn drain(&mut self) -> impl Iterator<Item = T> + '_ {
         self.queue.drain(..).map(|(_, waiter)| waiter)
     }

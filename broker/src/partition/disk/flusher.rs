@@ -1,7 +1,7 @@
-//! Threads that sync logs: blocked most of the time, so there are many, and each log directory has its own.
+//! The threads that sync logs. They are mostly blocked on the disk, so each log directory has a pool of its own.
 //!
-//! A log has one flush under way at a time; when it ends, the owner starts the next one with everything that was written
-//! meanwhile. Small flushes of all logs share one sync of the journal.
+//! A log has at most one flush in flight. When it ends, the log's worker starts the next one, which covers everything
+//! written meanwhile. Small flushes of all logs share one sync of the journal.
 
 mod journal;
 
@@ -23,7 +23,7 @@ pub struct Flushers {
     pools: Vec<Arc<Pool>>,
 }
 
-/// Where the outcome of a flush goes.
+/// The callback that receives a flush's outcome.
 pub type Done = Box<dyn FnOnce(FlushOutcome) + Send>;
 
 #[derive(Debug)]
@@ -42,7 +42,7 @@ struct State {
     idle: usize,
     started: usize,
     stopping: bool,
-    /// When each flush under way began, by the number of its thread.
+    /// When each running flush began, by thread number.
     running: HashMap<usize, Instant>,
 }
 
@@ -65,7 +65,7 @@ impl Flushers {
     pub fn flush(&self, dir: &Path, ticket: FlushTicket, done: Done) {
         match self.pool(dir) {
             Some(pool) => pool.push(ticket, done),
-            // Not a directory of this broker: an error of the program, but the log must not wait for ever.
+            // An unknown directory is a bug, but the log must not wait for ever.
             None => done(ticket.sync()),
         }
     }
@@ -118,7 +118,7 @@ impl Drop for Flushers {
 }
 
 impl Pool {
-    /// Syncs of segments that wait or run.
+    /// The number of segment syncs that are queued or running.
     fn sync_count(&self) -> usize {
         let state = self.state.lock().expect("no code panics while it holds this lock");
         state.jobs.len() + state.running.len()
@@ -128,11 +128,12 @@ impl Pool {
         let mut state = self.state.lock().expect("no code panics while it holds this lock");
         state.jobs.push_back((ticket, done));
         if state.idle >= state.jobs.len() {
-            // Outside the lock: whoever wakes needs it at once.
+            // Unlocks first, because the woken thread needs the lock at once.
             drop(state);
             self.work.notify_one();
             return;
         }
+
         if state.started < THREADS_MAX {
             let number = state.started;
             let pool = Arc::clone(self);

@@ -1,4 +1,4 @@
-//! A leader's appends, from its inbox to the acknowledgements that wait.
+//! A leader's appends: admits the enqueued batches, writes them, and parks their acknowledgements.
 
 use smallvec::SmallVec;
 use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime};
@@ -10,13 +10,13 @@ use crate::partition::error_map;
 use crate::partition::txn_write::TxnWrite;
 
 impl PartitionWriter {
-    /// Puts a batch aside for the next [`PartitionWriter::write`]; whether it is the first.
+    /// Queues a batch for the next [`PartitionWriter::write`]. Returns whether it is the first in the queue.
     pub fn enqueue(&mut self, append: Append) -> bool {
         self.inbox.push(append);
         self.inbox.len() == 1
     }
 
-    /// Appends everything that was put aside, as one write; returns what is new in the log.
+    /// Appends all queued batches in one write. Returns the bytes and records that are new in the log.
     pub fn write(&mut self, moment: Moment) -> Written {
         let mut written = Written::default();
         let mut appends = std::mem::take(&mut self.inbox);
@@ -24,19 +24,21 @@ impl PartitionWriter {
         if appends.is_empty() {
             return written;
         }
+
         if self.involves_transactions(&appends) {
             self.write_gated(appends, epoch, moment, &mut written);
         } else {
             self.write_run(&mut appends, epoch, moment, &mut written);
-            // Its memory serves the next batch, until a tick finds it empty.
+            // The next batches reuse the allocation, until a tick finds it empty.
             self.inbox = appends;
         }
+
         self.advance();
         self.partition.followers.tell();
         written
     }
 
-    /// Leaves `appends` empty.
+    /// Appends the batches to the log and handles each result. Leaves `appends` empty.
     pub(super) fn write_run(
         &mut self,
         appends: &mut Vec<Append>,
@@ -49,6 +51,7 @@ impl PartitionWriter {
         self.count_unsynced(&batches);
         drop(batches);
         self.log_grew(moment.mono);
+
         for (append, result) in appends.drain(..).zip(results) {
             if result.as_ref().is_ok_and(|info| !info.duplicate) {
                 written.bytes += append.batch.len() as u64;
@@ -69,7 +72,7 @@ impl PartitionWriter {
         }
     }
 
-    /// Refuses what must not be appended now; `None` if that is everything.
+    /// Fails the batches that must not be appended now. Returns the leader epoch, or `None` if the replica takes no writes.
     fn admit(&mut self, appends: &mut Vec<Append>, moment: Moment) -> Option<LeaderEpoch> {
         let refuse_all = |appends: &mut Vec<Append>, error| {
             appends.drain(..).for_each(|append| append.ack.answer(AppendOutcome::failed(error)));
@@ -78,6 +81,7 @@ impl PartitionWriter {
             refuse_all(appends, ErrorCode::KafkaStorageError);
             return None;
         }
+
         let may_lead = moment.may_lead || self.is_granted(moment.mono);
         let epoch = match self.replica.admit(may_lead && !self.is_waiting(), false) {
             Ok(epoch) => epoch,
@@ -86,6 +90,7 @@ impl PartitionWriter {
                 return None;
             }
         };
+
         if !moment.may_lead {
             restrict_to_grant(appends);
         }
@@ -100,6 +105,7 @@ impl PartitionWriter {
                 append.ack.answer(AppendOutcome::failed_because(ErrorCode::PolicyViolation, READ_ONLY.to_owned()));
             }
         }
+
         if let Err(error) = self.replica.admit(may_lead, true) {
             let (refused, kept) = appends.drain(..).partition(|append| append.required == RequiredAcks::All);
             *appends = kept;
@@ -109,6 +115,7 @@ impl PartitionWriter {
         Some(epoch)
     }
 
+    /// Fails the batch, or parks its acknowledgement until the offset that its `acks` requires.
     pub(super) fn conclude(&mut self, mut append: Append, result: Result<AppendInfo, AppendError>) {
         append.ack.reservation = None;
         let info = match result {
@@ -126,6 +133,7 @@ impl PartitionWriter {
                 return;
             }
         };
+
         let outcome = AppendOutcome {
             error: ErrorCode::None,
             message: None,
@@ -134,6 +142,7 @@ impl PartitionWriter {
             log_append_time: info.log_append_time,
             log_start_offset: self.partition.log_start_offset(),
         };
+
         let until = info.last_offset.plus(1);
         match append.required {
             RequiredAcks::None => append.ack.answer(outcome),

@@ -32,7 +32,7 @@ pub(super) fn respond(
     ProduceResponse { responses, node_endpoints: leaders.endpoints, ..Default::default() }
 }
 
-/// Tells clients that came to the wrong broker where to go (KIP-951).
+/// Collects the current leaders and their addresses for a client that sent to the wrong broker (KIP-951).
 struct Leaders<'a> {
     services: &'a Services,
     cx: &'a RequestContext,

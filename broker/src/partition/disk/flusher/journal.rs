@@ -40,7 +40,8 @@ thread_local! {
     static COLLECTED: RefCell<Option<Collected>> = const { RefCell::new(None) };
 }
 
-/// Submits the small flushes that `work` starts together when it ends. Else the first of a request would get a sync of its own.
+/// Runs `work`, then submits the small flushes that it started as one group. Otherwise a request's first flush would get
+/// a sync of its own.
 pub(crate) fn grouped<T>(work: impl FnOnce() -> T) -> T {
     struct Submit;
     impl Drop for Submit {
@@ -50,9 +51,11 @@ pub(crate) fn grouped<T>(work: impl FnOnce() -> T) -> T {
             }
         }
     }
+
     if COLLECTED.with_borrow(Option::is_some) {
         return work();
     }
+
     COLLECTED.set(Some(Vec::new()));
     let _submit = Submit;
     work()
@@ -93,6 +96,7 @@ impl Pool {
         if flush.ticket.journal_bytes().is_none() || !self.has_journal_thread() {
             return self.sync_segment(flush);
         }
+
         if COLLECTED.with_borrow(Option::is_none) {
             return self.route(vec![flush]);
         }
@@ -113,6 +117,7 @@ impl Pool {
             let bytes_max = flush_route::journal_bytes_max(flush_count, THREADS_MAX);
             flushes.extract_if(.., |flush| exceeds(flush, bytes_max)).for_each(|flush| self.sync_segment(flush));
         }
+
         if !flushes.is_empty() {
             self.journal.flush_count.fetch_add(flushes.len(), Ordering::Relaxed);
             self.journal.mailbox.send(Some(flushes));
@@ -140,16 +145,19 @@ impl Pool {
             self.journal.mailbox.take(&mut messages, (!early.is_empty()).then_some(Duration::ZERO));
             let is_stopping = early.iter().chain(&messages).any(Option::is_none);
             let mut flushes: Vec<Flush> = early.drain(..).chain(messages.drain(..)).flatten().flatten().collect();
+
             let (count, started) = (flushes.len(), Instant::now());
             self.commit(&mut flushes);
-            // Before any answer, so that a producer's next request does not count as load.
+
+            // Checked before any acknowledgement, so that a producer's next request does not count as load.
             self.journal.mailbox.take(&mut early, Some(Duration::ZERO));
             let is_overlapped = deliver(flushes) || !early.is_empty();
-            // Afterwards: the next flushes of the same logs are routed by the load that they were part of.
+            // Lowered only now, so that the same logs' next flushes are routed by the load that they were part of.
             self.journal.flush_count.fetch_sub(count, Ordering::Relaxed);
             if is_stopping {
                 return;
             }
+
             // Flushes that arrive during a pause wake no thread.
             let pause = pace.committed(started.elapsed(), is_overlapped);
             if !pause.is_zero() {
@@ -158,18 +166,20 @@ impl Pool {
         }
     }
 
-    /// Leaves the flushes that the journal made durable; the others sync their segments.
+    /// Commits `flushes` to the journal. Those that it does not take are removed, and sync their segments instead.
     fn commit(self: &Arc<Self>, flushes: &mut Vec<Flush>) {
         let started = Instant::now();
         let bytes: usize = flushes.iter().filter_map(|flush| flush.ticket.journal_bytes()).sum();
         self.journal.set_running_since(Some(started));
         FlushTicket::write_to_journal(flushes.iter_mut().map(|flush| &mut flush.ticket));
         self.journal.set_running_since(None);
+
         let mut left_bytes = 0;
         for flush in flushes.extract_if(.., |flush| flush.ticket.journal_bytes().is_some()) {
             left_bytes += flush.ticket.journal_bytes().unwrap_or(0);
             self.sync_segment(flush);
         }
+
         if !flushes.is_empty() {
             observe(&self.metrics.flush_seconds, started.elapsed());
             self.metrics.flushes.inc();
