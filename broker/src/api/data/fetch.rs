@@ -1,18 +1,18 @@
 //! Fetch (key 1, versions 4-18): reads record batches, for consumers.
 //!
-//! - Consumers see up to the high watermark, read_committed up to the last stable offset; an offset between there and the log's
-//!   end is answered empty, beyond it or below the log's start with error 1. A member of a group in `retention.groups`
-//!   continues at the log's start instead; see [`overtaken`].
-//! - Below `min_bytes` the fetch waits for at most `max_wait_ms`; the first batch is given even if it is larger than every
-//!   bound (KIP-74).
-//! - Sessions (KIP-227), topic ids from version 13 on (KIP-516), current leaders from version 16 on (KIP-951).
-//! - Records leave by sendfile; what is not in the page cache is read in by another thread first.
+//! - Consumers see records up to the high watermark, or with read_committed up to the last stable offset. An offset
+//!   between there and the log end offset gets no records, and one outside the log gets error 1. A member of a group in
+//!   `retention.groups` continues at the log start offset instead; see [`overtaken`].
+//! - Below `min_bytes` the fetch waits for at most `max_wait_ms`. The first batch is returned even if it exceeds every
+//!   limit (KIP-74).
+//! - Supports sessions (KIP-227), topic ids from version 13 (KIP-516), and current leaders from version 16 (KIP-951).
+//! - Records are sent with sendfile. Another thread first loads those that are not in the page cache.
 //! - Records below the local start come from the bucket. While they are downloaded, their partition is answered empty.
-//! - From version 15 on a request may be a follower's; see [`super::replica_fetch`]. The replica id of earlier versions is not
-//!   looked at.
-//! - A consumer that names a rack in which the leader does not stand is told of an in-sync replica that does (KIP-392). Followers
-//!   serve consumers up to their own high watermark; what they do not have yet is error 78, and the consumer asks the leader.
-//! - Whose last record is of an epoch that ended earlier here hears where it ended (KIP-320).
+//! - From version 15 on, a request may be a follower's; see [`super::replica_fetch`]. The replica id of earlier versions
+//!   is ignored.
+//! - A consumer in another rack than the leader is sent to an in-sync replica in its rack (KIP-392). Followers serve
+//!   consumers up to their own high watermark. An offset that they lack is error 78, and the consumer asks the leader.
+//! - A consumer whose position is beyond the end of its last epoch in this log is told that end (KIP-320).
 
 mod overtaken;
 mod watch;
@@ -47,6 +47,8 @@ use crate::partition::fetch::delayed::DelayedFetch;
 use crate::partition::fetch::reader::{PartitionRead, ReadBounds, Reader, local_topic};
 use crate::partition::tier::read::client_id;
 
+/// Handles a consumer's fetch, or passes a follower's to [`replica_fetch`].
+///
 /// # Errors
 /// The body is not a Fetch request.
 pub async fn handle(
@@ -63,7 +65,7 @@ pub async fn handle(
             return encode(cx, refused(code));
         }
         let connection = connection.get_or_insert_default();
-        // Boxed, so that a consumer's connection does not carry the state of it.
+        // Boxed, so that a consumer's connection does not carry its state.
         return Box::pin(replica_fetch::handle(services, cx, connection, follower, request, arrived)).await;
     }
 
@@ -79,7 +81,7 @@ pub async fn handle(
     let committed_only = bounds.committed_only;
     let request = session_request(services, cx.version(), request);
     let read = if request.session_epoch > 0 && min_bytes <= 1 {
-        // Boxed, so that an idle connection does not carry the state of it.
+        // Boxed, so that an idle connection does not carry its state.
         Box::pin(watch::read(services, cx, request, bounds, deadline)).await
     } else {
         read_all(services, cx, request, bounds, min_bytes, deadline).await
@@ -106,7 +108,7 @@ pub async fn handle(
     reply
 }
 
-/// Only a consumer that reads from the disk or the bucket pauses.
+/// The delay of this response in favour of producers. Only a consumer that reads from the disk or the bucket pauses.
 fn pause_for_producers(
     services: &Services,
     cx: &RequestContext,
@@ -131,7 +133,8 @@ struct Deadline {
 }
 
 impl Deadline {
-    /// An empty response to a client that does not wait would look like the end of the log, or make it spin.
+    /// Extends the wait while a download is pending. An empty response to a client that does not wait would look like the
+    /// end of the log, or make the client spin.
     fn after(self, reader: &Reader<'_>, reads: &[PartitionRead]) -> Instant {
         let is_extended = reader.waits_for_bucket() && reads.iter().all(|read| read.bytes() == 0);
         self.started + if is_extended { self.wait.max(BUCKET_WAIT_MIN) } else { self.wait }
@@ -151,6 +154,7 @@ async fn read_all(
     let mut reader = Reader::new(services, bounds, &plan.wanted).for_client(client_id(cx.connection.peer));
     authorize(services, cx, plan.session_id, &mut reader);
     let _reading = offsets_topic::admit_fetch(services, &mut reader).await;
+
     let mut reads = reader.read_all().await;
     // The second round is the longer wait for the bucket.
     for is_extended in [false, true] {
@@ -167,6 +171,7 @@ async fn read_all(
         authorize(services, cx, plan.session_id, &mut reader);
         reads = reader.read_all().await;
     }
+
     reader.count_out(&reads);
     Ok((plan, reads))
 }
@@ -180,22 +185,23 @@ fn authorize(services: &Services, cx: &RequestContext, session_id: i32, reader: 
     }
 }
 
-/// Whether the fetch is answered without waiting: enough is there, or something went wrong that the client must hear.
+/// Whether to respond without waiting: there are `min_bytes`, or the client must learn of an error or a redirect.
 fn is_enough(reads: &[PartitionRead], min_bytes: i32) -> bool {
     let total: u64 = reads.iter().map(PartitionRead::bytes).sum();
     reads.is_empty() || reads.iter().any(|read| read.error.is_error() || read.is_told_more()) || total >= min(min_bytes)
 }
 
-/// Waits until enough is there or the time is up.
+/// Waits until `min_bytes` are available, a partition fails, or `deadline` passes.
 async fn wait(reader: &Reader<'_>, reads: &[PartitionRead], min_bytes: i32, deadline: Instant) {
     let parked = DelayedFetch::new();
     let mut delayed = Delayed::new(min(min_bytes), reads.iter().map(PartitionRead::bytes).collect());
     let mut look: Vec<usize> = (0..reads.len()).collect();
     let time = tokio::time::sleep_until(deadline);
     tokio::pin!(time);
+
     loop {
         for index in look {
-            // First the registration, then the look: a move in between is told.
+            // Registers before it checks, so that a change in between is signalled.
             reader.park(index, &parked);
             if delayed.looked(index, reader.available(index)) {
                 return;
@@ -220,12 +226,12 @@ fn bounds(services: &Services, version: i16, request: &FetchRequest) -> ReadBoun
         bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(allowed),
         committed_only: request.isolation_level == READ_COMMITTED,
         may_follow: version >= FOLLOWER_VERSION_MIN,
-        // An empty rack is none.
+        // An empty rack id means no rack.
         client_rack: Some(request.rack_id.clone()).filter(|rack| !rack.is_empty() && selects()),
     }
 }
 
-/// Takes topics out of the request whose names no topic can have; returns the answers for them. No session remembers them.
+/// Removes the topics with invalid names from the request, and returns their responses. They never enter a session.
 fn take_impossible(version: i16, request: &mut FetchRequest) -> Vec<FetchAnswerTopic<FileSlice>> {
     if version >= TOPIC_ID_VERSION_MIN {
         return Vec::new();
@@ -259,6 +265,7 @@ fn session_request(services: &Services, version: i16, request: FetchRequest) -> 
         };
         wanted.extend(topic.partitions.iter().map(|partition| wanted_of(key.clone(), id, partition)));
     }
+
     let forgotten = |topic: ForgottenTopic| {
         let key = topic_key(by_topic_id, &topic.topic, topic.topic_id);
         let partitions = topic.partitions.into_iter().map(PartitionIndex);
@@ -266,6 +273,7 @@ fn session_request(services: &Services, version: i16, request: FetchRequest) -> 
             .filter_map(move |partition| Some(PartitionKey { topic: key.clone()?, partition }))
             .collect::<Vec<_>>()
     };
+
     SessionRequest {
         session_id: request.session_id,
         session_epoch: request.session_epoch,
@@ -301,7 +309,7 @@ pub(crate) fn refused(error: ErrorCode) -> FetchAnswer<FileSlice> {
     }
 }
 
-/// The response, and the records of each partition that it names.
+/// Builds the response, and returns the records of each partition in it.
 fn answer(
     services: &Services,
     cx: &RequestContext,
@@ -325,6 +333,7 @@ fn answer(
         if !named {
             continue;
         }
+
         let key = &wanted.key.topic;
         if last != Some(key) {
             let (topic, topic_id) = match key {
@@ -404,7 +413,7 @@ fn encode_with(
     Ok(Reply::Parts(parts.collect()))
 }
 
-/// Tells clients that came to the wrong broker where to go (KIP-951).
+/// Collects the current leaders and their addresses for a client that fetched from the wrong broker (KIP-951).
 struct Leaders<'a> {
     services: &'a Services,
     cx: &'a RequestContext,
@@ -416,6 +425,7 @@ impl Leaders<'_> {
         if self.cx.version() < LEADER_VERSION_MIN {
             return LeaderIdAndEpoch::default();
         }
+
         let image = self.services.next_image();
         let topic = match &wanted.key.topic {
             TopicKey::Name(name) => image.topic(name.as_str()),
@@ -425,6 +435,7 @@ impl Leaders<'_> {
         let Some((leader, epoch)) = found.and_then(|found| Some((found.leader?, found.leader_epoch))) else {
             return LeaderIdAndEpoch::default();
         };
+
         if let Some(broker) = image.brokers.get(&leader)
             && let Some((host, port)) = self.cx.address_of(self.services, leader, broker)
         {
@@ -442,5 +453,5 @@ const BUCKET_WAIT_MIN: Duration = Duration::from_millis(500);
 const READ_COMMITTED: i8 = 1;
 const TOPIC_ID_VERSION_MIN: i16 = 13;
 const LEADER_VERSION_MIN: i16 = 16;
-/// From here on consumers name their rack and may read from followers (KIP-392).
+/// From this version on, consumers name their rack and may read from followers (KIP-392).
 const FOLLOWER_VERSION_MIN: i16 = 11;

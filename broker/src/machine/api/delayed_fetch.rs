@@ -2,27 +2,27 @@
 //!
 //! ```text
 //! Waiting --enough bytes, or a partition that cannot be read--> Ready
-//!         --max_wait passed--> answered as it is, by whoever keeps the time
+//!         --max_wait passed--> answered as it is; the caller keeps the time
 //! ```
 
-/// How much of a fetch is there.
+/// Counts the bytes that are available to a waiting fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delayed {
     min_bytes: u64,
-    /// By the fetch's own number of the partition.
+    /// By the partition's index in the fetch.
     available: Vec<u64>,
     total: u64,
 }
 
 impl Delayed {
-    /// `available`: what each partition could give when the fetch was parked.
+    /// `available` holds each partition's bytes at the time that the fetch was parked.
     pub fn new(min_bytes: u64, available: Vec<u64>) -> Delayed {
         let total = available.iter().sum();
         Delayed { min_bytes, available, total }
     }
 
-    /// Takes a new look at one partition; `None`: it cannot be read, and the client must hear of it.
-    /// Returns whether the fetch is to be answered now.
+    /// Updates one partition's bytes. `None` means that it cannot be read, which the client must learn at once.
+    /// Returns whether to respond now.
     pub fn looked(&mut self, index: usize, bytes: Option<u64>) -> bool {
         let Some(bytes) = bytes else { return true };
         if let Some(available) = self.available.get_mut(index) {

@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 
 use crate::partition::wakeups;
 
-/// One parked fetch. Told by any of its partitions, which it knows by its own numbers.
+/// The signals for one parked fetch. Each partition signals with its index in that fetch.
 #[derive(Debug, Default)]
 pub struct FetchWait {
     told: Mutex<Vec<usize>>,
@@ -20,45 +20,48 @@ pub struct FetchWait {
 /// The fetches parked at one partition.
 #[derive(Debug, Default)]
 pub struct FetchWaiters {
-    /// So that a partition at which nobody waits costs its writer one load.
+    /// The length of `parked`, so that a partition without waiters costs its writer no lock.
     count: AtomicUsize,
     parked: Mutex<Vec<(usize, Arc<FetchWait>)>>,
 }
 
-/// A parked fetch ends: partitions that never told it may forget it.
+/// Owns a [`FetchWait`]. Dropping it ends the wait, and lets partitions that never signalled discard their entries.
 #[derive(Debug)]
 pub struct DelayedFetch(Arc<FetchWait>);
 
 impl FetchWaiters {
-    /// Registers for the next move, which is told as `index`. Look at the partition again afterwards: it may have moved just
-    /// before.
+    /// Registers `wait` for one signal with `index`. The caller must check the partition afterwards, because it may have
+    /// changed just before.
     pub fn park(&self, index: usize, wait: &Arc<FetchWait>) {
         let mut parked = self.parked.lock().expect("no code panics while it holds this lock");
         if parked.len() == parked.capacity() {
-            // Fetches that other partitions woke leave their entries here; they go before the list grows.
+            // Fetches that other partitions woke leave entries here. They are removed before the list grows.
             parked.retain(|(_, wait)| !wait.over.load(Ordering::Relaxed));
         }
+
         parked.push((index, Arc::clone(wait)));
         self.count.store(parked.len(), Ordering::SeqCst);
         // Pairs with the one in `tell`: either the writer sees this entry, or the caller sees the move.
         fence(Ordering::SeqCst);
     }
 
-    /// The visible end moved, or the partition stopped being readable here: everybody looks again.
+    /// Wakes all parked fetches: the visible end has moved, or the partition is no longer readable here.
     pub fn tell(&self) {
         fence(Ordering::SeqCst);
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
         }
+
         let told: SmallVec<[_; PARKED_USUAL]> = {
             let mut parked = self.parked.lock().expect("no code panics while it holds this lock");
             self.count.store(0, Ordering::SeqCst);
             match parked.capacity() <= PARKED_USUAL {
-                // The list keeps its memory: the same consumers park here again.
+                // The list keeps its allocation, because the same consumers park here again.
                 true => parked.drain(..).collect(),
                 false => SmallVec::from_vec(std::mem::take(&mut *parked)),
             }
         };
+
         for (index, wait) in told {
             wait.tell(index);
         }
@@ -86,7 +89,7 @@ impl DelayedFetch {
         std::mem::take(&mut *self.0.told.lock().expect("no code panics while it holds this lock"))
     }
 
-    /// Resolves with the partitions that have told this fetch since the last time, once there are any.
+    /// Waits for a signal, and returns the indexes of the partitions that have signalled since the last call.
     pub async fn told(&self) -> Vec<usize> {
         std::future::poll_fn(|context: &mut Context<'_>| {
             self.0.waker.register(context.waker());

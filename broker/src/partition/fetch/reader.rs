@@ -1,4 +1,4 @@
-//! Reads what a fetch wants from the logs of this broker and from the cache of the bucket, as slices of files.
+//! Reads a consumer's fetch from this broker's logs and from the bucket's cache. The records are returned as file slices.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -20,7 +20,7 @@ use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::{LocalTopic, Partition, Visible};
 use crate::partition::tier::read::{Chunk, Miss, Outcomes, Place, TierReader, is_evicted};
 
-/// The partitions of one fetch, found once.
+/// Reads the partitions of one fetch, which it looks up once.
 pub struct Reader<'a> {
     manager: &'a ReplicaManager,
     bounds: ReadBounds,
@@ -30,15 +30,15 @@ pub struct Reader<'a> {
     tier_reads: Mutex<TierReads>,
 }
 
-/// What the last [`Reader::read_all`] did with the bucket.
+/// How the last [`Reader::read_all`] used the bucket.
 #[derive(Default)]
 struct TierReads {
     is_pending: bool,
-    /// Each with the end of what was read.
+    /// The chunks that were read, each with the next offset after the read.
     chunks: Vec<(Arc<Partition>, Arc<Chunk>, Offset)>,
 }
 
-/// Bounds of a fetch as a whole.
+/// The limits and options that apply to all partitions of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadBounds {
     pub bytes_max: usize,
@@ -46,11 +46,11 @@ pub struct ReadBounds {
     pub committed_only: bool,
     /// Whether a follower may answer.
     pub may_follow: bool,
-    /// Where the client stands.
+    /// The consumer's `client.rack`.
     pub client_rack: Option<String>,
 }
 
-/// What one partition gives.
+/// The result of reading one partition.
 #[derive(Clone, Debug)]
 pub struct PartitionRead {
     pub error: ErrorCode,
@@ -58,9 +58,9 @@ pub struct PartitionRead {
     pub slices: Vec<FileSlice>,
     /// `None` unless only committed records are read.
     pub aborted: Option<Vec<AbortedTxn>>,
-    /// Where the epoch of the client's last record ended here, if the client is beyond it (KIP-320); then nothing else.
+    /// The end of the client's last epoch in this log, if the client is beyond it (KIP-320). Excludes records.
     pub diverging: Option<EpochEnd>,
-    /// The replica that the client should ask instead (KIP-392); then nothing else.
+    /// The replica that the client should fetch from instead (KIP-392). Excludes records.
     pub preferred: Option<NodeId>,
 }
 
@@ -69,7 +69,7 @@ impl PartitionRead {
         self.slices.iter().map(|slice| slice.length).sum()
     }
 
-    /// Whether the client must hear something that is neither records nor an error.
+    /// Whether the response carries a diverging epoch or a preferred replica.
     pub fn is_told_more(&self) -> bool {
         self.diverging.is_some() || self.preferred.is_some()
     }
@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
         let mut found = Vec::with_capacity(wanted.len());
         for wanted in wanted {
             let key = &wanted.key.topic;
-            // Partitions of one topic mostly stand together.
+            // A request usually lists the partitions of a topic together.
             if topic.as_ref().is_none_or(|(last, _)| *last != key) {
                 topic = Some((key, local_topic(manager, key)));
             }
@@ -103,12 +103,12 @@ impl<'a> Reader<'a> {
         Reader { client, ..self }
     }
 
-    /// Whether a partition gave nothing because its records are still in the bucket.
+    /// Whether a partition returned no records because they are still being downloaded from the bucket.
     pub(crate) fn waits_for_bucket(&self) -> bool {
         self.tier_reads().is_pending
     }
 
-    /// Answers the partitions of each topic for which `refusal` gives an error with that error alone. Returns their number.
+    /// Fails the partitions of each topic for which `refusal` returns an error. Returns the number of those partitions.
     pub(crate) fn refuse(&mut self, refusal: impl Fn(&TopicKey) -> Option<ErrorCode>) -> usize {
         let (mut start, mut refused_count) = (0, 0);
         for run in self.wanted.chunk_by(|a, b| a.key.topic == b.key.topic) {
@@ -121,31 +121,35 @@ impl<'a> Reader<'a> {
         refused_count
     }
 
-    /// Reads every partition within the bounds, in order: what comes first is given first. The disk is waited for on other threads.
+    /// Reads the partitions in order, so earlier ones use the byte limit first. Reads that miss the page cache run on
+    /// other threads.
     pub async fn read_all(&self) -> Vec<PartitionRead> {
         let mut left = self.bounds.bytes_max;
         let mut any = false;
         let mut reads = Vec::with_capacity(self.wanted.len());
         *self.tier_reads() = TierReads::default();
+
         for index in 0..self.wanted.len() {
             let read = loop {
-                let look = match self.look(index, left, !any) {
-                    Ok(look) => look,
+                let plan = match self.plan(index, left, !any) {
+                    Ok(plan) => plan,
                     Err(read) => break read,
                 };
-                let records = match disk::without_waiting(|| look.records()) {
+
+                let records = match disk::without_waiting(|| plan.records()) {
                     Err(error) if error.would_wait() => {
-                        let found = look.clone();
+                        let found = plan.clone();
                         let records = self.manager.warmer.run(move || found.records()).await;
-                        let Some(records) = records else { break look.failed(ErrorCode::NotLeaderOrFollower) };
+                        let Some(records) = records else { break plan.failed(ErrorCode::NotLeaderOrFollower) };
                         records
                     }
                     records => records,
                 };
-                if let Some(read) = self.answer(look, records) {
+                if let Some(read) = self.answer(plan, records) {
                     break read;
                 }
             };
+
             let bytes = usize::try_from(read.bytes()).unwrap_or(usize::MAX);
             any |= bytes > 0;
             left = left.saturating_sub(bytes);
@@ -155,20 +159,20 @@ impl<'a> Reader<'a> {
     }
 
     /// `None` if the records were evicted during the read, which must be repeated.
-    fn answer(&self, look: Look, records: Result<Records, ReadError>) -> Option<PartitionRead> {
-        match (&look.chunk, &records) {
+    fn answer(&self, plan: ReadPlan, records: Result<Records, ReadError>) -> Option<PartitionRead> {
+        match (&plan.chunk, &records) {
             (Some(_), Err(ReadError::OutOfRange { .. })) => return None,
             (Some(chunk), Err(error)) => {
-                return Some(look.failed(self.tier_reader(&look.partition).discard(chunk, error)));
+                return Some(plan.failed(self.tier_reader(&plan.partition).discard(chunk, error)));
             }
             (Some(chunk), Ok((slices, _))) => {
-                let read = |last: &LogSlice| (Arc::clone(&look.partition), Arc::clone(chunk), last.next_offset);
+                let read = |last: &LogSlice| (Arc::clone(&plan.partition), Arc::clone(chunk), last.next_offset);
                 self.tier_reads().chunks.extend(slices.last().map(read));
             }
-            (None, Err(_)) if is_evicted(&look.partition, look.from) => return None,
+            (None, Err(_)) if is_evicted(&plan.partition, plan.from) => return None,
             (None, _) => {}
         }
-        Some(look.answer(records))
+        Some(plan.answer(records))
     }
 
     fn tier_reader<'p>(&'p self, partition: &'p Arc<Partition>) -> TierReader<'p> {
@@ -184,7 +188,7 @@ impl<'a> Reader<'a> {
         self.found.iter().map(|found| found.as_ref().ok())
     }
 
-    /// Takes note of what consumers are given.
+    /// Records the reads of a response: traffic, offsets out of range, and the chunks that were served.
     pub fn count_out(&self, reads: &[PartitionRead]) {
         for (found, read) in self.found.iter().zip(reads) {
             let bytes = read.bytes();
@@ -194,42 +198,46 @@ impl<'a> Reader<'a> {
                 self.manager.consumer_out_of_range.notify_one();
             }
         }
+
         let chunks = std::mem::take(&mut self.tier_reads().chunks);
         for (partition, chunk, next) in chunks {
             self.tier_reader(&partition).served(&chunk, next);
         }
     }
 
-    /// Asks to be told, as `index`, when the partition's visible end moves.
+    /// Registers `parked` for a signal, as `index`, when the partition's visible end moves.
     pub fn park(&self, index: usize, parked: &DelayedFetch) {
         if let Some(Ok(partition)) = self.found.get(index) {
             partition.waiters.park(index, parked.wait());
         }
     }
 
-    /// How many bytes the partition could give now; `None` if it cannot be read.
+    /// The bytes that a read of the partition would return now; `None` if it cannot be read.
     ///
-    /// If the next batch does not fit, or the records are from the bucket, the whole size limit counts: waiting would add nothing to the response.
+    /// If the next batch does not fit, or the records are from the bucket, the whole size limit counts, because waiting
+    /// would add nothing to the response.
     pub fn available(&self, index: usize) -> Option<u64> {
-        let look = match self.look(index, self.bounds.bytes_max, true) {
-            Ok(look) => look,
+        let plan = match self.plan(index, self.bounds.bytes_max, true) {
+            Ok(plan) => plan,
             Err(read) => return (!read.error.is_error()).then_some(0),
         };
-        if look.chunk.is_some() {
-            return Some(look.bytes_max.max(1) as u64);
+        if plan.chunk.is_some() {
+            return Some(plan.bytes_max.max(1) as u64);
         }
-        let slices = slices(&look.partition, look.from, look.bound(), look.bytes_max, true).ok()?;
+
+        let slices = slices(&plan.partition, plan.from, plan.bound(), plan.bytes_max, true).ok()?;
         let bytes: usize = slices.iter().map(|slice| slice.len).sum();
-        let is_full = slices.last().is_some_and(|last| last.next_offset < look.bound());
-        Some(if is_full { bytes.max(look.bytes_max) } else { bytes } as u64)
+        let is_full = slices.last().is_some_and(|last| last.next_offset < plan.bound());
+        Some(if is_full { bytes.max(plan.bytes_max) } else { bytes } as u64)
     }
 
-    /// What is to be read of a partition; `Err`: its answer, for which nothing is read.
-    fn look(&self, index: usize, bytes_left: usize, at_least_one: bool) -> Result<Look, PartitionRead> {
+    /// Decides where to read a partition. `Err` is a final result that needs no read: an error, a redirect or no records.
+    fn plan(&self, index: usize, bytes_left: usize, at_least_one: bool) -> Result<ReadPlan, PartitionRead> {
         let (Some(found), Some(wanted)) = (self.found.get(index), self.wanted.get(index)) else {
             return Err(PartitionRead::failed(ErrorCode::UnknownServerError, NOTHING_VISIBLE));
         };
         let refused = |error| PartitionRead::failed(error, NOTHING_VISIBLE);
+
         let may_dismiss = match found {
             Ok(partition) => partition.leader_epoch().is_none() && self.bounds.may_follow,
             Err(error) => *error == ErrorCode::NotLeaderOrFollower,
@@ -241,13 +249,15 @@ impl<'a> Reader<'a> {
                 Dismissal::Redirect(to) => PartitionRead { preferred: Some(to), visible, ..refused(ErrorCode::None) },
             });
         }
+
         let partition = found.as_ref().map_err(|error| refused(*error))?;
         let has_lease = self.manager.may_lead();
         if !has_lease && !self.manager.is_granted(partition) {
             return Err(refused(ErrorCode::NotLeaderOrFollower));
         }
         let leads = partition.check_reader(wanted.current_leader_epoch, self.bounds.may_follow).map_err(refused)?;
-        // Both bounds in one look (L9).
+
+        // The high watermark and the last stable offset are read together (L9).
         let visible = partition.visible();
         let missed = |miss| match miss {
             Miss::Damaged => PartitionRead::failed(ErrorCode::KafkaStorageError, visible),
@@ -256,19 +266,21 @@ impl<'a> Reader<'a> {
                 PartitionRead::empty(visible, self.bounds.committed_only)
             }
         };
+
         // The consumer may come from a successor that this leader has not heard of, and must keep its position (B10).
         if !has_lease && is_ahead(partition, wanted) {
             return Err(PartitionRead::failed(ErrorCode::OffsetNotAvailable, visible));
         }
         if leads {
             // A follower without a lease would send the consumer back.
-            if has_lease && let preferred @ Some(_) = self.nearer(partition) {
+            if has_lease && let preferred @ Some(_) = self.preferred_replica(partition) {
                 return Err(PartitionRead { preferred, ..PartitionRead::failed(ErrorCode::None, visible) });
             }
             if let diverging @ Some(_) = diverging(self.tier_reader(partition), partition, wanted).map_err(missed)? {
                 return Err(PartitionRead { diverging, ..PartitionRead::failed(ErrorCode::None, visible) });
             }
         }
+
         if wanted.fetch_offset == visible.high_watermark {
             return Err(PartitionRead::empty(visible, self.bounds.committed_only));
         }
@@ -277,10 +289,11 @@ impl<'a> Reader<'a> {
             Place::Local(from) => (from, None),
             Place::Cached(chunk, from) => (from, Some(chunk)),
         };
+
         let committed = chunk.as_ref().filter(|_| self.bounds.committed_only);
         let outcomes =
             committed.map(|chunk| self.tier_reader(partition).outcomes(chunk)).transpose().map_err(missed)?;
-        Ok(Look {
+        Ok(ReadPlan {
             partition: Arc::clone(partition),
             leads,
             visible,
@@ -294,27 +307,27 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A partition that a fetch may read, and what of it.
+/// A read of one partition that has passed all checks.
 #[derive(Clone)]
-struct Look {
+struct ReadPlan {
     partition: Arc<Partition>,
     leads: bool,
     visible: Visible,
     from: Offset,
     /// `None` for a read of the local log.
     chunk: Option<Arc<Chunk>>,
-    /// Of the chunk, with `committed_only`.
+    /// The outcomes of the chunk's transactions, with `committed_only`.
     outcomes: Option<Outcomes>,
     committed_only: bool,
     bytes_max: usize,
     at_least_one: bool,
 }
 
-/// Nearly always one.
+/// Nearly always one slice.
 type Slices = SmallVec<[LogSlice; 1]>;
 type Records = (Slices, Option<Vec<AbortedTxn>>);
 
-impl Look {
+impl ReadPlan {
     /// The end of what the consumer may see, exclusive.
     fn bound(&self) -> Offset {
         if self.committed_only { self.visible.last_stable_offset } else { self.visible.high_watermark }
@@ -325,6 +338,7 @@ impl Look {
         if let Some(chunk) = &self.chunk {
             return self.records_of(chunk);
         }
+
         let bound = self.bound();
         let removals = || (self.partition.compaction.mark(), self.partition.view().log_start_offset());
         loop {
@@ -373,13 +387,15 @@ impl Look {
             }
             Err(error) => error,
         };
+
         let code = match error_map::read(&error) {
-            // The leader has given it out already.
+            // This follower lags, and the leader has already served the offset.
             ErrorCode::OffsetOutOfRange if !self.leads && self.from > self.visible.log_start_offset => {
                 ErrorCode::OffsetNotAvailable
             }
             code => code,
         };
+
         if code == ErrorCode::KafkaStorageError {
             error!(tp = %self.partition.tp(), offset = %self.from, %error, "a log cannot be read");
             self.partition.integrity().suspect(self.partition.tp(), self.from);
@@ -404,23 +420,25 @@ impl Reader<'_> {
         fetch.dismissal(topic?.partitions.get(&wanted.key.partition)?)
     }
 
-    /// An in-sync replica in the client's rack, if the leader stands elsewhere.
-    fn nearer(&self, partition: &Partition) -> Option<NodeId> {
+    /// An in-sync replica in the client's rack, if the leader is in another rack.
+    fn preferred_replica(&self, partition: &Partition) -> Option<NodeId> {
         let rack = self.bounds.client_rack.as_deref()?;
-        // Its leader writes it only while readers come there.
+        // The leader writes this topic only while consumers fetch from the leader itself.
         if partition.topic.as_str() == offsets_topic::NAME {
             return None;
         }
+
         let image = self.manager.image();
-        let stands_there = |id: &NodeId| {
+        let is_in_rack = |id: &NodeId| {
             let broker = image.brokers.get(id).filter(|broker| !broker.fenced && !broker.shutting_down);
             broker.is_some_and(|broker| broker.rack.as_deref() == Some(rack))
         };
-        if stands_there(&self.manager.node_id()) {
+        if is_in_rack(&self.manager.node_id()) {
             return None;
         }
+
         let isr = &image.partition(partition.topic.as_str(), partition.index)?.isr;
-        isr.iter().copied().find(stands_there)
+        isr.iter().copied().find(is_in_rack)
     }
 }
 
@@ -429,8 +447,8 @@ fn is_ahead(partition: &Partition, wanted: &Wanted) -> bool {
         || Some(wanted.last_fetched_epoch) > partition.leader_epoch()
 }
 
-/// Where the epoch of the client's last record ended here, if its position lies beyond that. A log that knows no epochs cannot
-/// tell.
+/// The end of the client's last epoch in this log, if the client's position is beyond it. `None` also if the log has
+/// no epochs.
 fn diverging(tier_reader: TierReader<'_>, partition: &Partition, wanted: &Wanted) -> Result<Option<EpochEnd>, Miss> {
     let asked = wanted.last_fetched_epoch;
     if asked < LeaderEpoch(0) {
@@ -453,6 +471,7 @@ pub(crate) fn slices(
 ) -> Result<Slices, ReadError> {
     let view = partition.view();
     let first = view.read(from, bound, bytes_max, at_least_one)?;
+
     let mut slices = Slices::new();
     let mut left = bytes_max.saturating_sub(first.len);
     let (mut next, mut more) = (first.next_offset, first.to_segment_end);
@@ -460,8 +479,9 @@ pub(crate) fn slices(
         return Ok(slices);
     }
     slices.push(first);
+
     while more && left > 0 && next < bound && slices.len() < SLICES_MAX {
-        // The log may have been cut behind what was read: what is there is answered.
+        // The log may have been truncated since the first read. The slices so far are still returned.
         let Ok(slice) = view.read(next, bound, left, false) else { break };
         if slice.is_empty() {
             break;
@@ -496,10 +516,11 @@ fn find(
 ) -> Result<Arc<Partition>, ErrorCode> {
     let by_name = matches!(wanted.key.topic, TopicKey::Name(_));
     if let Some(partition) = local.and_then(|local| local.partition(wanted.key.partition)) {
-        // A session by name goes on with the life that it began with.
-        let other_life = by_name && !wanted.topic_id.is_zero() && wanted.topic_id != partition.topic_id;
-        return if other_life { Err(ErrorCode::InconsistentTopicId) } else { Ok(Arc::clone(partition)) };
+        // A session that names topics stays with the topic id that it began with.
+        let is_recreated = by_name && !wanted.topic_id.is_zero() && wanted.topic_id != partition.topic_id;
+        return if is_recreated { Err(ErrorCode::InconsistentTopicId) } else { Ok(Arc::clone(partition)) };
     }
+
     let image = manager.image();
     let (topic, unknown) = match &wanted.key.topic {
         TopicKey::Name(name) => (image.topic(name.as_str()), ErrorCode::UnknownTopicOrPartition),
@@ -511,9 +532,9 @@ fn find(
     }
 }
 
-/// What an error says of a partition that cannot be looked at.
+/// The offsets in the response for a partition that cannot be read.
 const NOTHING_VISIBLE: Visible =
     Visible { high_watermark: Offset::NONE, last_stable_offset: Offset::NONE, log_start_offset: Offset::NONE };
 
-/// Files that one partition's share of an answer may span.
+/// The most files that one partition's records in a response may span.
 const SLICES_MAX: usize = 16;
