@@ -1,4 +1,4 @@
-//! Asks the coordinator for other in-sync replicas, for all partitions led here (REPLICATION L5-L7, KIP-497).
+//! Sends the ISR proposals of all partitions that this broker leads to the coordinator (REPLICATION L5-L7, KIP-497).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 use crate::partition::replication::isr_queue::{Outgoing, ProposalQueue};
 use crate::partition::writer::PartitionWriter;
 
-/// Sends what leaders propose: one call for everything that has come together meanwhile.
+/// Sends the queued proposals. Those that arrive during a call share the next one.
 pub async fn run(broker: Arc<impl HasReplicaManager>, mut queue: ProposalQueue) {
     let manager = broker.replica_manager();
     let mut backoff = BACKOFF_FIRST;
@@ -28,6 +28,7 @@ pub async fn run(broker: Arc<impl HasReplicaManager>, mut queue: ProposalQueue) 
         {
             outgoing.push(next);
         }
+
         while !outgoing.is_empty() {
             let call = take_call(&mut outgoing, |one| {
                 (one.proposal.broker_epoch, (one.partition.topic_id, one.partition.index))
@@ -39,6 +40,7 @@ pub async fn run(broker: Arc<impl HasReplicaManager>, mut queue: ProposalQueue) 
             } else {
                 backoff = BACKOFF_FIRST;
             }
+
             for (one, answer) in call.into_iter().zip(answers) {
                 let Outgoing { partition, proposal } = one;
                 manager.workers().tell(&partition, move |writer: &mut PartitionWriter| {
@@ -66,6 +68,7 @@ async fn ask(manager: &ReplicaManager, call: &[Outgoing]) -> Vec<ProposalAnswer>
         broker_epoch: call.first().map_or(-1, |one| one.proposal.broker_epoch.0),
         partitions: call.iter().map(partition_isr).collect(),
     };
+
     let answered = manager.coordinators.call(PATIENCE, |channel| {
         let request = request.clone();
         async move { in_time(CALL_TIMEOUT, RegistryClient::new(channel).alter_isr(request)).await }
@@ -81,13 +84,14 @@ async fn ask(manager: &ReplicaManager, call: &[Outgoing]) -> Vec<ProposalAnswer>
             return vec![ProposalAnswer::Retry; call.len()];
         }
     };
+
     let top = kafka_code(response.error.as_ref());
     let mut results = response.partitions.iter();
     let answer = |one: &Outgoing| {
         let code = if top.is_error() {
             top
         } else {
-            // An answer that leaves a partition out decides nothing about it.
+            // A response that omits a partition decides nothing about it.
             results.next().map_or(ErrorCode::NotController, |result| kafka_code(result.error.as_ref()))
         };
         told(manager, one, code)
@@ -106,14 +110,14 @@ fn told(manager: &ReplicaManager, one: &Outgoing, code: ErrorCode) -> ProposalAn
         }
         ErrorCode::NotController => ProposalAnswer::Retry,
         code => {
-            // Our view is old; the newer one is on its way in the feed.
+            // This broker's metadata is stale, and the feed will bring the newer registration.
             info!(%tp, %isr, %code, "in-sync replicas do not change as proposed");
             ProposalAnswer::Decided
         }
     }
 }
 
-/// Against the image: what is decided now reaches it later.
+/// Counts ISR expansions and shrinks against the image, which does not have this change yet.
 fn count(manager: &ReplicaManager, one: &Outgoing) {
     let image = manager.image();
     let Some(before) = image.partition(one.partition.topic.as_str(), one.partition.index) else { return };
@@ -140,7 +144,7 @@ fn partition_isr(one: &Outgoing) -> v1::PartitionIsr {
     }
 }
 
-/// Partitions of one call.
+/// The most partitions in one call.
 const PARTITIONS_MAX: usize = 1_000;
 const PATIENCE: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);

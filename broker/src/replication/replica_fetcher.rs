@@ -1,8 +1,7 @@
-//! Fetches from one leader for every partition that this broker follows it in.
+//! Fetches all partitions that this broker follows from one leader, over one connection and one fetch session.
 //!
-//! One connection, one fetch session. A partition has one position at the leader at a time; a second request may be under way
-//! with positions that are new since the first: it ends the leader's wait for the first, so that what a disk has just synced,
-//! or a partition that has just been made, waits for nobody.
+//! The leader holds one position for each partition. A second request may be in flight, with the positions that changed
+//! since the first. Its arrival ends the leader's wait, so a finished sync or a new partition is reported at once.
 
 mod entries;
 mod moves;
@@ -54,13 +53,13 @@ struct ReplicaFetcher {
     events: Events,
     entries: Entries,
     peer: Option<Peer>,
-    /// Of the next request; 0 starts a session.
+    /// The epoch of the next request; 0 starts a session.
     session_epoch: i32,
     in_flight: VecDeque<InFlight>,
     next_request: u64,
-    /// Until when the next request waits for flushes under way, so that it can report them.
+    /// The next request waits until then for running flushes, so that it can report them.
     hold: Option<Instant>,
-    /// For what replicas moved here copy from this leader.
+    /// Paces the replicas that move here from this leader.
     pace: MovePace,
     answer_times: AnswerTimes,
     response_size: ResponseSize,
@@ -78,7 +77,7 @@ struct InFlight {
     deadline: Instant,
 }
 
-/// Why a connection is given up.
+/// Why the fetcher closes its connection.
 #[derive(Debug, Error)]
 enum FetchError {
     #[error("it is not in the cluster's image")]
@@ -106,7 +105,7 @@ impl ReplicaFetcherManager {
         ReplicaFetcherManager { manager, tasks, stop, links: HashMap::new() }
     }
 
-    /// To the fetcher of this leader, which is started if there is none.
+    /// A link to the fetcher for `leader`. Starts the fetcher if there is none.
     pub fn link(&mut self, leader: NodeId) -> FetchLink {
         let (manager, tasks, stop) = (&self.manager, &self.tasks, &self.stop);
         let start = || {
@@ -154,22 +153,25 @@ impl ReplicaFetcher {
             let Err(error) = self.work(&mut backoff).await;
             self.disconnect();
             self.manager.reach().doubt(self.leader);
+
             let was_failing = self.is_failing;
-            // A leader may be heard of before its address is.
+            // The metadata may name a leader before it has the leader's address.
             if self.is_failing || matches!(error, FetchError::NoAddress) {
                 debug!(leader = %self.leader, %error, "fetching from a leader fails");
             } else {
                 warn!(leader = %self.leader, %error, "fetching from a leader fails, trying again");
             }
             self.is_failing |= !matches!(error, FetchError::NoAddress);
+
             if let FetchError::Peer(PeerError::Io(cause)) = &error
                 && cause.kind() == std::io::ErrorKind::ConnectionRefused
             {
                 unreachable::suspect(&self.manager, self.leader);
                 unreachable::report(&self.manager, self.leader).await;
             }
-            // A leader that is gone refuses the next connection, mostly at once, and clients ask where it is in the same
-            // milliseconds: whoever knows by then names none.
+
+            // The first retry has no backoff. A leader that is gone usually refuses it at once, and this broker then
+            // reports no leader to the clients that ask for metadata in the same milliseconds.
             let is_first = self.is_failing && !was_failing;
             if !is_first {
                 tokio::time::sleep(backoff).await;
@@ -178,7 +180,7 @@ impl ReplicaFetcher {
         }
     }
 
-    /// Goes on until the connection is of no use.
+    /// Sends requests and handles responses until the connection fails.
     async fn work(&mut self, backoff: &mut Duration) -> Result<std::convert::Infallible, FetchError> {
         let mut events = Vec::new();
         loop {
@@ -187,8 +189,9 @@ impl ReplicaFetcher {
                 self.on(event);
             }
             self.wake();
+
             let now = Instant::now();
-            let may_send = self.entries.nothing_in_hand() && !self.is_held(now);
+            let may_send = self.entries.are_writers_idle() && !self.is_held(now);
             let wants = match self.in_flight.len() {
                 0 => self.entries.any_ready(),
                 1 => self.entries.has_news(),
@@ -198,10 +201,11 @@ impl ReplicaFetcher {
                 self.send().await?;
                 continue;
             }
+
             let deadline = self.in_flight.front().map(|request| request.deadline);
             let wakeup = self.entries.next_wakeup([deadline, self.hold]);
-            // Answers wait in the socket while owners are at work: a position is renewed before the next answer is looked at.
-            let may_take = !self.in_flight.is_empty() && self.entries.nothing_in_hand();
+            // A response stays in the socket while writers apply the last one, so that positions are renewed first.
+            let may_take = !self.in_flight.is_empty() && self.entries.are_writers_idle();
             tokio::select! {
                 biased;
                 () = self.events.arrived() => {}
@@ -226,18 +230,18 @@ impl ReplicaFetcher {
             Event::Forget(number) => self.entries.forget(number),
             Event::Done(number, next) => {
                 self.entries.done(number, next, self.backoff_max);
-                self.entries.pay(number);
+                self.entries.begin_pause(number);
             }
         }
     }
 
-    /// Whether flushes that end soon are worth waiting for.
+    /// Whether the next request should wait for running flushes.
     fn is_held(&mut self, now: Instant) -> bool {
         self.hold = self.hold.filter(|until| *until > now && self.entries.any_unflushed());
         self.hold.is_some() && self.in_flight.is_empty()
     }
 
-    /// Asks owners anew where a leader could not serve for a while.
+    /// Asks the writers for new positions of the partitions whose backoff has ended.
     fn wake(&mut self) {
         for partition in self.entries.awake(Instant::now()) {
             self.manager.workers().tell(&partition, PartitionWriter::ask_again);
@@ -248,11 +252,13 @@ impl ReplicaFetcher {
         if self.peer.is_none() {
             self.peer = Some(self.connect().await?);
         }
+
         let number = self.next_request;
         self.next_request += 1;
         let request = self.request(number);
         let Some(peer) = self.peer.as_mut() else { return Err(FetchError::NoAddress) };
         let correlation_id = peer.send(FETCH_VERSION, CLIENT_ID, &request).await?;
+
         self.session_epoch = self.session_epoch.checked_add(1).unwrap_or(1);
         let sent_at = Instant::now();
         let deadline = sent_at + self.timeout();
@@ -266,10 +272,12 @@ impl ReplicaFetcher {
             image.brokers.get(&self.leader).and_then(|broker| endpoints::between(&self.manager, broker))
         };
         let address = address.ok_or(FetchError::NoAddress)?;
+
         let target = address.host.parse().ok().map(|host| std::net::SocketAddr::new(host, address.port));
         if let Some(own) = self.manager.config.listeners.iter().find(|own| Some(own.address) == target) {
             return Err(FetchError::OwnAddress(own.address));
         }
+
         let tls = self.manager.node_tls();
         let peer = Peer::connect_to(self.leader, &address.host, address.port, CONNECT_TIMEOUT, tls).await?;
         unreachable::trust(&self.manager, self.leader);
@@ -281,16 +289,19 @@ impl ReplicaFetcher {
         let properties = &self.manager.config.properties;
         let bytes_max = i32::try_from(properties.read(keys::REPLICA_FETCH_MAX_BYTES)).unwrap_or(i32::MAX);
         let is_first = self.session_epoch == 0;
+
         let mut topics: BTreeMap<_, Vec<FetchPartition>> = BTreeMap::new();
         for (partition, position) in self.entries.take_asked(number, is_first) {
             let bytes_max = if partition.is_arriving() { bytes_max.min(self.move_bytes_max()) } else { bytes_max };
             let asked = fetch_partition(partition.index, &position, bytes_max);
             topics.entry(partition.topic_id.0).or_default().push(asked);
         }
+
         let mut forgotten: BTreeMap<_, Vec<i32>> = BTreeMap::new();
         for (topic_id, partition) in self.entries.take_forgotten() {
             forgotten.entry(topic_id.0).or_default().push(partition.0);
         }
+
         let topic =
             |(id, partitions)| FetchTopic { topic_id: thalweg_model::TopicId(id), partitions, ..Default::default() };
         let gone = |(id, partitions)| {
@@ -298,9 +309,9 @@ impl ReplicaFetcher {
             ForgottenTopic { topic_id, partitions, ..Default::default() }
         };
         let node = self.manager.node_id();
-        let life = self.manager.image().brokers.get(&node).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
+        let broker_epoch = self.manager.image().brokers.get(&node).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
         FetchRequest {
-            replica_state: ReplicaState { replica_id: node.0, replica_epoch: life.0 },
+            replica_state: ReplicaState { replica_id: node.0, replica_epoch: broker_epoch.0 },
             max_wait_ms: i32::try_from(properties.read(keys::REPLICA_FETCH_WAIT_MAX_MS.in_ms())).unwrap_or(i32::MAX),
             min_bytes: 1,
             max_bytes: i32::try_from(self.response_bytes_max()).unwrap_or(i32::MAX),
@@ -312,7 +323,7 @@ impl ReplicaFetcher {
         }
     }
 
-    /// Hands the answers to the owners of the logs.
+    /// Decodes a response, and passes each partition's part to its writer.
     fn take(&mut self, frame: Bytes, first_byte_at: Instant) -> Result<(), FetchError> {
         let Some(sent) = self.in_flight.pop_front() else { return Err(FetchError::OutOfOrder) };
         let times = ResponseTimes { wait: first_byte_at - sent.sent_at, transfer: first_byte_at.elapsed() };
@@ -320,17 +331,20 @@ impl ReplicaFetcher {
         if correlation_id != sent.correlation_id {
             return Err(FetchError::OutOfOrder);
         }
+
         let response = FetchResponse::decode_body(&body, FETCH_VERSION)?;
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {}
             code => return Err(FetchError::Refused(code.unwrap_or(ErrorCode::UnknownServerError))),
         }
+
         self.is_leader_strained = response.throttle_time_ms > 0;
         let parts = || response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes: usize = parts().map(|data| data.records.as_ref().map_or(0, Bytes::len)).sum();
-        // Behind a full answer there is more at once.
+        // After a full response, the leader has more records at once.
         let is_full = bytes >= self.manager.config.properties.read(keys::REPLICA_FETCH_MAX_BYTES) / 2;
         let is_link_busy = self.measure(&response, bytes, times);
+
         let mut tasks = Vec::with_capacity(parts().count());
         // Truncating a log or moving its start waits for the disk.
         let mut are_appends = true;
@@ -339,11 +353,11 @@ impl ReplicaFetcher {
                 let here = data.records.as_ref().map_or(0, Bytes::len);
                 let key = (topic.topic_id, PartitionIndex(data.partition_index));
                 if let Some((partition, id, position)) = self.entries.answered(key, sent.request) {
-                    // One that has nothing left to copy is about to be in sync.
+                    // A moving replica that has nothing left to copy is about to be in sync, and is not paced.
                     if partition.is_arriving() && here > 0 {
                         let lag = data.high_watermark.saturating_sub(position.fetch_offset.0);
                         if let Some(wait) = self.moved(&partition, here, lag, sent.sent_at.elapsed()) {
-                            self.entries.owes(partition.number, wait);
+                            self.entries.schedule_pause(partition.number, wait);
                         }
                     }
                     are_appends &= data.error_code == 0
@@ -353,6 +367,7 @@ impl ReplicaFetcher {
                 }
             }
         }
+
         self.manager.metrics.replicated_bytes.inc_by(bytes as u64);
         self.manager.workers().apply_fetched(tasks, are_appends && !is_full);
         self.hold = (bytes > 0 && !is_full && !is_link_busy).then(|| Instant::now() + HOLD_MAX);
@@ -383,11 +398,12 @@ impl ReplicaFetcher {
         } else {
             FetchAnswer::Records { high_watermark, log_start_offset }
         };
+
         let mark = RemovalMark { removed_offset: Offset(data.snapshot_id.end_offset), version: data.snapshot_id.epoch };
         let may_have_gaps = mark.removed_offset >= Offset::ZERO || partition.config().cleanup_policy.compact;
         let records = match checked(&records, &position, may_have_gaps) {
             Ok(len) if !is_full => records.slice(..len),
-            // Copied, so that the next answer has this one's memory: without it three replicas take a tenth less a second.
+            // Copied, so that the next response reuses the buffer. Otherwise three replicas lose a tenth of their throughput.
             Ok(len) => Bytes::copy_from_slice(&records[..len]),
             Err(reason) => {
                 warn!(tp = %partition.tp(), leader = %self.leader, reason, "the leader's records are not taken");
@@ -395,7 +411,8 @@ impl ReplicaFetcher {
                 return None;
             }
         };
-        self.entries.in_hand(partition.number);
+
+        self.entries.begin_applying(partition.number);
         let duty = FetchCompletion { link: self.link.clone(), number: partition.number, id, is_done: false };
         Some(Fetched::Answer(Copied { answer, records, duty }, mark))
     }
@@ -408,7 +425,7 @@ impl ReplicaFetcher {
         self.entries.start_over();
     }
 
-    /// From a request to its answer, the wait for records included.
+    /// The time limit of a request, including the leader's wait for records.
     fn timeout(&self) -> Duration {
         let properties = &self.manager.config.properties;
         properties.read(keys::REPLICA_FETCH_WAIT_MAX_MS) + properties.read(keys::REPLICA_SOCKET_TIMEOUT_MS)
@@ -430,7 +447,7 @@ fn fetch_partition(partition: PartitionIndex, position: &FetchPosition, bytes_ma
     }
 }
 
-/// How many bytes at the front of `records` are whole batches that follow the position (F3).
+/// Validates a leader's records. Returns the length of the whole batches at the front, which follow `position` (F3).
 fn checked(records: &[u8], position: &FetchPosition, may_have_gaps: bool) -> Result<usize, String> {
     let mut taken = 0;
     let mut next = position.fetch_offset;
@@ -439,11 +456,12 @@ fn checked(records: &[u8], position: &FetchPosition, may_have_gaps: bool) -> Res
         let rest = &records[taken..];
         let header = match BatchHeader::read(rest) {
             Ok(header) => header,
-            // A last batch may be cut; alone it is nothing to go on with.
+            // The last batch may be incomplete. That is an error only if it is also the first.
             Err(thalweg_wire::batch::BatchError::Truncated { .. }) if taken > 0 => break,
             Err(error) => return Err(error.to_string()),
         };
         verify_crc(&rest[..header.size_bytes()]).map_err(|error| error.to_string())?;
+
         // The first batch may begin earlier: the leader's log start can lie inside it, or it covers lost offsets and is empty.
         let may_overlap = taken == 0 && (position.log_start_offset == next || header.record_count == 0);
         let overlaps = may_overlap
@@ -453,6 +471,7 @@ fn checked(records: &[u8], position: &FetchPosition, may_have_gaps: bool) -> Res
         if !follows || header.last_offset_delta < 0 {
             return Err(format!("a batch begins at {} where {next} was next", header.base_offset));
         }
+
         if header.leader_epoch > position.leader_epoch {
             return Err(format!(
                 "a batch of epoch {} from a leader of epoch {}",
@@ -462,6 +481,7 @@ fn checked(records: &[u8], position: &FetchPosition, may_have_gaps: bool) -> Res
         if header.leader_epoch < epoch && header.base_offset >= next {
             return Err(format!("a batch of epoch {} after one of epoch {epoch}", header.leader_epoch));
         }
+
         (next, epoch) = (header.next_offset(), header.leader_epoch);
         taken += header.size_bytes();
     }
@@ -482,11 +502,11 @@ async fn sleep_until(deadline: Option<Instant>) {
     }
 }
 
-/// The newest: topic ids, our life (KIP-903) and our watermark (KIP-1166).
+/// The newest version. It has topic ids, the follower's broker epoch (KIP-903) and its high watermark (KIP-1166).
 pub(super) const FETCH_VERSION: i16 = 18;
 pub(super) const CLIENT_ID: &str = "thalweg-follower";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const BACKOFF_FIRST: Duration = Duration::from_millis(1);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// A sync that takes longer is reported on its own.
+/// The longest that a request waits for a flush. A slower flush is reported by a later request.
 const HOLD_MAX: Duration = Duration::from_millis(5);

@@ -1,16 +1,18 @@
-//! Fetch (key 1, versions 15-18) as other brokers send it: reads record batches up to the log's end, for followers.
+//! Fetch (key 1, versions 15-18) from followers: reads record batches up to the log end offset.
 //!
-//! - Who says that it is a broker is one only if the cluster's image has it in the life that it names (KIP-903); there is no
-//!   other proof of identity yet, so the listener must not be open to strangers.
-//! - What a request names goes to the owner of the log, which checks and notes it (REPLICATION L3); the rest of the session is
-//!   looked at only when something happened to it. Every response considers all of those, and its byte limit holds back only records.
-//! - Partitions that producers wait for come first. Those that catch up come first in every fourth response, and pause while producers
-//!   are delayed. A few small writes may exceed the byte limit, so that they do not wait for their turn among large ones.
-//! - The answer names a partition only if there is something to say: records, an error, where the logs diverge, or a higher
-//!   watermark or log start. Those marks alone wait a moment for records to go with.
-//! - For a compacted log, `snapshot_id` carries the removal mark (REPLICATION C3). Kafka uses that field only for its metadata log.
+//! - The sender must be in the image with the broker epoch that it names (KIP-903). That proves no identity: only node
+//!   certificates and ACLs do, and a listener without them must not be open to strangers.
+//! - The writer of each partition in the request checks and records the follower's position (REPLICATION L3). The
+//!   session's other partitions are examined only after they change. Every response considers all changed partitions,
+//!   and its byte limit holds back only records.
+//! - Partitions that producers wait for come first. Those that catch up come first in every fourth response, and pause
+//!   while producers are delayed. A few small writes may exceed the byte limit, so that they do not queue behind large ones.
+//! - The response lists a partition only if it has records, an error, a diverging epoch, or new *marks*: a higher high
+//!   watermark or log start offset. A response with only marks waits a moment for records.
+//! - For a compacted log, `snapshot_id` carries the removal mark (REPLICATION C3). Kafka uses that field only for its
+//!   metadata log.
 //! - A throttle time of 1 asks the follower to slow its moves down, because producers are waiting longer than usual.
-//! - The wait ends early when the follower has sent its next request: it has something to report.
+//! - The wait ends early when the follower's next request arrives, because that request has progress to report.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,42 +41,42 @@ use crate::partition::fetch::reader;
 use crate::partition::partitions::{LocalTopic, Partition};
 use crate::partition::replication::follower_watch::FollowerWatch;
 
-/// What a connection remembers of the follower at its other end.
+/// The fetch session of the follower on one connection.
 #[derive(Debug, Default)]
 pub struct FollowerConnection {
     session: FollowerSession,
-    places: BTreeMap<Slot, Place>,
+    partitions: BTreeMap<Slot, SessionPartition>,
     parked: DelayedFetch,
     /// Responses with records since the partitions that catch up last came first.
     passed_count: u32,
-    /// Until then those partitions get no records.
+    /// Partitions that catch up get no records until then.
     paused_until: Option<Instant>,
 }
 
-/// A partition of the session, if it is here.
+/// A partition of the session: its local replica, or the error for a missing one.
 #[derive(Debug)]
-struct Place {
+struct SessionPartition {
     partition: Result<Arc<Partition>, ErrorCode>,
     watch: Option<FollowerWatch>,
 }
 
-/// What one partition's share of the answer is.
+/// What the response says about one partition.
 #[derive(Debug)]
-enum Share {
+enum Content {
     Records(Vec<RecordSlice<FileSlice>>),
     Error(ErrorCode),
     Diverging(EpochEnd),
     Marks,
 }
 
-/// What a look at one partition shows.
+/// The result of examining one partition.
 #[derive(Debug)]
 enum Look {
     Quiet,
-    /// Records for which this answer has no room.
+    /// The partition has records, but this response has no room for them.
     NoRoom,
-    News(Share),
-    /// What tells where the records are is not in the page cache.
+    News(Content),
+    /// Finding the records needs data that is not in the page cache.
     Cold(ColdLook),
 }
 
@@ -85,14 +87,14 @@ struct ColdLook {
     bytes_max: usize,
 }
 
-/// One look at everything that may have news.
+/// The result of examining all changed partitions.
 #[derive(Debug, Default)]
 struct Found {
-    shares: Vec<(Slot, Share)>,
-    /// Whether anything but marks is among them.
+    contents: Vec<(Slot, Content)>,
+    /// Whether the response has more than marks, and so must not wait.
     is_urgent: bool,
     cold: Vec<ColdLook>,
-    /// Of the partitions that catch up and get records.
+    /// The backlogs of the partitions that catch up and get records.
     backlogs: Vec<Backlog>,
 }
 
@@ -102,11 +104,11 @@ enum Room {
     /// The first batch fits whatever its size (KIP-74).
     First(usize),
     Left(usize),
-    /// Only if the records reach the log's end.
+    /// Usable only if the records reach the log end offset.
     Spare(usize),
 }
 
-/// The follower that a request says it is from; `None` for consumers.
+/// The follower that a request claims to be from; `None` for a consumer.
 pub fn follower(request: &FetchRequest) -> Option<FollowerId> {
     let state = &request.replica_state;
     (state.replica_id >= 0)
@@ -130,23 +132,26 @@ pub async fn handle(
     if !is_known || follower.id == services.node_id() {
         return refuse(ErrorCode::StaleBrokerEpoch);
     }
+
     // A probe (REPLICATION B9) does not show that its sender copies anything.
     let is_probe = request.session_epoch == 0 && request.topics.is_empty();
     let _open = (!is_probe).then(|| services.partitions.connectivity.open_fetch(services, follower.id));
     let deadline = started + Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(WAIT_MAX);
     let bytes_max = services.config.properties.read(keys::FETCH_MAX_BYTES);
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(bytes_max);
+
     let begun = match connection.session.begin(follower_request(follower, request)) {
         Ok(begun) => begun,
         Err(error) => return refuse(error),
     };
     for slot in &begun.gone {
-        connection.places.remove(slot);
+        connection.partitions.remove(slot);
     }
     let verdicts = connection.note(services, follower, &begun.named).await;
+
     let mut until = connection.pause_end().map_or(deadline, |end| end.min(deadline));
     let found = loop {
-        // Behind a backlog the fetch never waits, so the wait below cannot be the only place that learns of changes.
+        // A fetch with a backlog never waits, so signals are also collected here.
         connection.parked.take_told().into_iter().for_each(|slot| connection.session.told(Slot(slot)));
         let mut found = disk::without_waiting(|| connection.look(&verdicts, bytes_max));
         if !found.cold.is_empty() {
@@ -154,10 +159,11 @@ pub async fn handle(
             services.follower_warmer.run(move || cold.iter().for_each(ColdLook::warm)).await;
             found = connection.look(&verdicts, bytes_max);
         }
+
         if found.is_urgent || Instant::now() >= until {
             break found;
         }
-        if !found.shares.is_empty() {
+        if !found.contents.is_empty() {
             until = until.min(Instant::now() + MARKS_LINGER);
         }
         tokio::select! {
@@ -169,9 +175,11 @@ pub async fn handle(
             () = tokio::time::sleep_until(until) => {}
         }
     };
+
     connection.pace(services, follower.id, &found);
     let mut answer = connection.answer(found);
     answer.throttle_time_ms = i32::from(services.produce_latency.is_strained());
+
     let slices = answer.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.records);
     services.metrics.replica_bytes_sent.inc_by(slices.clone().map(|slice| u64::from(slice.bytes)).sum());
     services.follower_warmer.warm(slices.map(|slice| &slice.source)).await;
@@ -183,7 +191,7 @@ impl FollowerConnection {
         self.session.follower()
     }
 
-    /// Lets the owners of the named partitions check and note the positions. Returns those that were not accepted.
+    /// Has the named partitions' writers check and record the positions. Returns the verdicts other than `Accepted`.
     async fn note(
         &mut self,
         services: &Services,
@@ -207,6 +215,7 @@ impl FollowerConnection {
                 Err(error) => drop(verdicts.insert(*slot, Err(error))),
             }
         }
+
         let now = services.clock.mono();
         let answers = services.workers().ask_many(asked, true, move |writer, position: FetchPosition| {
             writer.follower_fetched(now, follower, &position)
@@ -220,7 +229,7 @@ impl FollowerConnection {
         verdicts
     }
 
-    /// The partition behind a slot, looked up once; the interest in it stands from then on.
+    /// Returns a slot's partition. The first lookup also subscribes the session to its changes.
     fn find(
         &mut self,
         services: &Services,
@@ -229,18 +238,19 @@ impl FollowerConnection {
         asked: &Asked,
     ) -> Result<Arc<Partition>, ErrorCode> {
         let now = local.and_then(|topic| topic.partition(asked.partition).map(Arc::clone));
-        let known = self.places.get(&slot).and_then(|place| place.partition.as_ref().ok());
+        let known = self.partitions.get(&slot).and_then(|entry| entry.partition.as_ref().ok());
         if let (Some(known), Some(now)) = (known, &now)
             && Arc::ptr_eq(known, now)
         {
             return Ok(Arc::clone(now));
         }
+
         let partition = now.ok_or_else(|| match services.image().topic_by_id(asked.topic_id) {
             None => ErrorCode::UnknownTopicId,
             Some(topic) => services.absent(topic.name.as_str(), asked.partition),
         });
         let watch = partition.as_ref().ok().map(|partition| partition.followers.add(slot, self.parked.wait()));
-        self.places.insert(slot, Place { partition: partition.clone(), watch });
+        self.partitions.insert(slot, SessionPartition { partition: partition.clone(), watch });
         partition
     }
 
@@ -250,29 +260,30 @@ impl FollowerConnection {
         let mut any = false;
         let mut spare = (bytes_max / 8).min(SPARE_BYTES_MAX);
         let is_paused = self.pause_end().is_some();
+
         for (slot, backlog) in self.in_order() {
-            let (Some(asked), Some(place)) = (self.session.asked(slot), self.places.get(&slot)) else { continue };
+            let (Some(asked), Some(entry)) = (self.session.asked(slot), self.partitions.get(&slot)) else { continue };
             let mut look = match verdicts.get(&slot) {
-                // What the owners say stands for this request alone: it is answered however full the answer is. Else: 1. records of
-                // others fill it; 2. the next request does not name this partition, whose log has parted from ours; 3. it is sent
-                // records, and appends them behind what only it has.
-                Some(Err(error)) => Look::News(Share::Error(*error)),
-                Some(Ok(FetchVerdict::Diverging(end))) => Look::News(Share::Diverging(*end)),
+                // A verdict holds for this request only, so it is sent even in a full response. Otherwise: 1. records of
+                // other partitions fill the response; 2. the next request omits this diverged partition; 3. the follower
+                // gets records, and appends them behind its diverged ones.
+                Some(Err(error)) => Look::News(Content::Error(*error)),
+                Some(Ok(FetchVerdict::Diverging(end))) => Look::News(Content::Diverging(*end)),
                 Some(Ok(FetchVerdict::Accepted)) | None if is_paused && backlog.is_some() => {
-                    place.look(asked, Room::Left(0))
+                    entry.look(asked, Room::Left(0))
                 }
                 Some(Ok(FetchVerdict::Accepted)) | None => {
-                    place.look(asked, if any { Room::Left(left) } else { Room::First(left) })
+                    entry.look(asked, if any { Room::Left(left) } else { Room::First(left) })
                 }
             };
             let mut room = &mut left;
             if matches!(look, Look::NoRoom) && backlog.is_none() && spare > *room {
-                look = place.look(asked, Room::Spare(spare));
+                look = entry.look(asked, Room::Spare(spare));
                 room = &mut spare;
             }
 
-            let share = match look {
-                Look::News(share) => share,
+            let content = match look {
+                Look::News(content) => content,
                 Look::NoRoom => continue,
                 Look::Cold(look) => {
                     found.cold.push(look);
@@ -283,21 +294,21 @@ impl FollowerConnection {
                     continue;
                 }
             };
-            if let Share::Records(slices) = &share {
+            if let Content::Records(slices) = &content {
                 let bytes: u64 = slices.iter().map(|slice| slice.source.length).sum();
                 *room = room.saturating_sub(usize::try_from(bytes).unwrap_or(usize::MAX));
                 any = true;
                 found.backlogs.extend(backlog);
             }
-            found.is_urgent |= !matches!(share, Share::Marks);
-            found.shares.push((slot, share));
+            found.is_urgent |= !matches!(content, Content::Marks);
+            found.contents.push((slot, content));
         }
         found
     }
 
-    /// The partitions that may have news, each with its backlog if it catches up.
+    /// The changed partitions in the order of service, each with its backlog if it catches up.
     fn in_order(&self) -> Vec<(Slot, Option<Backlog>)> {
-        let backlog = |slot: Slot| self.places.get(&slot)?.backlog(self.session.asked(slot)?);
+        let backlog = |slot: Slot| self.partitions.get(&slot)?.backlog(self.session.asked(slot)?);
         let mut slots = Vec::from_iter(self.session.to_look_at().into_iter().map(|slot| (slot, backlog(slot))));
         slots.sort_by_key(|(_, backlog)| backlog.is_some() != self.are_backlogs_first());
         slots
@@ -328,19 +339,20 @@ impl FollowerConnection {
 
     fn answer(&mut self, found: Found) -> FetchAnswer<FileSlice> {
         let mut topics: BTreeMap<[u8; 16], Vec<FetchAnswerPartition<FileSlice>>> = BTreeMap::new();
-        for (slot, share) in found.shares {
-            let (Some(asked), Some(place)) = (self.session.asked(slot).copied(), self.places.get(&slot)) else {
+        for (slot, content) in found.contents {
+            let (Some(asked), Some(entry)) = (self.session.asked(slot).copied(), self.partitions.get(&slot)) else {
                 continue;
             };
-            let (answered, outcome) = place.answer(&asked, share);
+            let (answered, outcome) = entry.answer(&asked, content);
             if answered.data.error_code == 0 {
                 self.session.looked(slot, outcome);
             } else {
                 self.session.failed(slot);
-                self.places.remove(&slot);
+                self.partitions.remove(&slot);
             }
             topics.entry(asked.topic_id.0).or_default().push(answered);
         }
+
         let topic = |(id, partitions)| FetchAnswerTopic { topic: String::new(), topic_id: TopicId(id), partitions };
         FetchAnswer {
             throttle_time_ms: 0,
@@ -353,13 +365,13 @@ impl FollowerConnection {
 }
 
 impl ColdLook {
-    /// The next look finds in the page cache what this one reads, and tells of errors.
+    /// Loads the data into the page cache. The next examination reports any error.
     fn warm(&self) {
         let _ = reader::slices(&self.partition, self.from, Offset::MAX, self.bytes_max, true);
     }
 }
 
-impl Place {
+impl SessionPartition {
     /// `None` if producers may wait for the follower: it has all committed records, as every member of the ISR does, or the ISR is
     /// too small without it.
     fn backlog(&self, asked: &Asked) -> Option<Backlog> {
@@ -370,7 +382,7 @@ impl Place {
     }
 
     fn look(&self, asked: &Asked, room: Room) -> Look {
-        let error = |error| Look::News(Share::Error(error));
+        let error = |error| Look::News(Content::Error(error));
         let partition = match &self.partition {
             Ok(partition) => partition,
             Err(code) => return error(*code),
@@ -378,10 +390,12 @@ impl Place {
         if let Some(watch) = &self.watch {
             watch.looking();
         }
+
         let position = &asked.position;
         if let Err(code) = partition.check_leader(position.leader_epoch) {
             return error(code);
         }
+
         let log_end_offset = partition.view().log_end_offset();
         if position.fetch_offset < log_end_offset {
             let (bytes_left, at_least_one, must_reach) = match room {
@@ -397,7 +411,7 @@ impl Place {
                 Ok(slices) if slices.last().is_none_or(|last| last.next_offset < must_reach) => Look::NoRoom,
                 Ok(slices) => {
                     let slice = |source| RecordSlice { bytes: fetch::slice_bytes(&source), source };
-                    Look::News(Share::Records(slices.into_iter().map(reader::file_slice).map(slice).collect()))
+                    Look::News(Content::Records(slices.into_iter().map(reader::file_slice).map(slice).collect()))
                 }
                 Err(cause) if cause.would_wait() => {
                     Look::Cold(ColdLook { partition: Arc::clone(partition), from: position.fetch_offset, bytes_max })
@@ -405,18 +419,20 @@ impl Place {
                 Err(cause) => error(error_map::read(&cause)),
             };
         }
+
         let (log_start_offset, high_watermark) = marks(partition);
         let knows_more = high_watermark > position.high_watermark || log_start_offset > position.log_start_offset;
-        if knows_more { Look::News(Share::Marks) } else { Look::Quiet }
+        if knows_more { Look::News(Content::Marks) } else { Look::Quiet }
     }
 
-    fn answer(&self, asked: &Asked, share: Share) -> (FetchAnswerPartition<FileSlice>, Looked) {
+    fn answer(&self, asked: &Asked, content: Content) -> (FetchAnswerPartition<FileSlice>, Looked) {
         let mut data = PartitionData {
             partition_index: asked.partition.0,
             high_watermark: -1,
             aborted_transactions: None,
             ..Default::default()
         };
+
         if let Ok(partition) = &self.partition {
             let (log_start_offset, high_watermark) = marks(partition);
             (data.log_start_offset, data.high_watermark) = (log_start_offset.0, high_watermark.0);
@@ -426,21 +442,22 @@ impl Place {
                 data.snapshot_id = SnapshotId { end_offset: mark.removed_offset.0, epoch: mark.version };
             }
         }
+
         let mut records = Vec::new();
-        let outcome = match share {
-            Share::Records(slices) => {
+        let outcome = match content {
+            Content::Records(slices) => {
                 records = slices;
                 Looked::Answered
             }
-            Share::Error(error) => {
+            Content::Error(error) => {
                 data.error_code = error.code();
                 Looked::Answered
             }
-            Share::Diverging(EpochEnd { epoch, end_offset }) => {
+            Content::Diverging(EpochEnd { epoch, end_offset }) => {
                 data.diverging_epoch = EpochEndOffset { epoch: epoch.0, end_offset: end_offset.0 };
                 Looked::Answered
             }
-            Share::Marks => Looked::Marks {
+            Content::Marks => Looked::Marks {
                 high_watermark: Offset(data.high_watermark),
                 log_start_offset: Offset(data.log_start_offset),
             },
@@ -483,9 +500,9 @@ fn position(asked: &FetchPartition) -> FetchPosition {
     }
 }
 
-/// A session is its connection's: there is never another.
+/// A connection has exactly one session, so the id is constant.
 const SESSION_ID: i32 = 1;
-/// How long marks alone wait for records.
+/// How long a response with only marks waits for records.
 const MARKS_LINGER: Duration = Duration::from_millis(5);
 const PASSED_MAX: u32 = 3;
 const SPARE_BYTES_MAX: usize = 64 << 10;

@@ -5,14 +5,14 @@
 //!   ^                     |
 //!   +-----abandoned-------+
 //! ```
-//! One fetch stands at a time. An answer to any other one is ignored, however well it seems to fit: a delayed "diverging"
-//! would cut off what was copied since (F1).
+//! One fetch is outstanding at a time. A response to any other fetch is ignored, even if it seems to fit: a delayed
+//! "diverging" would truncate records that were copied since (F1).
 
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset, mutant};
 
 use super::replica::LogEnds;
 
-/// What a follower knows beyond its log.
+/// A follower's leader, epoch and outstanding fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Follower {
     leader: NodeId,
@@ -20,26 +20,26 @@ pub struct Follower {
     asked: Option<(FetchId, FetchPosition)>,
 }
 
-/// Names one fetch of one replica; never used again while its broker runs.
+/// Identifies one fetch of one replica. Never reused while its broker runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FetchId(pub u64);
 
-/// Where a follower stands, as it tells its leader.
+/// The position that a follower reports to its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
     pub leader_epoch: LeaderEpoch,
-    /// Our log end offset.
+    /// The follower's log end offset.
     pub fetch_offset: Offset,
-    /// Of the last record; [`LeaderEpoch::NONE`] if there is none.
+    /// The epoch of the last record; [`LeaderEpoch::NONE`] if there is none.
     pub last_fetched_epoch: LeaderEpoch,
-    /// K: below it the leader may count us (REPLICATION 3.1, F4). Never above `fetch_offset`.
+    /// K: the leader may count this follower's records below it (REPLICATION 3.1, F4). Never above `fetch_offset`.
     pub counted: Offset,
     pub log_start_offset: Offset,
-    /// As far as we know; a leader that knows more says so soon.
+    /// The follower's high watermark. A leader with a higher one responds soon.
     pub high_watermark: Offset,
 }
 
-/// Where an epoch ends in the leader's log: the largest one that it knows and that is not above the asked one.
+/// The largest epoch in the leader's log that is not above the requested one, and its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
     pub epoch: LeaderEpoch,
@@ -47,10 +47,10 @@ pub struct EpochEnd {
     pub end_offset: Offset,
 }
 
-/// What the leader answered to one fetch.
+/// The leader's response to one fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchAnswer {
-    /// Records, perhaps none, that begin where the fetch stood.
+    /// Records from the fetch offset on, perhaps none.
     Records {
         high_watermark: Offset,
         log_start_offset: Offset,
@@ -66,7 +66,7 @@ pub enum FetchAnswer {
 }
 
 impl FetchAnswer {
-    /// The leader's.
+    /// The leader's log start offset.
     pub fn log_start_offset(self) -> Offset {
         match self {
             FetchAnswer::Records { log_start_offset, .. }
@@ -76,18 +76,18 @@ impl FetchAnswer {
     }
 }
 
-/// What is to be done with the log.
+/// The change that the driver must make to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FollowerAction {
-    /// An answer to something that we do not ask any more.
+    /// The response is to a fetch that is no longer outstanding.
     Ignore,
     /// Append the records as they are, then [`super::replica::Replica::copied`].
     Append { high_watermark: Offset, log_start_offset: Offset },
-    /// Remove everything from there on, then [`super::replica::Replica::truncated`] (F2).
+    /// Remove the records from this offset on, then [`super::replica::Replica::truncated`] (F2).
     TruncateTo(Offset),
-    /// Remove everything and begin there, then [`super::replica::Replica::truncated`] (F5).
+    /// Empty the log and restart it at this offset, then [`super::replica::Replica::truncated`] (F5).
     StartAt(Offset),
-    /// The leader cannot serve us now: ask again after news of it, or after a while.
+    /// The leader cannot serve this fetch. Repeat it after a new registration or a backoff.
     Wait(ErrorCode),
 }
 
@@ -104,7 +104,7 @@ impl Follower {
         self.epoch
     }
 
-    /// The fetch that stands.
+    /// The outstanding fetch.
     pub fn asked(&self) -> Option<(FetchId, FetchPosition)> {
         self.asked
     }
@@ -113,7 +113,7 @@ impl Follower {
         self.asked = Some((id, position));
     }
 
-    /// The standing fetch reports more, from the same place; its answer is as good.
+    /// Updates the progress that the outstanding fetch reports. Its offset stays, so its response remains valid.
     pub(super) fn report(&mut self, counted: Offset, high_watermark: Offset) {
         if let Some((_, position)) = &mut self.asked {
             position.counted = counted.min(position.fetch_offset);
@@ -121,18 +121,19 @@ impl Follower {
         }
     }
 
-    /// No answer will come, or none is wanted any more.
+    /// Forgets the outstanding fetch, so that its response is ignored.
     pub fn abandon(&mut self) {
         self.asked = None;
     }
 
-    /// Decides what an answer means for the log.
+    /// Decides how a response changes the log.
     ///
-    /// A log that lies wholly below the leader's start is given up unless it is known to be committed: there is nothing left to
-    /// compare it with, and our own start moves up durably only with a checkpoint. Else: 1. we keep what a deposed leader wrote
-    /// below the leader's start; 2. the watermark passes it; 3. a crash brings our old start back; 4. we serve it.
+    /// A log that lies wholly below the leader's start is discarded unless it is known to be committed. The leader has
+    /// nothing to compare it with, and the follower's own start rises durably only with a checkpoint. Otherwise: 1. the
+    /// follower keeps a deposed leader's records below the leader's start; 2. the high watermark passes them; 3. a crash
+    /// brings its old start back; 4. it serves them.
     ///
-    /// `end_of_epoch`: the largest epoch of our own log not above the asked one, and its exclusive end.
+    /// `end_of_epoch` returns the largest epoch of this log that is not above its argument, and its exclusive end.
     pub(super) fn answered(
         &mut self,
         id: FetchId,
@@ -147,6 +148,7 @@ impl Follower {
         if position.fetch_offset != log.log_end_offset {
             return FollowerAction::Ignore;
         }
+
         let is_unproven = |end: Offset, leader_start: Offset| {
             end <= leader_start && high_watermark < leader_start && !mutant!("unproven-below-start")
         };
@@ -158,12 +160,13 @@ impl Follower {
                 FollowerAction::Append { high_watermark, log_start_offset }
             }
             FetchAnswer::Diverging { end: EpochEnd { epoch, end_offset }, log_start_offset } => {
-                // What we have of that epoch may end earlier than the leader's share of it.
+                // That epoch may end earlier in this log than in the leader's.
                 let own = end_of_epoch(epoch).map_or(end_offset, |(_, end)| end);
                 let to = end_offset.min(own);
-                // Below our start are records that were committed and deleted: an empty log keeps its place above them, else
-                // its next leader could give their offsets away again. Only where the leader lacks some of them, too, is
-                // nothing of the leader's to be left out.
+
+                // The records below this log's start were committed and deleted. An emptied log keeps its position above
+                // them, or a later leader could assign their offsets again. It restarts at the leader's start only if
+                // the leader lacks some of them too, so that it skips none of the leader's records.
                 if is_unproven(to, log_start_offset) {
                     FollowerAction::StartAt(log_start_offset)
                 } else if to > log.log_start_offset || (to == log.log_start_offset && !mutant!("place-of-deleted")) {

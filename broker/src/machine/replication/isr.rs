@@ -16,38 +16,38 @@ use thalweg_model::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, mutant};
 pub struct Isr {
     agreed: BTreeSet<NodeId>,
     partition_epoch: PartitionEpoch,
-    /// What was proposed to the coordinator and not yet answered by metadata.
+    /// The open proposal. Only new metadata closes it.
     pending: Option<Pending>,
 }
 
-/// Another ISR, as the coordinator is asked for it. A repetition is this very value: were it made anew, it could carry the
-/// broker epoch of a follower that has lost its log since.
+/// A request to the coordinator for a new ISR. A retry sends the identical value, because a rebuilt one could carry the
+/// broker epoch of a follower that has since lost its log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
-    /// The proposing leader's own.
+    /// The broker epoch of the proposing leader.
     pub broker_epoch: BrokerEpoch,
     pub leader_epoch: LeaderEpoch,
-    /// What the proposal builds on.
+    /// The partition epoch that the proposal is based on.
     pub partition_epoch: PartitionEpoch,
     /// Sorted by id; contains the leader.
     pub isr: Vec<IsrMember>,
-    /// An unclean election is over: the records of this leader are the partition's from now on.
+    /// Ends the recovery from an unclean election: this leader's records are now the partition's.
     pub recovered: bool,
 }
 
-/// A replica in the life that it was seen in.
+/// A replica, with the broker epoch that the leader saw.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IsrMember {
     pub id: NodeId,
     pub broker_epoch: BrokerEpoch,
 }
 
-/// What became of sending a proposal.
+/// The result of sending a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProposalAnswer {
     /// Accepted or refused: metadata with a larger partition epoch is on its way.
     Decided,
-    /// Nobody decided, or the answer was lost: the same is to be asked again.
+    /// No coordinator decided, or the response was lost. The same proposal must be sent again.
     Retry,
 }
 
@@ -81,8 +81,9 @@ impl Isr {
         self.pending.is_none()
     }
 
-    /// The agreed ISR and whoever is proposed: a member that the coordinator may have accepted counts at once. Else:
-    /// 1. it accepts broker 2, we have not heard; 2. we ack without 2; 3. we crash; 4. broker 2 leads without the record.
+    /// The agreed ISR plus the proposed members, which count at once because the coordinator may have accepted them.
+    /// Otherwise: 1. it accepts broker 2, unknown to the leader; 2. the leader acknowledges without 2; 3. the leader
+    /// crashes; 4. broker 2 leads without the record.
     pub fn maximal(&self) -> impl Iterator<Item = NodeId> + '_ {
         let counted = self.pending.iter().filter(|_| !mutant!("maximal-isr"));
         let proposed = counted.flat_map(|pending| &pending.proposal.isr).map(|member| member.id);
@@ -105,8 +106,8 @@ impl Isr {
         Some(pending.proposal.clone())
     }
 
-    /// Takes the answer to `asked`; one to another proposal changes nothing. No answer closes a proposal: a delayed copy of
-    /// it may still be accepted until the partition epoch has moved.
+    /// Applies the response to `asked`, unless another proposal is open. A response never closes a proposal, because a
+    /// delayed copy may still be accepted until the partition epoch has moved.
     pub fn answered(&mut self, asked: &IsrProposal, answer: ProposalAnswer) {
         if let Some(pending) = &mut self.pending
             && pending.proposal == *asked

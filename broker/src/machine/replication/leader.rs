@@ -10,7 +10,7 @@ use super::isr::{Isr, IsrMember, IsrProposal, ProposalAnswer};
 use super::replica::LogEnds;
 use crate::machine::image::{BrokerImage, PartitionImage};
 
-/// What a leader knows beyond its log.
+/// A leader's view of its replicas, their progress and the ISR.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
     node: NodeId,
@@ -36,18 +36,18 @@ pub struct Leader {
     recopying: BTreeSet<NodeId>,
 }
 
-/// How far a follower has come in this epoch.
+/// A follower's progress in this epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Progress {
     /// `None` until it has fetched in this epoch.
     fetched: Option<Fetched>,
-    /// When it was last known to have everything. While it has everything, that is now, whatever stands here.
+    /// When the follower was last known to be caught up. Not updated while it stays caught up.
     caught_up_at: MonoTime,
-    /// A log end, and when it was the end: a follower that counts it had everything at that time.
+    /// An earlier log end offset and its time. A follower that reaches the offset was caught up as of that time.
     mark: (Offset, MonoTime),
 }
 
-/// The last fetch of a follower that was accepted.
+/// A follower's last accepted fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Fetched {
     counted: Offset,
@@ -58,36 +58,36 @@ struct Fetched {
     is_silent: bool,
 }
 
-/// What a fetch of a follower came to.
+/// The leader's verdict on a follower's position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchVerdict {
-    /// Its log is a prefix of ours: read from its position on, up to our log's end, and answer our high watermark.
+    /// The follower's log is a prefix of the leader's. It gets the records from its position on, and the high watermark.
     Accepted,
-    /// Its log has what ours does not: answer this alone.
+    /// The follower has records that the leader lacks. It gets only this epoch end.
     Diverging(EpochEnd),
 }
 
-/// Who follows.
+/// The broker that sent a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerId {
     pub id: NodeId,
-    /// The life that it fetches in.
+    /// The broker epoch in the fetch.
     pub broker_epoch: BrokerEpoch,
 }
 
-/// What a proposal is judged by.
+/// The inputs of a decision about the ISR.
 #[derive(Clone, Copy, Debug)]
 pub struct Judgement<'a> {
     pub now: MonoTime,
-    /// A member that had not everything for longer than this leaves (`replica.lag.time.max.ms`).
+    /// A member that has not been caught up for longer than this leaves the ISR (`replica.lag.time.max.ms`).
     pub lag_max: Duration,
     pub brokers: &'a BTreeMap<NodeId, BrokerImage>,
-    /// This broker's current life; proposals carry it.
+    /// This broker's current epoch, which proposals carry.
     pub broker_epoch: BrokerEpoch,
 }
 
 impl Leader {
-    /// Takes the epoch with an empty view of the followers (L1).
+    /// Begins the epoch without any knowledge of the followers' progress (L1).
     pub fn new(
         node: NodeId,
         registration: &PartitionImage,
@@ -157,22 +157,22 @@ impl Leader {
         self.followers.values_mut().for_each(|progress| *progress = fresh);
     }
 
-    /// `min.insync.replicas` beyond the number of replicas, moves left out, counts as that number, as at the coordinator.
+    /// `min.insync.replicas`, capped at the replication factor as on the coordinator. Moves do not raise the factor.
     pub fn min_isr(&self) -> usize {
         self.min_insync_replicas.clamp(1, self.factor.max(1))
     }
 
-    /// Whether acks=all may be taken on (L2).
+    /// Whether the ISR is large enough to accept acks=all (L2).
     pub fn has_min_isr(&self) -> bool {
         self.isr.agreed().len() >= self.min_isr()
     }
 
-    /// Whether every replica is in the ISR and no change is under way: then only a follower's silence can be a reason for one.
+    /// Whether every replica is in the ISR and no proposal is open. A fetch then cannot cause a change of the ISR.
     pub fn is_complete(&self) -> bool {
         self.isr.is_settled() && self.isr.agreed().len() == self.replicas.len() && !self.recovering
     }
 
-    /// News of the same epoch.
+    /// Applies a registration of the same leader epoch.
     pub fn registered(&mut self, registration: &PartitionImage, log_end_offset: Offset, now: MonoTime) {
         let before: Vec<NodeId> = self.isr.agreed().iter().copied().collect();
         if !self.isr.registered(registration.isr.iter().copied(), registration.partition_epoch) {
@@ -182,13 +182,13 @@ impl Leader {
         self.set_replicas(registration, &before, log_end_offset, now);
     }
 
-    /// Judges a follower's fetch and takes note of it (L3). Only an accepted one counts as progress.
+    /// Checks a follower's fetch (L3). Only an accepted fetch counts as progress.
     ///
-    /// `end_of_epoch`: the largest epoch of our log not above the asked one, and its exclusive end.
+    /// `end_of_epoch` returns the largest epoch of this log that is not above its argument, and its exclusive end.
     ///
     /// # Errors
-    /// The follower's fault, or it has not heard of us yet: the epoch is older (74) or newer (75), the follower no replica (6)
-    /// or in a life that has ended (77), its position below our log's start (1).
+    /// The follower is wrong, or has other metadata: its leader epoch is older (74) or newer (75), it is not a replica
+    /// (6), its broker epoch is stale (77), or its position is below the log start offset (1).
     pub fn follower_fetched(
         &mut self,
         now: MonoTime,
@@ -204,14 +204,16 @@ impl Leader {
         if follower.id == self.node || !self.replicas.contains(&follower.id) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+
         let known = self.followers.get(&follower.id).copied();
-        let last_life = known.and_then(|progress| progress.fetched).map(|fetched| fetched.broker_epoch);
-        if last_life.is_some_and(|last| follower.broker_epoch < last) && !mutant!("stale-life-fetch") {
+        let last_epoch = known.and_then(|progress| progress.fetched).map(|fetched| fetched.broker_epoch);
+        if last_epoch.is_some_and(|last| follower.broker_epoch < last) && !mutant!("stale-life-fetch") {
             return Err(ErrorCode::StaleBrokerEpoch);
         }
         if fetch.fetch_offset < log.log_start_offset {
             return Err(ErrorCode::OffsetOutOfRange);
         }
+
         let is_uploaded = self.uploaded_end.is_some_and(|end| fetch.fetch_offset <= end);
         if let Some(diverging) = diverging(fetch, log, self.may_be_elected(follower.id) || is_uploaded, end_of_epoch) {
             return Ok(FetchVerdict::Diverging(diverging));
@@ -222,6 +224,7 @@ impl Leader {
             let end = EpochEnd { epoch: fetch.last_fetched_epoch, end_offset: log.log_start_offset };
             return Ok(FetchVerdict::Diverging(end));
         }
+
         self.recopying.remove(&follower.id);
         let unknown = Progress { fetched: None, caught_up_at: MonoTime::ZERO, mark: (log.log_end_offset, now) };
         let mut progress = known.unwrap_or(unknown);
@@ -241,12 +244,13 @@ impl Leader {
         may_be_emptied && ((is_older && lacks_records) || self.recopying.contains(&id))
     }
 
-    /// Whether the coordinator may make it leader now, as far as we know: then it holds all that is committed and not deleted.
+    /// Whether the coordinator may elect this replica, as far as the leader knows. Such a replica has all committed
+    /// records that are not deleted.
     fn may_be_elected(&self, id: NodeId) -> bool {
         self.isr.maximal().any(|member| member == id) || self.elr.contains(&id)
     }
 
-    /// Our own log has grown: who had everything until now has not any more.
+    /// Notes that the leader's log has grown. Followers that had reached `before` were caught up until `now`.
     pub fn appended(&mut self, now: MonoTime, before: Offset, after: Offset) {
         for progress in self.followers.values_mut() {
             if progress.has_everything(before) {
@@ -264,7 +268,7 @@ impl Leader {
         let counted = |id: NodeId| {
             if id == self.node { Some(own) } else { self.followers.get(&id)?.fetched.map(|fetched| fetched.counted) }
         };
-        // A member that was not heard of in this epoch holds the watermark where it is: `None` orders below every offset.
+        // A member that has not fetched in this epoch stops the high watermark: `None` orders below every offset.
         self.isr.maximal().map(counted).min()?
     }
 
@@ -274,8 +278,7 @@ impl Leader {
         self.isr.maximal().filter(|id| *id != self.node).all(|id| start_of(id) >= Some(offset))
     }
 
-    /// How many records the replicas lack that lack most: 0 when all have everything. A replica that has not fetched yet
-    /// lacks everything.
+    /// The largest lag of a follower, in records. A follower that has not fetched yet lacks the whole log.
     pub fn replica_lag(&self, log: LogEnds) -> i64 {
         let others = self.replicas.iter().filter(|id| **id != self.node);
         let end_of = |id: &NodeId| Some(self.followers.get(id)?.fetched?.log_end_offset);
@@ -283,7 +286,7 @@ impl Leader {
         lag.max().unwrap_or(0).max(0)
     }
 
-    /// Opens a proposal if the ISR should be another one and none is open; returns what is to be sent now (L5-L7).
+    /// Opens a proposal if the ISR should change and none is open. Returns the proposal that is due to be sent (L5-L7).
     pub fn proposal(
         &mut self,
         log_end_offset: Offset,
@@ -302,10 +305,11 @@ impl Leader {
             };
             self.isr.propose(proposal);
         }
+
         let mut due = self.isr.take_due();
         if mutant!("identical-retry") {
-            let life = |id: &NodeId| by.brokers.get(id).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
-            due.iter_mut().flat_map(|due| &mut due.isr).for_each(|member| member.broker_epoch = life(&member.id));
+            let epoch_of = |id: &NodeId| by.brokers.get(id).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
+            due.iter_mut().flat_map(|due| &mut due.isr).for_each(|member| member.broker_epoch = epoch_of(&member.id));
         }
         due
     }
@@ -317,15 +321,16 @@ impl Leader {
 
     /// The ISR as it should be; `None` if that is the agreed one.
     fn wanted_isr(&self, log_end_offset: Offset, high_watermark: Offset, by: Judgement<'_>) -> Option<Vec<IsrMember>> {
-        let life = |id: NodeId| by.brokers.get(&id).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
+        let epoch_of = |id: NodeId| by.brokers.get(&id).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
         let leader = IsrMember { id: self.node, broker_epoch: by.broker_epoch };
         if self.recovering {
-            // Alone first: the set grows from what this leader has (REPLICATION 3.4, RECOVERING).
+            // The leader first proposes only itself, and the ISR grows from its log (REPLICATION 3.4, RECOVERING).
             return Some(vec![leader]);
         }
         if !self.replicas.contains(&self.node) {
             return None;
         }
+
         let stays =
             |id: NodeId| by.brokers.get(&id).is_some_and(|broker| !broker.fenced) && !self.lags(id, log_end_offset, by);
         let mut isr: Vec<IsrMember> = Vec::new();
@@ -334,15 +339,16 @@ impl Leader {
                 isr.push(leader);
             } else if self.isr.agreed().contains(&id) {
                 if stays(id) {
-                    isr.push(IsrMember { id, broker_epoch: life(id) });
+                    isr.push(IsrMember { id, broker_epoch: epoch_of(id) });
                 }
             } else if let Some(broker_epoch) = self.may_join(id, high_watermark, by)
-                // Below min ISR the watermark stands still, so a follower that has stopped keeps reaching it.
+                // Below min ISR the high watermark does not move, so even a stopped follower still reaches it.
                 && (stays(id) || mutant!("fresh-evidence"))
             {
                 isr.push(IsrMember { id, broker_epoch });
             }
         }
+
         isr.sort_by_key(|member| member.id);
         let changes = !isr.iter().map(|member| &member.id).eq(self.isr.agreed());
         changes.then_some(isr)
@@ -354,19 +360,20 @@ impl Leader {
         is_behind || progress.fetched.is_some_and(|fetched| fetched.is_silent)
     }
 
-    /// The life in which a follower may enter the ISR (L6): it counts all that is committed and all from before this epoch,
-    /// has proved so in this epoch, and has not been replaced by another life that may have lost it.
+    /// The broker epoch with which a follower may join the ISR, if it may (L6). A fetch in this leader epoch must have
+    /// counted all committed records and all from earlier epochs. The broker must not have registered again since,
+    /// because it may have lost them.
     fn may_join(&self, id: NodeId, high_watermark: Offset, by: Judgement<'_>) -> Option<BrokerEpoch> {
         let fetched = self.followers.get(&id)?.fetched?;
         let broker = by.brokers.get(&id)?;
-        let is_same_life = broker.epoch == fetched.broker_epoch || mutant!("broker-epoch-at-join");
-        let is_eligible = !broker.fenced && !broker.shutting_down && is_same_life;
+        let is_same_epoch = broker.epoch == fetched.broker_epoch || mutant!("broker-epoch-at-join");
+        let is_eligible = !broker.fenced && !broker.shutting_down && is_same_epoch;
         let has_committed = fetched.counted >= high_watermark || mutant!("watermark-at-join");
         let has_all = has_committed && (fetched.counted >= self.epoch_start_offset || mutant!("epoch-start-at-join"));
         (is_eligible && has_all).then_some(fetched.broker_epoch)
     }
 
-    /// Whoever is no replica is forgotten; whoever was not in the ISR `before` gets the time that any member has.
+    /// Forgets the followers that are no longer replicas. Members that were not in the ISR `before` get the full lag time.
     fn set_replicas(
         &mut self,
         registration: &PartitionImage,
@@ -377,6 +384,7 @@ impl Leader {
         self.replicas.clone_from(&registration.replicas);
         self.factor = registration.factor();
         self.elr.clone_from(&registration.elr);
+
         self.followers.retain(|id, _| registration.replicas.contains(id));
         for id in registration.isr.iter().filter(|id| **id != self.node && !before.contains(id)) {
             let fresh = Progress { fetched: None, caught_up_at: now, mark: (log_end_offset, now) };
@@ -391,7 +399,7 @@ impl Progress {
     }
 
     fn fetched(&mut self, now: MonoTime, broker_epoch: BrokerEpoch, fetch: &FetchPosition, log_end_offset: Offset) {
-        // A follower cannot count what it does not have, whatever it says.
+        // A follower cannot count records that it does not have, whatever it reports.
         let counted = fetch.counted.min(fetch.fetch_offset);
         let log_start_offset = fetch.log_start_offset;
         self.fetched = Some(Fetched {
@@ -401,6 +409,7 @@ impl Progress {
             broker_epoch,
             is_silent: false,
         });
+
         if counted >= log_end_offset {
             self.caught_up_at = now;
         } else if counted >= self.mark.0 {
@@ -412,12 +421,14 @@ impl Progress {
     }
 }
 
-/// Where the follower's log stops being ours; `None` while it is a prefix.
+/// Where the follower's log diverges from the leader's; `None` if it is a prefix.
 ///
-/// An empty log has nothing to compare but its place. Whoever may be elected keeps that: what was below is committed and deleted. From
-/// anybody else it proves nothing, since an operator may have accepted a loss. Else: 1. we give those offsets to other records; 2. the
-/// follower copies what comes after them, and joins; 3. it leads, and they are gone. A place at or below the uploaded end is kept too: the
-/// bucket has what is below it.
+/// An empty log has only its position to compare. `is_place_proved` lets it keep that position, in two cases. The follower
+/// may be elected, so the records below are committed and deleted. Or the position is at or below the uploaded end, so
+/// the bucket has them.
+///
+/// Any other position proves nothing, since an operator may have accepted a loss. Otherwise: 1. the leader gives those
+/// offsets to other records; 2. the follower copies the later ones, and joins the ISR; 3. it leads, and they are gone.
 fn diverging(
     fetch: &FetchPosition,
     log: LogEnds,
@@ -429,9 +440,10 @@ fn diverging(
     if asked == LeaderEpoch::NONE {
         let keeps_place =
             is_place_proved || fetch.fetch_offset == log.log_start_offset || mutant!("place-of-candidates");
-        // One that begins beyond our end must not leave out what we have.
+        // An empty log that begins beyond the leader's end must not skip the leader's records.
         return (is_beyond || !keeps_place).then_some(EpochEnd { epoch: asked, end_offset: log.log_start_offset });
     }
+
     if mutant!("truncation-by-epoch") {
         return is_beyond.then_some(EpochEnd { epoch: asked, end_offset: log.log_end_offset });
     }

@@ -3,23 +3,22 @@
 //! # Driving a replica
 //!
 //! [`replica::Replica`] decides for one replica of one partition, and [`Lease`] for the broker's right to lead. The driver,
-//! which is the shell or a simulator, owns the log and the network, and does what the answers say before it gives the next
-//! input.
+//! which is the shell or a simulator, owns the log and the network. It carries out each result before the next input.
 //!
-//! - **Start**: [`replica::Replica::new`] with the log as recovery left it. Feed items go through [`ImageBuilder`]; each
-//!   registration of the partition goes to [`replica::Replica::registered`], whose [`replica::Change`] says what happens to
-//!   the log's epochs. A broker that has just started gives no registration from before its own: it could lead in an epoch
-//!   whose records a crash has taken.
-//! - **Leading**: [`replica::Replica::admit`], append, [`replica::Replica::appended`], and
-//!   [`replica::Replica::flushed`] when a sync has ended; after each, and after a follower's fetch,
-//!   [`replica::Replica::advance_high_watermark`]. A follower's fetch goes to [`replica::Replica::follower_fetched`]; if it is
-//!   accepted, it is answered from its position up to our log's end, with our high watermark. acks=all is answered when the
-//!   watermark passes, acks=1 when [`replica::Replica::counted`] does.
-//! - **In-sync replicas**: while the lease stands, ask for [`replica::Replica::proposal`] after fetches, registrations, and from
-//!   time to time; send what it gives; [`replica::Replica::proposal_answered`] takes what became of it.
-//! - **Following**: [`replica::Replica::next_fetch`] says what to ask the leader; [`replica::Replica::fetch_answered`] turns
-//!   the answer into a [`follower::FollowerAction`]; [`replica::Replica::copied`] and [`replica::Replica::truncated`] report that it
-//!   was done. Then the next fetch. A fetch without an answer is simply asked anew.
+//! - **Start**: call [`replica::Replica::new`] with the recovered log. Feed items go through [`ImageBuilder`]. Pass each
+//!   registration of the partition to [`replica::Replica::registered`], whose [`replica::Change`] says how to update the
+//!   log's epochs. After a start, pass no registration older than the broker's own: the replica could lead in an epoch
+//!   whose records a crash has removed.
+//! - **Leading**: call [`replica::Replica::admit`], append, and call [`replica::Replica::appended`]. After a sync, call
+//!   [`replica::Replica::flushed`]. Pass a follower's fetch to [`replica::Replica::follower_fetched`]; an accepted one gets
+//!   the records from its position on, and the high watermark. After each of these, call
+//!   [`replica::Replica::advance_high_watermark`]. Acknowledge acks=all when the high watermark passes the records, and
+//!   acks=1 when [`replica::Replica::counted`] does.
+//! - **In-sync replicas**: while the lease is valid, call [`replica::Replica::proposal`] after fetches and registrations,
+//!   and periodically. Send the proposal to the coordinator, and pass the result to [`replica::Replica::proposal_answered`].
+//! - **Following**: [`replica::Replica::next_fetch`] returns the position to fetch. [`replica::Replica::fetch_answered`]
+//!   turns the response into a [`follower::FollowerAction`]. Carry it out, report it with [`replica::Replica::copied`] or
+//!   [`replica::Replica::truncated`], and fetch again. A fetch without a response is repeated.
 //! - **Disk failure**: [`replica::Replica::failed`].
 //!
 //! [`Lease`]: super::node::lease::Lease

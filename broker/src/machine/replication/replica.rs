@@ -1,4 +1,4 @@
-//! One replica of a partition on this broker: role, watermarks, what may be acknowledged.
+//! The state machine of one local replica: its role, its offsets, and which records may be acknowledged.
 //!
 //! ```text
 //! Idle, Leader, Follower --registered: leads--> Leader      (L1: the driver begins the epoch in the log)
@@ -6,8 +6,8 @@
 //! Idle, Leader, Follower --registered: no leader, or no replica here--> Idle
 //! any --failed--> Offline, for good (G2)
 //! ```
-//! Registrations with a partition epoch that is not larger than the known one change nothing. The log itself is elsewhere;
-//! whoever owns it tells this machine what happened to it.
+//! A registration whose partition epoch is not larger than the known one changes nothing. The driver owns the log, and
+//! reports its changes to this machine.
 
 use std::collections::BTreeMap;
 
@@ -29,16 +29,15 @@ pub struct Replica {
     high_watermark: Offset,
     /// Where the log ended when its topic became `flushed`: below it, records were counted before they were synced.
     counted_unsynced: Offset,
-    /// The newest registration that was heard.
+    /// The epochs of the newest registration that was applied.
     known: Option<(LeaderEpoch, PartitionEpoch)>,
     role: Role,
     next_fetch_id: u64,
 }
 
-/// What a replica does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Nobody leads, or nothing was heard yet.
+    /// The partition has no leader, or no registration has arrived yet.
     Idle,
     Leader(Leader),
     Follower(Follower),
@@ -46,16 +45,16 @@ pub enum Role {
     Offline,
 }
 
-/// What an operator chose for the topic and the broker.
+/// The topic's and the broker's settings for replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaSettings {
     pub durability: Durability,
     pub min_insync_replicas: usize,
-    /// A follower that had not everything for longer than this leaves the ISR.
+    /// A follower that has not been caught up for longer than this leaves the ISR.
     pub lag_max: std::time::Duration,
 }
 
-/// What a log says of itself.
+/// The offsets that a log reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEnds {
     /// Inclusive.
@@ -64,17 +63,20 @@ pub struct LogEnds {
     pub flushed_offset: Offset,
 }
 
-/// What a registration changed; the log follows before anything else happens.
+/// The effect of a registration. The driver updates the log before any other input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Old news, or this replica is offline.
+    /// The registration is stale, or this replica is offline.
     Nothing,
     /// The same role in the same epoch; ISR or replicas may differ.
     News,
-    /// Record durably that the epoch begins at the log's end (L1). `goes_on`: it led up to now, so nobody has cut its log, and
-    /// whoever waits for a record to be committed still waits for that very record. `must_flush`: before anybody is served, the whole
-    /// log goes to the disk. An operator has accepted a loss, and nobody else may have what is here and visible: a loss of power
-    /// must not take it, too (REPLICATION 3.8).
+    /// Record durably that the epoch begins at the log end offset (L1).
+    ///
+    /// `goes_on`: this replica was already the leader, so its log was not truncated, and waiting acknowledgements still
+    /// refer to the same records.
+    ///
+    /// `must_flush`: sync the whole log before serving. An operator has accepted a loss, and this may be the only copy of
+    /// the visible records, so a power loss must not remove them too (REPLICATION 3.8).
     Leads { epoch: LeaderEpoch, goes_on: bool, must_flush: bool },
     /// Forget epochs that have no records (F1), then fetch.
     Follows { leader: NodeId, epoch: LeaderEpoch },
@@ -83,7 +85,8 @@ pub enum Change {
 }
 
 impl Replica {
-    /// A replica as its log was found. `high_watermark` is the checkpointed lower bound (G6); it is put within the log.
+    /// A replica for a log that was just opened. `high_watermark` is the checkpointed lower bound (G6), and is clamped to
+    /// the log.
     pub fn new(node: NodeId, settings: ReplicaSettings, log: LogEnds, high_watermark: Offset) -> Replica {
         Replica {
             node,
@@ -98,7 +101,7 @@ impl Replica {
         }
     }
 
-    /// Whose replica this is.
+    /// The broker that holds this replica.
     pub fn node(&self) -> NodeId {
         self.node
     }
@@ -134,12 +137,12 @@ impl Replica {
         }
     }
 
-    /// The epoch of the newest registration that was heard, whatever our role in it.
+    /// The leader epoch of the newest registration, in any role.
     pub fn known_epoch(&self) -> Option<LeaderEpoch> {
         self.known.map(|(epoch, _)| epoch)
     }
 
-    /// K of this replica: below it, records may be counted (REPLICATION 3.1).
+    /// The counted offset K. Records below it count towards acknowledgements and the high watermark (REPLICATION 3.1).
     pub fn counted(&self) -> Offset {
         match self.settings.durability {
             Durability::Flushed if mutant!("flush-gate") => self.log_end_offset,
@@ -148,19 +151,20 @@ impl Replica {
         }
     }
 
-    /// Whether everything is on disk that was counted before the topic became `flushed`. The coordinators count on this replica
-    /// after a loss of power from then on, not before (REPLICATION B3).
+    /// Whether all records that were counted before the topic became `flushed` are synced. Only from then on may the
+    /// coordinators rely on this replica after a power loss (REPLICATION B3).
     pub fn has_synced_counted(&self) -> bool {
         self.flushed_offset >= self.counted_unsynced || mutant!("synced-before-said")
     }
 
-    /// Takes what the coordinator says of the partition.
+    /// Applies the partition's registration from the coordinator.
     pub fn registered(&mut self, now: MonoTime, registration: &PartitionImage) -> Change {
         let news = (registration.leader_epoch, registration.partition_epoch);
         let is_news = self.known.is_none_or(|(epoch, partition_epoch)| news.0 >= epoch && news.1 > partition_epoch);
         if (!is_news && !mutant!("newer-registrations-only")) || self.role == Role::Offline {
             return Change::Nothing;
         }
+
         let is_epoch_new = self.known.is_none_or(|(epoch, _)| news.0 > epoch);
         self.known = Some(news);
         if !is_epoch_new {
@@ -169,6 +173,7 @@ impl Replica {
             }
             return Change::News;
         }
+
         let min_isr = self.settings.min_insync_replicas;
         match registration.leader.filter(|_| registration.replicas.contains(&self.node)) {
             Some(leader) if leader == self.node => {
@@ -189,7 +194,7 @@ impl Replica {
         }
     }
 
-    /// The disk failed: this replica does nothing any more until it is opened again.
+    /// Takes the replica offline after a disk failure, until it is opened again.
     pub fn failed(&mut self) {
         self.role = Role::Offline;
     }
@@ -209,7 +214,7 @@ impl Replica {
     /// Whether a batch may be appended, and in which epoch (L2).
     ///
     /// # Errors
-    /// Not leading, or no longer sure to (6); too few in-sync replicas for acks=all (19); the disk failed (56).
+    /// Not the leader, or without the right to lead (6); too few in-sync replicas for acks=all (19); the disk failed (56).
     pub fn admit(&self, may_lead: bool, acks_all: bool) -> Result<LeaderEpoch, ErrorCode> {
         match &self.role {
             Role::Offline => Err(ErrorCode::KafkaStorageError),
@@ -240,7 +245,7 @@ impl Replica {
         self.report();
     }
 
-    /// Records below `log_start_offset` are gone; the watermark is never left among them.
+    /// Notes a new log start offset. The high watermark never stays below it.
     pub fn log_started(&mut self, log_start_offset: Offset) {
         check!(InvariantId::Log1, log_start_offset <= self.log_end_offset);
         self.raise_high_watermark(self.high_watermark.max(log_start_offset));
@@ -260,15 +265,16 @@ impl Replica {
         self.raise_high_watermark(committed)
     }
 
-    /// Below it, a new leader cannot yet say what is committed (L9): ListOffsets(latest) waits.
+    /// Whether the high watermark has reached the epoch's start. Until then a new leader does not know which records are
+    /// committed, and ListOffsets(latest) waits (L9).
     pub fn knows_latest(&self) -> bool {
         self.leader().is_some_and(|leader| self.high_watermark >= leader.epoch_start_offset())
     }
 
-    /// A follower asks us. After an accepted fetch the watermark may move and a proposal be due.
+    /// Checks a follower's fetch. After an accepted one, the high watermark may advance and a proposal may be due.
     ///
     /// # Errors
-    /// As [`Leader::follower_fetched`]; we do not lead (6), our disk failed (56).
+    /// As [`Leader::follower_fetched`]; this replica does not lead (6), or its disk failed (56).
     pub fn follower_fetched(
         &mut self,
         now: MonoTime,
@@ -285,7 +291,7 @@ impl Replica {
         }
     }
 
-    /// The proposal to send to the coordinator now, if there is one (L5-L7). Not to be asked without a lease (B4).
+    /// The proposal to send to the coordinator now, if any (L5-L7). Must not be called without a lease (B4).
     pub fn proposal(
         &mut self,
         now: MonoTime,
@@ -305,10 +311,10 @@ impl Replica {
         }
     }
 
-    /// The fetch to send to the leader next; from here on an answer to an earlier one is ignored. `None` while we do not
-    /// follow.
+    /// The next fetch to send to the leader; `None` unless this replica follows. Responses to earlier fetches are ignored
+    /// from now on.
     ///
-    /// `last_epoch`: of the log's last record.
+    /// `last_epoch` is the epoch of the log's last record.
     pub fn next_fetch(
         &mut self,
         log_start_offset: Offset,
@@ -317,6 +323,7 @@ impl Replica {
         let id = FetchId(self.next_fetch_id);
         let (fetch_offset, counted, high_watermark) = (self.log_end_offset, self.counted(), self.high_watermark);
         let Role::Follower(follower) = &mut self.role else { return None };
+
         let position = FetchPosition {
             leader_epoch: follower.epoch(),
             fetch_offset,
@@ -325,12 +332,13 @@ impl Replica {
             log_start_offset,
             high_watermark,
         };
+
         follower.ask(id, position);
         self.next_fetch_id += 1;
         Some((id, position))
     }
 
-    /// The leader answered. The action is carried out before anything else happens to the log.
+    /// Handles the leader's response. The driver carries out the action before any other change to the log.
     pub fn fetch_answered(
         &mut self,
         id: FetchId,
@@ -349,18 +357,18 @@ impl Replica {
     pub fn copied(&mut self, log_end_offset: Offset, leader_high_watermark: Offset) -> Option<Offset> {
         check!(InvariantId::Log2, log_end_offset >= self.log_end_offset);
         self.log_end_offset = log_end_offset;
-        // A new leader may know less than we do; what was committed stays so.
+        // A new leader's high watermark may be lower than this one's, but committed records stay committed.
         let high_watermark = leader_high_watermark.min(log_end_offset).max(self.high_watermark);
         let moved = self.raise_high_watermark(high_watermark);
         self.report();
         moved
     }
 
-    /// The log was cut, or emptied and begun elsewhere.
+    /// Notes that the log was truncated, or emptied and restarted at another offset.
     pub fn truncated(&mut self, log: LogEnds) {
         self.log_end_offset = log.log_end_offset;
         self.flushed_offset = log.flushed_offset;
-        // What takes the place of the records that are gone is counted once it is synced, not before.
+        // Records that replace the truncated ones count only after they are synced.
         self.counted_unsynced = self.counted_unsynced.min(log.log_end_offset);
         self.high_watermark = self.high_watermark.min(log.log_end_offset).max(log.log_start_offset);
         if let Role::Follower(follower) = &mut self.role {
@@ -410,7 +418,7 @@ impl Replica {
         (to > from).then_some(to)
     }
 
-    /// Lets the standing fetch report what we count now.
+    /// Updates the outstanding fetch with the current counted offset and high watermark.
     fn report(&mut self) {
         let (counted, high_watermark) = (self.counted(), self.high_watermark);
         if let Role::Follower(follower) = &mut self.role {

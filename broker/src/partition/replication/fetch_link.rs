@@ -9,7 +9,7 @@ use crate::machine::replication::follower::{FetchId, FetchPosition};
 use crate::partition::partitions::Partition;
 use crate::partition::wakeups;
 
-/// The way from owners of logs to a fetcher.
+/// The writers' end of the queue to a fetcher.
 #[derive(Clone, Debug)]
 pub struct FetchLink(Arc<Queue>);
 
@@ -25,19 +25,19 @@ struct Queue {
     waker: AtomicWaker,
 }
 
-/// What is asked after an answer was carried out.
+/// What the fetcher must do for a partition after its writer has applied a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
     Ask(FetchId, FetchPosition),
-    /// What is asked already.
+    /// Keep the outstanding fetch.
     Stands,
-    /// Nothing for a while.
+    /// Leave the partition out for a backoff.
     Later,
-    /// Nothing any more.
+    /// Stop fetching the partition.
     Gone,
 }
 
-/// The duty to say what is asked next. Dropped without a word: nothing.
+/// The handle through which a writer reports its [`Next`] step. Dropping it unused reports [`Next::Gone`].
 #[derive(Debug)]
 pub struct FetchCompletion {
     pub(crate) link: FetchLink,
@@ -93,7 +93,7 @@ impl Drop for Events {
 }
 
 impl FetchLink {
-    /// The partition is to be fetched from this position; the same id again: it reports more.
+    /// Requests a fetch from this position. Repeating an id updates the progress that its fetch reports.
     pub fn ask(&self, partition: &Arc<Partition>, id: FetchId, position: FetchPosition) {
         self.send(Event::Ask(Arc::clone(partition), id, position));
     }

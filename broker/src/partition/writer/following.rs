@@ -12,13 +12,13 @@ use crate::machine::partition::tombstones::RemovalMark;
 use crate::machine::replication::follower::{FetchAnswer, FetchId, FollowerAction};
 use crate::partition::replication::fetch_link::{FetchCompletion, FetchLink, Next};
 
-/// A leader's answer on its way into a log.
+/// A leader's response for one partition, for its writer to apply.
 #[derive(Debug)]
 pub struct Copied {
     pub answer: FetchAnswer,
-    /// Whole batches, checked; empty unless the answer brings records.
+    /// Whole, validated batches. Empty unless the response has records.
     pub records: Bytes,
-    /// Said when the answer is carried out.
+    /// Completed when the response has been applied.
     pub duty: FetchCompletion,
 }
 
@@ -51,7 +51,7 @@ impl PartitionWriter {
         self.ask_again();
     }
 
-    /// Asks from where the log ends now, whatever was asked before.
+    /// Replaces the outstanding fetch with one from the current log end offset.
     pub fn ask_again(&mut self) {
         if let Next::Ask(id, position) = self.next_fetch()
             && let Some(link) = &self.link
@@ -76,7 +76,7 @@ impl PartitionWriter {
         }
     }
 
-    /// The leader has nothing but a higher watermark or log start; the fetch `id` stands.
+    /// Applies a response that has only a higher high watermark or log start offset. The fetch `id` stays outstanding.
     pub fn marks_heard(&mut self, id: FetchId, high_watermark: Offset, leader_start: Offset) {
         let stands =
             self.replica.follower().and_then(|follower| follower.asked()).is_some_and(|(asked, _)| asked == id);
@@ -91,7 +91,7 @@ impl PartitionWriter {
         }
     }
 
-    /// Repeats the standing fetch if the log start has moved since: DeleteRecords waits for that on the leader.
+    /// Repeats the outstanding fetch if the log start has moved, because DeleteRecords waits for that on the leader.
     pub(super) fn report_log_start(&self) {
         if let (Some(link), Some(follower)) = (&self.link, self.replica.follower())
             && let Some((id, mut position)) = follower.asked()
@@ -103,7 +103,7 @@ impl PartitionWriter {
         }
     }
 
-    /// Carries out a leader's answer, and says what is asked next.
+    /// Applies a leader's response, and tells the fetcher the next step.
     pub fn fetch_answered(&mut self, copied: Copied) {
         self.apply_fetch(copied, RemovalMark::default());
     }
@@ -116,15 +116,17 @@ impl PartitionWriter {
         let end_of_epoch = |epoch| view.epoch_end_offset(epoch);
         let action = self.replica.fetch_answered(duty.id(), answer, log_start_offset, end_of_epoch);
         let action = self.align_with_first_batch(action, &records);
+
         if self.refuses(action, answer.log_start_offset()) {
             return duty.done(Next::Later);
         }
         if let Some(next) = self.guard_last_copy(action) {
             return duty.done(next);
         }
+
         let next = match action {
             FollowerAction::Ignore => match self.replica.follower().map(|follower| follower.asked().is_some()) {
-                // Its answer will come.
+                // A newer fetch is outstanding, and its response will come.
                 Some(true) => Next::Stands,
                 Some(false) => self.next_fetch(),
                 None => Next::Gone,
@@ -162,8 +164,8 @@ impl PartitionWriter {
     }
 
     fn append_copy(&mut self, records: &[u8], high_watermark: Offset, leader_start: Offset) -> Next {
-        // The leader could compare none of our records, so they go first. Else: 1. we append behind records of a deposed leader; 2. we
-        // crash; 3. our last records match, so the earlier ones pass for the same too.
+        // The leader could compare none of this log's records, so they are deleted first. Otherwise: 1. the follower
+        // appends behind a deposed leader's records; 2. it crashes; 3. its last records match, so the earlier ones pass too.
         if leader_start == self.log.log_end_offset() {
             if !self.start_as(leader_start) {
                 return Next::Gone;
@@ -172,6 +174,7 @@ impl PartitionWriter {
                 return Next::Later;
             }
         }
+
         // The leader's log start lies inside this batch. The empty log takes the whole batch, and then that log start.
         if let Some(base) = self.overlap(records) {
             let next = self.cut(|writer| writer.log.truncate_fully_and_start_at(base));
@@ -179,6 +182,7 @@ impl PartitionWriter {
                 return next;
             }
         }
+
         let moment = self.env.clock.bounds().latest;
         let had_unflushed = self.unflushed() > 0;
         let mut refused = None;
@@ -188,6 +192,7 @@ impl PartitionWriter {
             let results = self.log.append_batches(&batches, moment, LeaderEpoch::NONE, AppendOrigin::Replica);
             refused = results.into_iter().find_map(Result::err);
         }
+
         let log_end_offset = self.partition.view().log_end_offset();
         self.copied_up_to(log_end_offset, high_watermark);
         self.count_unsynced(&batches);
@@ -198,6 +203,7 @@ impl PartitionWriter {
         if !had_unflushed && self.unflushed() > 0 {
             self.flush_due = self.due_after(self.env.clock.mono());
         }
+
         self.partition.publish_stalled(matches!(refused, Some(AppendError::DiskFull { .. })));
         match refused {
             None => {}
@@ -214,6 +220,7 @@ impl PartitionWriter {
                 return Next::Later;
             }
         }
+
         if self.start_as(leader_start) { self.next_fetch() } else { Next::Gone }
     }
 
@@ -248,11 +255,13 @@ impl PartitionWriter {
             self.partition.publish_stalled(true);
             return Err(Next::Later);
         }
+
         if let Err(error) = cut(self) {
             warn!(tp = %self.partition.tp(), %error, "the log cannot be cut");
             self.fail();
             return Err(Next::Gone);
         }
+
         self.end_refusal();
         self.forget_leader_start();
         self.mark_log_start();
@@ -281,7 +290,7 @@ impl PartitionWriter {
         }
     }
 
-    /// After a flush: the standing fetch may report more.
+    /// After a flush, reports the higher counted offset through the outstanding fetch.
     pub(super) fn report_counted(&self, before: Offset) {
         if self.replica.counted() == before {
             return;

@@ -9,7 +9,7 @@ use crate::machine::replication::leader::{FetchVerdict, FollowerId};
 use crate::partition::replication::isr_queue::Outgoing;
 
 impl PartitionWriter {
-    /// A follower asks for what comes after its position. Accepted, it may move the watermark and change the ISR.
+    /// Checks and records a follower's position. An accepted fetch may advance the high watermark and change the ISR.
     ///
     /// # Errors
     /// As [`crate::machine::replication::replica::Replica::follower_fetched`].
@@ -23,10 +23,12 @@ impl PartitionWriter {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         self.guard_fetch(follower.id, position)?;
+
         let view = self.partition.view();
         let log_start_offset = view.log_start_offset();
         let end_of_epoch = |epoch| view.epoch_end_offset(epoch);
         let verdict = self.replica.follower_fetched(now, follower, position, log_start_offset, end_of_epoch)?;
+
         self.count_repeats(follower.id, position.fetch_offset);
         self.advance();
         if self.replica.leader().is_some_and(|leader| !leader.is_complete()) {
@@ -35,18 +37,21 @@ impl PartitionWriter {
         Ok(verdict)
     }
 
-    /// From time to time, and when brokers come and go: looks whether the ISR should be another one.
+    /// Checks the lease and the ISR, and does periodic upkeep. Also runs when brokers join or leave.
     pub fn tick(&mut self, now: MonoTime) {
         if self.replica.leader().is_some() && !self.env.lease.may_lead(now) && !self.is_granted(now) {
-            // Another broker may lead by now, and nobody can tell us: who waits here is to ask elsewhere.
+            // Another broker may lead by now, unknown to this one, so waiting producers must look for the leader.
             fail_all(&mut self.by_high_watermark, ErrorCode::NotLeaderOrFollower);
         }
+
         self.guard_tick(now);
         self.footer_tick();
         self.torn_tick(now);
         self.consider_isr(now);
+
         let ends = super::ends_of(&self.partition);
         self.partition.publish_replica_lag(self.replica.leader().map_or(0, |leader| leader.replica_lag(ends)));
+
         self.verifications.expire(now);
         self.inbox.shrink_to_fit();
         self.by_counted.rest();
@@ -57,7 +62,7 @@ impl PartitionWriter {
     pub(super) fn is_granted(&self, now: MonoTime) -> bool {
         let Some((leader, claim)) = self.replica.leader().zip(self.partition.claim()) else { return false };
         let image = self.env.image.load();
-        // The replica hears of a smaller ISR before this image does.
+        // The replica learns of a smaller ISR before this image does.
         let partition_epoch = claim.registration(&image).map(|registration| registration.partition_epoch);
         partition_epoch == Some(leader.isr().partition_epoch()) && self.env.lease.followers().covers(now, &image, claim)
     }
@@ -72,11 +77,12 @@ impl PartitionWriter {
         if self.replica.leader().is_none() || self.is_held() || !self.env.lease.may_lead(now) {
             return;
         }
+
         self.replica.set_silent(|follower| self.partition.connectivity().contacts().is_silent(now, follower));
         let image = self.env.image.load();
         let broker_epoch = image.brokers.get(&self.replica.node()).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
         if let Some(proposal) = self.replica.proposal(now, broker_epoch, &image.brokers) {
-            // Fails only when the broker goes down.
+            // Fails only during the broker's shutdown.
             let _ = self.env.proposals.send(Outgoing { partition: self.partition.clone(), proposal });
         }
     }

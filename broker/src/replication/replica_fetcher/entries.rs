@@ -17,17 +17,17 @@ use crate::partition::replication::fetch_link::Next;
 pub struct Entries {
     all: BTreeMap<u64, Entry>,
     by_key: HashMap<(TopicId, PartitionIndex), u64>,
-    /// Ready, with a position that the leader does not know.
+    /// Partitions that are ready, with a position that the leader does not know yet.
     news: BTreeSet<u64>,
-    /// Whose answers their owners are carrying out.
-    in_hand: BTreeSet<u64>,
-    /// Whose records a disk is still syncing while others may wait for them.
+    /// Partitions whose writers are applying a response.
+    applying: BTreeSet<u64>,
+    /// Partitions with unsynced records that producers may be waiting for.
     unflushed: BTreeSet<u64>,
-    /// When to ask again.
+    /// The ends of the backoffs and pauses.
     later: BTreeSet<(Instant, u64)>,
-    /// Left out of requests until their owners ask again.
+    /// Partitions that are left out of requests until their writers send a new position.
     waiting: BTreeSet<u64>,
-    /// In the leader's session, but not wanted any more.
+    /// Partitions to remove from the leader's session.
     forgotten: Vec<(TopicId, PartitionIndex)>,
 }
 
@@ -37,16 +37,16 @@ struct Entry {
     id: FetchId,
     position: FetchPosition,
     is_in_session: bool,
-    /// How long it leaves off once its owner is done with the last answer.
-    owed: Option<Duration>,
-    /// Leaves off for what it owes: until then nothing that its owner has to report matters.
+    /// The pause that begins when the writer has applied the last response.
+    scheduled_pause: Option<Duration>,
+    /// Whether the move is paused. New positions from the writer do not end the pause.
     is_held: bool,
     later: Option<Instant>,
-    /// Of a move to here.
+    /// The progress of a move to this broker.
     progress: Option<Progress>,
-    /// Waits since the last answer that could be used.
+    /// The number of backoffs since the last usable response.
     waits: u32,
-    /// Which request named which fetch; the last few.
+    /// The last few requests that named this partition, each with the fetch that it carried.
     sent: Vec<(u64, FetchId, FetchPosition)>,
 }
 
@@ -58,7 +58,7 @@ impl Entries {
             id,
             position,
             is_in_session: false,
-            owed: None,
+            scheduled_pause: None,
             is_held: false,
             later: None,
             progress: None,
@@ -66,18 +66,22 @@ impl Entries {
             sent: Vec::new(),
         });
         (entry.id, entry.position) = (id, position);
-        // In sync meanwhile, it is waited for.
+
+        // A replica that has joined the ISR meanwhile ends its pause, because producers wait for it.
         if entry.is_held && partition.is_arriving() {
             return;
         }
+
         entry.is_held = false;
         self.waiting.remove(&number);
         if let Some(until) = entry.later.take() {
             self.later.remove(&(until, number));
         }
+
         self.by_key.insert((partition.topic_id, partition.index), number);
         self.news.insert(number);
-        // Nobody waits for one on its way in, which syncs late: held back for it, whoever is in sync would tell later of its own.
+        // No producer waits for a moving replica, and it syncs late. Holding requests for it would delay the reports of
+        // the in-sync replicas.
         if position.counted < position.fetch_offset && !partition.is_arriving() {
             self.unflushed.insert(number);
         } else {
@@ -89,6 +93,7 @@ impl Entries {
         self.news.remove(&number);
         self.unflushed.remove(&number);
         self.waiting.remove(&number);
+
         let Some(entry) = self.all.remove(&number) else { return };
         let key = (entry.partition.topic_id, entry.partition.index);
         if self.by_key.get(&key) == Some(&number) {
@@ -102,15 +107,15 @@ impl Entries {
         }
     }
 
-    /// The owner is given an answer.
-    pub fn in_hand(&mut self, number: u64) {
-        self.in_hand.insert(number);
+    /// Notes that the partition's writer has been given a response.
+    pub fn begin_applying(&mut self, number: u64) {
+        self.applying.insert(number);
     }
 
-    /// The owner is done with it. `wait_max`: the longest that a partition is left alone; the first times it is much shorter,
-    /// because a new leader is often only a moment behind us.
+    /// Notes that the writer has applied the response. A backoff doubles up to `wait_max`. It starts short, because a
+    /// new leader often learns of its role only a moment after its followers.
     pub fn done(&mut self, number: u64, next: Next, wait_max: Duration) {
-        self.in_hand.remove(&number);
+        self.applying.remove(&number);
         match next {
             Next::Ask(id, position) => {
                 let Some(entry) = self.all.get_mut(&number) else { return };
@@ -129,10 +134,11 @@ impl Entries {
         }
     }
 
-    /// Leaves a partition out of requests for a while; its owner asks again then.
+    /// Leaves a partition out of requests for `wait`. Its writer is then asked for a new position.
     fn put_off(&mut self, number: u64, wait: Duration) {
         self.news.remove(&number);
         self.unflushed.remove(&number);
+
         let Some(entry) = self.all.get_mut(&number) else { return };
         let later = Instant::now() + wait;
         if std::mem::take(&mut entry.is_in_session) {
@@ -145,34 +151,34 @@ impl Entries {
         self.waiting.insert(number);
     }
 
-    /// A partition is to leave off for this long when its owner is done.
-    pub fn owes(&mut self, number: u64, wait: Duration) {
+    /// Schedules a pause of a move, which begins when the writer has applied the response.
+    pub fn schedule_pause(&mut self, number: u64, wait: Duration) {
         if let Some(entry) = self.all.get_mut(&number) {
-            entry.owed = Some(wait);
+            entry.scheduled_pause = Some(wait);
         }
     }
 
-    /// Whether a partition on its way in, which lacks so many records now, comes no nearer to its leader.
+    /// Whether a moving replica, which now lags by `lag` records, has stopped catching up.
     pub fn is_stuck(&mut self, number: u64, now: MonoTime, lag: i64) -> bool {
         let Some(entry) = self.all.get_mut(&number) else { return false };
         entry.progress.get_or_insert_with(|| Progress::new(now, lag)).is_stuck(now, lag)
     }
 
-    /// Its owner is done: it leaves off for as long as it owes.
-    pub fn pay(&mut self, number: u64) {
+    /// Begins the scheduled pause, if the replica is still moving.
+    pub fn begin_pause(&mut self, number: u64) {
         let Some(entry) = self.all.get_mut(&number).filter(|entry| entry.partition.is_arriving()) else { return };
-        if let Some(wait) = entry.owed.take() {
+        if let Some(wait) = entry.scheduled_pause.take() {
             entry.is_held = true;
             self.put_off(number, wait);
         }
     }
 
-    /// Those whose time to wait is over.
+    /// The partitions whose backoff or pause has ended.
     pub fn awake(&mut self, now: Instant) -> Vec<Arc<Partition>> {
         let mut awake = Vec::new();
         while let Some((until, number)) = self.later.first().copied().filter(|(until, _)| *until <= now) {
             self.later.remove(&(until, number));
-            // Until its owner asks, it stays out of requests.
+            // The partition stays out of requests until its writer sends a position.
             let Some(entry) = self.all.get_mut(&number) else { continue };
             entry.is_held = false;
             awake.push(Arc::clone(&entry.partition));
@@ -180,15 +186,15 @@ impl Entries {
         awake
     }
 
-    /// When to look again. `limits`: of requests under way, and of waiting for flushes; while owners are at work nothing can be
-    /// done about those, and one that has passed would be looked at again and again.
+    /// When the fetcher must wake up. `limits` are the deadlines of the oldest request and of the wait for flushes. They
+    /// are ignored while writers apply a response: the fetcher cannot act on them then, and would spin on a passed one.
     pub fn next_wakeup(&self, limits: [Option<Instant>; 2]) -> Option<Instant> {
-        let limits = limits.into_iter().flatten().filter(|_| self.nothing_in_hand());
+        let limits = limits.into_iter().flatten().filter(|_| self.are_writers_idle());
         limits.chain(self.later.first().map(|(until, _)| *until)).min()
     }
 
-    pub fn nothing_in_hand(&self) -> bool {
-        self.in_hand.is_empty()
+    pub fn are_writers_idle(&self) -> bool {
+        self.applying.is_empty()
     }
 
     pub fn any_ready(&self) -> bool {
@@ -203,12 +209,13 @@ impl Entries {
         !self.unflushed.is_empty()
     }
 
-    /// What request number `request` names: what is new, or everything if it `is_first` in its session.
+    /// The positions for request number `request`: the changed ones, or all if it `is_first` in its session.
     pub fn take_asked(&mut self, request: u64, is_first: bool) -> Vec<(Arc<Partition>, FetchPosition)> {
         let mut numbers = std::mem::take(&mut self.news);
         if is_first {
             numbers.extend(self.all.keys().filter(|number| !self.waiting.contains(number)));
         }
+
         let mut asked = Vec::with_capacity(numbers.len());
         for number in numbers {
             let Some(entry) = self.all.get_mut(&number) else { continue };
@@ -226,7 +233,7 @@ impl Entries {
         std::mem::take(&mut self.forgotten)
     }
 
-    /// The fetch that an answer to request number `request` is for.
+    /// The fetch of partition `key` that the response to request number `request` answers.
     pub fn answered(
         &self,
         key: (TopicId, PartitionIndex),
@@ -237,7 +244,7 @@ impl Entries {
         Some((Arc::clone(&entry.partition), *id, *position))
     }
 
-    /// The connection is gone, and its session: everything is news to the next one.
+    /// Resets the session after a disconnect, so that the next request lists all ready partitions.
     pub fn start_over(&mut self) {
         self.forgotten.clear();
         for (number, entry) in &mut self.all {
@@ -250,10 +257,10 @@ impl Entries {
     }
 }
 
-/// More requests than are ever under way.
+/// More than the number of requests that can be in flight.
 const SENT_MAX: usize = 4;
 const WAIT_FIRST: Duration = Duration::from_millis(5);
-/// Doublings; the property is the limit long before.
+/// The most doublings of a backoff. `replica.fetch.backoff.ms` limits it much earlier.
 const WAITS_MAX: u32 = 16;
 
 #[cfg(test)]
@@ -265,7 +272,7 @@ mod tests {
         let mut entries = Entries::default();
         let passed = Instant::now();
         assert_eq!(entries.next_wakeup([None, Some(passed)]), Some(passed));
-        entries.in_hand(7);
+        entries.begin_applying(7);
         assert_eq!(entries.next_wakeup([Some(passed), Some(passed)]), None);
         entries.done(7, Next::Stands, Duration::ZERO);
         assert_eq!(entries.next_wakeup([Some(passed), None]), Some(passed));
