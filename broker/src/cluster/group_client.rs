@@ -1,4 +1,4 @@
-//! The coordinators' group service, as handlers use it.
+//! The broker's client for the coordinators' group service.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use super::call_batcher::{Batcher, Pace};
 use super::context::ClusterContext;
 use super::coordinator_client::{CoordinatorClient, CoordinatorError, Lane};
 
-/// Calls of all members that this broker fronts. One per broker.
+/// Forwards the calls of all group members that use this broker. There is one per broker.
 ///
-/// Every method answers with the coordinator's own answer, or with the code to give to the client if there is none:
-/// one that makes it try again, unless the coordinator does not understand us. Dropping the future of any call but
-/// `heartbeat` and `commit` cancels it.
+/// Every method returns the coordinator's response or, without one, an error code for the client. That code is retriable
+/// unless the coordinator does not understand the call. Dropping a call's future cancels it, except for `heartbeat` and
+/// `commit`.
 pub struct GroupCalls {
     coordinators: Arc<CoordinatorClient>,
     patience: Duration,
@@ -27,7 +27,7 @@ pub struct GroupCalls {
     commits: Batcher<v1::GroupCommit, v1::GroupCommitResult>,
 }
 
-/// Whether the broker's lease stands at this moment.
+/// Whether the broker's lease is valid at this moment.
 type HasLease = Arc<dyn Fn() -> bool + Send + Sync>;
 
 impl GroupCalls {
@@ -42,7 +42,7 @@ impl GroupCalls {
         GroupCalls::with_patience(Arc::clone(&cluster.coordinators), PATIENCE, has_lease)
     }
 
-    /// `patience`: how long an election is waited out before the client is told to try again.
+    /// `patience` is how long a call waits for an election before the client is told to retry.
     fn with_patience(coordinators: Arc<CoordinatorClient>, patience: Duration, has_lease: HasLease) -> GroupCalls {
         let heartbeats = {
             let coordinators = Arc::clone(&coordinators);
@@ -83,7 +83,7 @@ impl GroupCalls {
         self.heartbeats.submit(member).await.map_err(|error| to_client(&error))
     }
 
-    /// Something else waits until the heartbeats that came before it are answered.
+    /// Sends the queued heartbeats at once, because another request waits behind them.
     pub fn hurry_heartbeats(&self) {
         self.heartbeats.hurry();
     }
@@ -186,7 +186,7 @@ async fn send_commits(
     Ok(response.ok_or_else(expired)?.groups)
 }
 
-/// One call to whoever leads. Each attempt has a deadline, except for calls that wait for other members.
+/// Calls the leading coordinator. Each attempt has a deadline, except for calls that wait for other members.
 async fn call<Q, A, F, Fut>(
     coordinators: &CoordinatorClient,
     patience: Duration,
@@ -213,7 +213,7 @@ where
 pub(super) fn to_client(error: &CoordinatorError) -> ErrorCode {
     match error {
         CoordinatorError::Refused { .. } | CoordinatorError::Foreign { .. } => warn!(%error, "group call failed"),
-        // Clients try again; whoever watches the coordinators says it once.
+        // Clients retry, and the outage itself is logged elsewhere, once.
         CoordinatorError::Unavailable { .. } | CoordinatorError::Unknown { .. } => debug!(%error, "group call failed"),
     }
     error.group_code()
@@ -233,16 +233,16 @@ fn commit_bytes(commit: &v1::GroupCommit) -> usize {
 
 /// Longer than an election, shorter than a session.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
-/// A call that nobody has to wait for others in.
+/// The deadline of a call that does not wait for other members.
 pub(super) const SHORT_CALL_MAX: Duration = Duration::from_secs(10);
 pub(super) const HEARTBEATS_MAX: usize = 10_000;
-/// Nobody waits for the answer to a heartbeat: clients send one every few seconds.
+/// Heartbeats can wait for a batch, because clients send one only every few seconds.
 pub(super) const HEARTBEAT_PACE: Pace = Pace { interval: Duration::from_millis(50), items_enough: 32 };
 const COMMITS_MAX: usize = 1_000;
 /// Well below the 4 MiB that gRPC servers accept by default.
 pub(super) const BATCH_BYTES_MAX: usize = 2 << 20;
 pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
-/// About what numbers and tags take.
+/// The approximate size of an item's numbers and tags.
 const FIXED_BYTES: usize = 32;
 
 #[cfg(test)]

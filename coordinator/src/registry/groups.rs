@@ -1,4 +1,4 @@
-//! Classic groups as far as they survive: generation, members, assignment (REPLICATION Q3).
+//! The stored part of classic groups: generation, members and assignment (REPLICATION Q3).
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ use super::outcome::Outcome;
 use super::state::State;
 use super::{error, offsets};
 
-/// The join barrier closed. Refused unless it is the direct successor of the stored generation, so that a generation is
-/// never given out twice.
+/// Stores the generation of a closed join barrier. It must directly follow the stored generation, so that no generation
+/// is given out twice.
 pub(crate) fn save_group_generation(
     state: &State,
     context: &Context,
@@ -33,6 +33,7 @@ pub(crate) fn save_group_generation(
             format!("group '{}' is of another type", wanted.group_id),
         );
     }
+
     let stored = state.group(&wanted.group_id);
     let generation_id = state.last_generation(&wanted.group_id);
     if generation_id.checked_add(1) != Some(wanted.generation_id) && !mutant!("generation-follows") {
@@ -52,16 +53,18 @@ pub(crate) fn save_group_generation(
         Some(stored) if was_empty == group.members.is_empty() => stored.changed_at_ms,
         Some(_) | None => context.time.0,
     };
+
     let removals = state.consumers.removals(&wanted.group_id).chain(state.streams.removal(&wanted.group_id));
     (Outcome::Done, removals.chain([record_of_group(group)]).collect())
 }
 
-/// The leader's assignment of the generation that is stored. Members that it left out get an empty one.
+/// Stores the leader's assignment for the current generation. Members that it omits get an empty one.
 pub(crate) fn save_group_assignment(state: &State, command: &SaveAssignment) -> (Outcome, Vec<Record>) {
     let group = match at_generation(state, &command.group_id, command.generation_id) {
         Ok(group) => group,
         Err(refused) => return (Outcome::Refused(refused), Vec::new()),
     };
+
     let mut group = group.clone();
     group.assigned = true;
     let mut assignments = BTreeMap::new();
@@ -75,13 +78,14 @@ pub(crate) fn save_group_assignment(state: &State, command: &SaveAssignment) -> 
     (Outcome::Done, vec![record_of_group(group)])
 }
 
-/// A static member took another member id; its place and assignment stay (KIP-345).
+/// Stores a static member's new member id. Its assignment stays (KIP-345).
 pub(crate) fn replace_group_member(state: &State, command: &ReplaceMember) -> (Outcome, Vec<Record>) {
     let group = match at_generation(state, &command.group_id, command.generation_id) {
         Ok(group) => group,
         Err(refused) => return (Outcome::Refused(refused), Vec::new()),
     };
     let Some(wanted) = &command.member else { return refused(ErrorCode::InvalidRequest, "no member") };
+
     let mut group = group.clone();
     let old = group.members.iter_mut().find(|member| member.member_id == command.old_member_id);
     let Some(member) = old else {
@@ -103,6 +107,7 @@ pub(crate) fn delete_group(state: &State, group_id: &str) -> (Outcome, Vec<Recor
         let message = format!("group '{group_id}' has {member_count} members; stop them first");
         return refused(ErrorCode::NonEmptyGroup, message);
     }
+
     let mut records = offsets::offset_removals(state, group_id);
     records.extend(state.transactions().staged().group_removals(group_id));
     records.extend(state.consumers.removals(group_id));
@@ -111,7 +116,7 @@ pub(crate) fn delete_group(state: &State, group_id: &str) -> (Outcome, Vec<Recor
     (Outcome::Done, records)
 }
 
-/// Of a classic, consumer or streams group.
+/// The number of members of a classic, consumer or streams group.
 pub(super) fn member_count(state: &State, group_id: &str) -> usize {
     let classic = state.group(group_id).map_or(0, |group| group.members.len());
     let count = state.consumers.get(group_id).map_or(classic, |group| group.members.len());

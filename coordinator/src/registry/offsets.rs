@@ -25,6 +25,7 @@ pub(crate) fn commit_offsets(state: &State, context: &Context, commit: &GroupCom
         let errors = commit.offsets.iter().map(|_| refused.clone()).collect();
         return (Outcome::Committed(GroupCommitResult { errors }), Vec::new());
     }
+
     let (result, mut records) = commit_records(state, context, commit);
     // A transaction that commits later must not replace this offset with one that it staged earlier.
     let named = commit.offsets.iter().map(|offset| (offset.topic.as_str(), offset.partition));
@@ -47,6 +48,7 @@ pub(super) fn commit_records(
             errors.push(error(ErrorCode::UnknownTopicOrPartition, message));
             continue;
         };
+
         errors.push(ok());
         records.push(Record {
             kind: Some(Kind::Offset(OffsetRecord {
@@ -61,6 +63,7 @@ pub(super) fn commit_records(
             })),
         });
     }
+
     if state.group(&commit.group_id).is_none() && !records.is_empty() {
         let group = GroupRecord {
             group_id: commit.group_id.clone(),
@@ -82,6 +85,7 @@ pub(crate) fn delete_offsets(state: &State, command: &DeleteOffsets) -> (Outcome
             Vec::new(),
         );
     }
+
     let mut records = Vec::new();
     let mut offsets = Vec::new();
     for (topic, partition) in
@@ -98,13 +102,14 @@ pub(crate) fn delete_offsets(state: &State, command: &DeleteOffsets) -> (Outcome
         }
         offsets.push(DeletedOffset { topic: topic.clone(), partition, error: Some(outcome) });
     }
+
     let named = offsets.iter().map(|offset| (offset.topic.as_str(), offset.partition));
     records.extend(staged_removals(state, &command.group_id, named));
     (Outcome::DeletedOffsets(DeleteOffsetsResponse { error: Some(ok()), offsets }), records)
 }
 
-/// Removes what groups without members have kept for longer than `retention_ms`, and such groups that keep nothing
-/// (KIP-211). A group that only commits, without ever having had members, keeps each offset from its commit on.
+/// Removes the offsets that empty groups have kept for longer than `retention_ms`, and then the groups without offsets
+/// (KIP-211). In a group that never had members, each offset's retention starts at its commit.
 pub(crate) fn expire_offsets(state: &State, context: &Context, command: &ExpireOffsets) -> (Outcome, Vec<Record>) {
     let mut records = Vec::new();
     let staged = state.transactions().staged();
@@ -120,6 +125,7 @@ pub(crate) fn expire_offsets(state: &State, context: &Context, command: &ExpireO
         if !group.protocol_type.is_empty() && !is_old(group.changed_at_ms) {
             continue;
         }
+
         let mut kept = 0;
         for (topic, partitions) in state.offsets_of(group_id).into_iter().flatten() {
             let is_named = keeps_offsets(state, topic, group_id);
@@ -131,6 +137,7 @@ pub(crate) fn expire_offsets(state: &State, context: &Context, command: &ExpireO
                 }
             }
         }
+
         if kept == 0 && is_old(group.changed_at_ms) && !staged.has_group(group_id) {
             records.extend(state.consumers.removals(group_id));
             records.extend(state.streams.removal(group_id));
@@ -203,6 +210,7 @@ pub fn check_member(stored: Option<&GroupRecord>, commit: &GroupCommit) -> Resul
         }
         return Err(error(ErrorCode::IllegalGeneration, format!("there is no group '{id}' with generations")));
     };
+
     if commit.generation_id < 0 && group.members.is_empty() {
         return Ok(());
     }

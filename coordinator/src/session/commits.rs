@@ -1,4 +1,4 @@
-//! Calls on many groups at once: commits and deletions.
+//! Offset commits, and deletions of groups and offsets. One call may cover many groups.
 
 use thalweg_model::limits::STRING_BYTES_MAX;
 use thalweg_model::{ErrorCode, MonoTime};
@@ -17,19 +17,20 @@ use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
 use crate::registry::{error, limits, ok};
 
-/// An answer whose parts come one by one.
+/// A response that is assembled from the outcomes of several commands.
 pub(super) struct Gathered {
     missing: usize,
     parts: Parts,
 }
 
 enum Parts {
-    /// For each group, what is known of each offset; `None` comes with the command's outcome, in order.
+    /// The result of each offset, by group. The command's outcome fills in each `None`, in order.
     Commit(Vec<Vec<Option<KafkaError>>>),
     Delete(Vec<DeletedGroup>),
 }
 
 impl Session {
+    /// Checks each group's commit, and proposes those that pass. The response follows when all are applied.
     pub(super) fn commit(
         &mut self,
         now: MonoTime,
@@ -47,6 +48,7 @@ impl Session {
                 parts.push(std::iter::once(refused).chain(rest).take(commit.offsets.len()).map(Some).collect());
                 continue;
             }
+
             let known = self.remove_oversized(&mut commit);
             if !commit.offsets.is_empty() {
                 self.note_commit(now, state, &commit);
@@ -54,6 +56,7 @@ impl Session {
             }
             parts.push(known);
         }
+
         self.gathered.insert(ticket, Gathered { missing: proposed.len(), parts: Parts::Commit(parts) });
         for (position, commit) in proposed {
             self.propose(Purpose::Part { call: ticket, position }, Kind::CommitOffsets(commit), out);
@@ -86,6 +89,7 @@ impl Session {
             };
             parts.push(DeletedGroup { group_id, error: refused });
         }
+
         self.gathered.insert(ticket, Gathered { missing: proposed.len(), parts: Parts::Delete(parts) });
         for (position, command) in proposed {
             self.propose(Purpose::Part { call: ticket, position }, Kind::DeleteGroup(command), out);
@@ -93,7 +97,7 @@ impl Session {
         self.answer_if_complete(ticket, out);
     }
 
-    /// Offsets of topics that members are subscribed to stay (KIP-496).
+    /// Keeps the offsets of topics that members are subscribed to (KIP-496).
     pub(super) fn delete_offsets(
         &mut self,
         state: &State,
@@ -108,6 +112,7 @@ impl Session {
             let answer = DeleteOffsetsResponse { error: Some(refused), offsets: Vec::new() };
             return out.push(Effect::Reply(ticket, Reply::DeleteOffsets(answer)));
         }
+
         let mut refused = Vec::new();
         let mut allowed = topics;
         let classic = self.groups.get(&group_id).filter(|group| group.has_members());
@@ -138,6 +143,7 @@ impl Session {
                 }));
             }
         }
+
         if state.group(&group_id).is_none() && self.groups.get(&group_id).is_none() {
             let message = format!("there is no group '{group_id}'");
             let answer =
@@ -145,6 +151,7 @@ impl Session {
             out.push(Effect::Reply(ticket, Reply::DeleteOffsets(answer)));
             return;
         }
+
         let command = DeleteOffsets { group_id, topics: allowed };
         self.propose(Purpose::DeleteOffsets { call: ticket, refused }, Kind::DeleteOffsets(command), out);
     }
@@ -169,6 +176,7 @@ impl Session {
     pub(super) fn part_settled(&mut self, call: Ticket, position: usize, outcome: Outcome, out: &mut Vec<Effect>) {
         let Some(gathered) = self.gathered.get_mut(&call) else { return };
         gathered.missing = gathered.missing.saturating_sub(1);
+
         match &mut gathered.parts {
             Parts::Commit(parts) => {
                 let Some(offsets) = parts.get_mut(position) else { return };

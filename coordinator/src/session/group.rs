@@ -1,4 +1,4 @@
-//! One classic group: its members, and the barrier at which they meet (KIP-62, 345, 394, 429, 559, 814).
+//! One classic group: its members, and the join barrier of its rebalances (KIP-62, 345, 394, 429, 559, 814).
 //!
 //! ```text
 //!            join                     barrier closes, generation stored
@@ -8,8 +8,8 @@
 //!   └──── members ────────│──┘   │ changed metadata, no sync in time          ▼
 //!                         └──────┴───────────────────────────────────────── Stable
 //! ```
-//! While a generation or an assignment is on its way through Raft, the group takes nothing else: calls wait for the
-//! outcome, timers stand still. Heartbeats and commits are answered from the phase before.
+//! While Raft commits a generation or an assignment, the group defers other calls and pauses its timers. Heartbeats and
+//! offset commits are answered from the previous phase.
 
 mod barrier;
 mod conversion;
@@ -43,7 +43,7 @@ use crate::registry::state::State;
 use crate::registry::{error, ok};
 use crate::settings::CoordinatorSettings;
 
-/// What waits for an answer that only the group can give.
+/// A request that the group may answer later.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum GroupCall {
     Join { request: JoinRequest, fresh_id: String },
@@ -54,11 +54,11 @@ pub(super) enum GroupCall {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum GroupEffect {
     Reply(Ticket, Reply),
-    /// A command of the group; told back by [`Group::settled`].
+    /// A command for Raft. Its outcome returns through [`Group::settled`].
     Propose(Kind),
 }
 
-/// What every step of a group may use.
+/// The context of one step of a group.
 pub(super) struct Cx<'a> {
     pub now: MonoTime,
     pub settings: &'a CoordinatorSettings,
@@ -81,9 +81,9 @@ pub(super) struct Group {
     pending: PendingIds,
     in_flight: Option<InFlight>,
     deferred: Vec<(Ticket, GroupCall)>,
-    /// Completed; taken after every step.
+    /// Completed rebalances; taken after every step.
     rebalances: u64,
-    /// For the journal; taken after every step.
+    /// Entries for the group's journal; taken after every step.
     notes: Vec<Note>,
 }
 
@@ -105,7 +105,7 @@ enum Phase {
     },
 }
 
-/// The first rebalance of an empty group waits for others, longer if some come (KIP-134).
+/// The initial delay of an empty group's first rebalance. It is extended while new members arrive (KIP-134).
 #[derive(Clone, Debug, PartialEq)]
 struct Initial {
     remaining_ms: u64,
@@ -122,14 +122,14 @@ enum InFlight {
     },
     /// A static member under a new id is answered when the change is stored.
     Replacement {
-        /// `None` once nobody waits any more.
+        /// `None` after the call was cancelled.
         ticket: Option<Ticket>,
         answer: JoinResponse,
     },
 }
 
 impl Group {
-    /// A group without members, going on from its stored generation if it has one.
+    /// A group without members, which continues from its stored generation if it has one.
     pub fn new(id: &str, stored: Option<&GroupRecord>) -> Group {
         Group {
             id: id.to_owned(),
@@ -148,12 +148,13 @@ impl Group {
         }
     }
 
-    /// A group as stored, every timer in full.
+    /// Restores a stored group. Every timer restarts in full.
     pub fn restore(stored: &GroupRecord, now: MonoTime) -> Group {
         let mut group = Group::new(&stored.group_id, Some(stored));
         if stored.members.is_empty() {
             return group;
         }
+
         group.protocol_type = Some(stored.protocol_type.clone());
         group.protocol_name = stored.protocol_name.clone();
         for member in &stored.members {
@@ -163,8 +164,10 @@ impl Group {
             let restored = Member::restore(member, stored.assigned, now);
             group.members.insert(member.member_id.clone(), restored);
         }
+
         let first = group.members.keys().next().cloned();
         group.leader = stored.leader_id.clone().filter(|id| group.members.contains_key(id)).or(first);
+
         let sync_deadline = now.plus_ms(group.rebalance_timeout_ms());
         group.phase = if stored.leader_id.is_none() {
             // It was a consumer group. A rebalance makes one member the leader, which then watches the topics.
@@ -177,7 +180,7 @@ impl Group {
         group
     }
 
-    /// Nothing here that the registries do not know.
+    /// Whether the group has no state beyond the registries, so that it can be dropped from memory.
     pub fn is_idle(&self) -> bool {
         self.phase == Phase::Empty
             && self.members.is_empty()
@@ -186,12 +189,13 @@ impl Group {
             && self.deferred.is_empty()
     }
 
-    /// Not while the generation that the last member left behind is on its way: whatever is proposed next comes after it.
+    /// False as soon as the last member has left. Raft may still be committing that generation, but any later proposal
+    /// follows it.
     pub fn has_members(&self) -> bool {
         !self.members.is_empty()
     }
 
-    /// Those that were completed since it was asked last.
+    /// The number of rebalances completed since the last call.
     pub fn take_rebalances(&mut self) -> u64 {
         std::mem::take(&mut self.rebalances)
     }
@@ -219,7 +223,7 @@ impl Group {
         self.protocol_type.as_deref()
     }
 
-    /// Also when the last member has left and the generation that says so is on its way: nothing comes before it.
+    /// Also true while Raft commits the generation without members, because no other change can precede it.
     fn is_empty(&self) -> bool {
         self.phase == Phase::Empty || (self.members.is_empty() && self.in_flight.is_some())
     }
@@ -280,6 +284,7 @@ impl Group {
         if self.in_flight.is_some() {
             return None;
         }
+
         let phase = match self.phase {
             Phase::Empty => None,
             Phase::Preparing { deadline, .. } => Some(deadline),
@@ -302,7 +307,7 @@ impl Group {
         }
     }
 
-    /// Nobody waits for this call's answer any more. The member stays, for as long as its session lasts.
+    /// Cancels a waiting call. The member stays until its session expires.
     pub fn withdraw(&mut self, now: MonoTime, ticket: Ticket) {
         self.deferred.retain(|(waiting, _)| *waiting != ticket);
         if let Some(InFlight::Replacement { ticket: waiting, .. }) = &mut self.in_flight {
@@ -316,12 +321,13 @@ impl Group {
         });
     }
 
-    /// Answers a heartbeat; the caller's session goes on from now.
+    /// Answers a heartbeat, and renews the member's session.
     pub fn heartbeat(&mut self, now: MonoTime, heartbeat: &MemberHeartbeat) -> KafkaError {
         let instance = heartbeat.instance_id.as_deref();
         if let Err(refused) = self.check(&heartbeat.member_id, instance, Some(heartbeat.generation_id)) {
             return refused;
         }
+
         self.members.edit(&heartbeat.member_id, |member| member.renew(now));
         match self.phase {
             Phase::Empty => self.unknown(&heartbeat.member_id),
@@ -330,47 +336,53 @@ impl Group {
         }
     }
 
-    /// Whether a commit may be proposed; its member's session goes on from now.
+    /// Checks whether an offset commit may be proposed, and renews the member's session.
     ///
     /// # Errors
-    /// What to answer instead.
+    /// The error for the commit's response.
     pub fn check_commit(&mut self, now: MonoTime, commit: &GroupCommit) -> Result<(), KafkaError> {
         if commit.generation_id < 0 && self.is_empty() {
             return Ok(());
         }
+
         let instance = commit.instance_id.as_deref();
         self.check(&commit.member_id, instance, Some(commit.generation_id))?;
         if matches!(self.phase, Phase::Completing { .. }) {
             return Err(self.rebalancing());
         }
+
         self.members.edit(&commit.member_id, |member| member.renew(now));
         Ok(())
     }
 
-    /// A command of this group was applied. `false`: it was refused, and the group must be restored from the registries.
+    /// Handles the outcome of this group's command. `false` if it was refused: the caller must then restore the group
+    /// from the registries.
     pub fn settled(&mut self, cx: &mut Cx<'_>, outcome: &Outcome) -> bool {
         let Some(in_flight) = self.in_flight.take() else { return true };
         if *outcome != Outcome::Done {
             self.give_up(cx, in_flight);
             return false;
         }
+
         match in_flight {
             InFlight::Generation { protocol_name } => self.closed(cx, protocol_name),
             InFlight::Assignment { assignments } => self.assigned(cx, assignments),
             InFlight::Replacement { ticket: Some(ticket), answer } => cx.reply(ticket, Reply::Join(answer)),
             InFlight::Replacement { ticket: None, .. } => {}
         }
+
         for (ticket, call) in std::mem::take(&mut self.deferred) {
             self.call(cx, ticket, call);
         }
         true
     }
 
-    /// Drops whoever did not show up, and closes a barrier that has been open long enough.
+    /// Expires members and pending ids, and handles the deadlines of the barrier and of SyncGroup.
     pub fn tick(&mut self, cx: &mut Cx<'_>) {
         if self.in_flight.is_some() {
             return;
         }
+
         let now = cx.now;
         if self.pending.expire(now) {
             self.try_close(cx);
@@ -380,6 +392,7 @@ impl Group {
             let Some(id) = expired.map(|(_, id)| id.clone()) else { break };
             self.expire(cx, &id);
         }
+
         if self.in_flight.is_some() {
             return;
         }
@@ -392,11 +405,13 @@ impl Group {
         }
     }
 
+    /// Fails every waiting call, after a command was refused.
     fn give_up(&mut self, cx: &mut Cx<'_>, in_flight: InFlight) {
         let failed = || error(ErrorCode::CoordinatorNotAvailable, "the group's change was refused; try again");
         if let InFlight::Replacement { ticket: Some(ticket), .. } = in_flight {
             cx.reply(ticket, refused_join("", failed()));
         }
+
         self.members.edit_all(|id, member| {
             if let Some(Waiter(ticket)) = member.joining.take() {
                 cx.reply(ticket, refused_join(id, failed()));
@@ -405,6 +420,7 @@ impl Group {
                 cx.reply(ticket, refused_sync(failed()));
             }
         });
+
         for (ticket, call) in self.deferred.drain(..) {
             let refused = match call {
                 GroupCall::Join { request, .. } => refused_join(&request.member_id, failed()),
@@ -416,7 +432,7 @@ impl Group {
     }
 
     /// # Errors
-    /// FENCED_INSTANCE_ID if the instance has moved on, UNKNOWN_MEMBER_ID, then ILLEGAL_GENERATION.
+    /// FENCED_INSTANCE_ID if another member has the instance id, UNKNOWN_MEMBER_ID, then ILLEGAL_GENERATION.
     pub(super) fn check(&self, id: &str, instance: Option<&str>, generation: Option<i32>) -> Result<(), KafkaError> {
         if let Some(instance) = instance {
             match self.instances.get(instance) {
@@ -429,6 +445,7 @@ impl Group {
                 Some(_) => {}
             }
         }
+
         if !self.members.contains_key(id) {
             return Err(self.unknown(id));
         }
@@ -476,8 +493,8 @@ pub(super) const MEMBER_ID_REQUIRED_SINCE: i32 = 4;
 const SKIP_ASSIGNMENT_SINCE: i32 = 9;
 /// How long a new member may wait at the barrier; Kafka's value.
 const NEW_MEMBER_WAIT_MS: u64 = 300_000;
-/// Of all members' subscriptions and names. A generation is one Raft entry, and other entries wait behind it.
+/// The size of all members' subscriptions and names. A generation is one Raft entry, and other entries wait behind it.
 const MEMBERS_BYTES_MAX: usize = 48 << 20;
-/// Of the assignments of one generation.
+/// The size of the assignments of one generation.
 const ASSIGNMENTS_BYTES_MAX: usize = 16 << 20;
 const NEVER: MonoTime = MonoTime(u64::MAX);

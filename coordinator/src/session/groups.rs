@@ -1,4 +1,4 @@
-//! All classic groups that have members, and when each of them is to be looked at.
+//! The classic groups that have members, and their timers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -19,15 +19,15 @@ use crate::registry::state::State;
 use crate::registry::{Machine, error, limits, offsets, ok};
 use crate::settings::CoordinatorSettings;
 
-/// Groups without members, pending members or waiting calls are not here; the registries know all of them.
+/// The active groups. A group without members, pending ids or waiting calls exists only in the registries.
 pub(super) struct Groups {
     groups: BTreeMap<String, Group>,
-    /// When a group is to be looked at. Not later than its deadline; heartbeats only move that on.
+    /// When each group must tick. Never later than its deadline, which heartbeats only postpone.
     due: BTreeSet<(MonoTime, String)>,
     due_of: BTreeMap<String, MonoTime>,
-    /// Which group an open call waits at.
+    /// The group of each waiting call.
     waiting: BTreeMap<Ticket, String>,
-    /// Of all groups, also of those that are here no more.
+    /// The completed rebalances of all groups, including those that are no longer active.
     rebalances: u64,
     journals: Journals,
 }
@@ -108,10 +108,11 @@ impl Groups {
     }
 
     /// # Errors
-    /// What to answer to the commit instead of proposing it.
+    /// The error to return instead of proposing the commit.
     pub fn check_commit(&mut self, now: MonoTime, state: &State, commit: &GroupCommit) -> Result<(), KafkaError> {
         match self.groups.get_mut(&commit.group_id) {
-            // It knows more than the registries: who has left since the last generation, also if nobody is left.
+            // The active group is newer than the registries: it knows which members have left since the last generation,
+            // even if all have.
             Some(group) => group.check_commit(now, commit),
             None if commit.generation_id >= 0 && !is_stored(state, &commit.group_id) => {
                 Err(error(ErrorCode::GroupIdNotFound, format!("there is no group '{:.255}'", commit.group_id)))
@@ -128,7 +129,7 @@ impl Groups {
         self.schedule(&id);
     }
 
-    /// Runs a step of one group and looks after what follows from it.
+    /// Runs one step of a group, then updates its journal, its waiting calls and its timer.
     fn step(
         &mut self,
         now: MonoTime,
@@ -141,16 +142,18 @@ impl Groups {
         if let Some(group) = self.groups.get_mut(id) {
             let mut cx = Cx { now, settings, state, out: &mut out };
             step(group, &mut cx);
-            // A timer of no length is over at once.
+            // A timer of zero length expires at once.
             group.tick(&mut cx);
             self.rebalances += group.take_rebalances();
             self.journals.take(now, id, group.take_notes());
         }
+
         for effect in &out {
             if let GroupEffect::Reply(ticket, _) = effect {
                 self.waiting.remove(ticket);
             }
         }
+
         if self.groups.get(id).is_some_and(Group::is_idle) {
             self.groups.remove(id);
         }
@@ -184,6 +187,7 @@ impl Session {
         {
             return out.push(Effect::Reply(ticket, refused_join(&request.member_id, refused)));
         }
+
         let id = match &call {
             GroupCall::Join { request, .. } => request.group_id.clone(),
             GroupCall::Sync(request) => request.group_id.clone(),
@@ -193,13 +197,14 @@ impl Session {
         if let Some(refused) = self.enter(state, &call) {
             return out.push(Effect::Reply(ticket, refused));
         }
+
         self.groups.waiting.insert(ticket, id.clone());
         let step = |group: &mut Group, cx: &mut Cx<'_>| group.call(cx, ticket, call);
         let effects = self.groups.step(now, &self.settings, state, &id, step);
         self.emit(&id, effects, out);
     }
 
-    /// Makes the group for a first member. `Some`: the refusal of who needs a group that is not there.
+    /// Creates the group for its first member. Returns the refusal for a call that needs a group which does not exist.
     fn enter(&mut self, state: &State, call: &GroupCall) -> Option<Reply> {
         match call {
             GroupCall::Join { request, .. } => {
@@ -235,12 +240,14 @@ impl Session {
             return Err(no_group_id());
         }
         limits::check_join(state, request)?;
+
         check_not_share(state, &request.group_id)
             .map_err(|refused| error(ErrorCode::InconsistentGroupProtocol, refused.message))?;
         if self.streams.has_members(state, &request.group_id) {
             let message = format!("streams group '{}' has members; stop them all first", request.group_id);
             return Err(error(ErrorCode::InconsistentGroupProtocol, message));
         }
+
         let (min, max) = (self.settings.group_min_session_timeout_ms, self.settings.group_max_session_timeout_ms);
         if !(min..=max).contains(&request.session_timeout_ms) {
             let message = format!(
@@ -277,7 +284,7 @@ impl Session {
     pub(super) fn tick_groups(&mut self, now: MonoTime, machine: &Machine, out: &mut Vec<Effect>) {
         while self.groups.next_deadline().is_some_and(|due| due <= now) {
             let Some((_, id)) = self.groups.due.first().cloned() else { break };
-            // The step itself ticks. What is due then lies in the future, or the group waits for Raft.
+            // `step` ticks the group. Afterwards its deadline is in the future, or it waits for Raft.
             let effects = self.groups.step(now, &self.settings, machine.state(), &id, |_, _| {});
             self.emit(&id, effects, out);
         }

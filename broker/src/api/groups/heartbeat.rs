@@ -1,4 +1,4 @@
-//! Heartbeat (key 12, versions 0-4): keeps a member of a classic group alive. The clock that counts is the coordinator's.
+//! Heartbeat (key 12, versions 0-4): renews the session of a classic group's member, by the coordinator's clock.
 
 use thalweg_proto::v1;
 use thalweg_wire::messages::{HeartbeatRequest, HeartbeatResponse};

@@ -1,9 +1,9 @@
 //! JoinGroup (key 11, versions 0-9): enters a rebalance of a classic group.
 //!
-//! The call to the coordinator stays open for as long as the barrier does; a client that goes away cancels it.
-//! - Version 0 has no rebalance timeout of its own: the session timeout.
-//! - From version 4 on the coordinator asks a new member to come again with a given id (KIP-394).
-//! - From version 7 on protocol type and name are null on errors, before they are empty.
+//! The call to the coordinator stays open until the join barrier closes. A client that disconnects cancels it.
+//! - Version 0 has no rebalance timeout, so the session timeout is used.
+//! - From version 4 on, the coordinator gives a new member an id and asks it to join again (KIP-394).
+//! - On errors, protocol type and name are null from version 7 on, and empty before.
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
@@ -47,6 +47,7 @@ fn answer(joined: v1::JoinResponse, asked_as: String) -> JoinGroupResponse {
     if code.is_error() {
         return refused(code, if joined.member_id.is_empty() { asked_as } else { joined.member_id });
     }
+
     let members = joined.members.into_iter();
     JoinGroupResponse {
         generation_id: joined.generation_id,
@@ -66,7 +67,7 @@ fn answer(joined: v1::JoinResponse, asked_as: String) -> JoinGroupResponse {
     }
 }
 
-/// `member_id` is the one that the client came with, or (error 79) the one to come with.
+/// `member_id` is the one in the request or, with error 79, the one to join again with.
 fn refused(code: ErrorCode, member_id: String) -> JoinGroupResponse {
     JoinGroupResponse { error_code: code.code(), protocol_name: None, member_id, ..Default::default() }
 }

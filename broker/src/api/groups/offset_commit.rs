@@ -1,8 +1,8 @@
 //! OffsetCommit (key 8, versions 2-10): stores a group's positions.
 //!
-//! - A partition that does not exist is error 3; the others of the request are committed all the same.
-//! - The member's errors (22, 25, 27, 82) stand at every partition. For a group that is gone the code is 69 only from
-//!   version 9 on (KIP-848); before, clients expect 22.
+//! - A partition that does not exist gets error 3. The request's other partitions are still committed.
+//! - An error of the member (22, 25, 27, 82) is repeated for every partition. A missing group is error 69 from version 9
+//!   on (KIP-848); earlier clients expect 22.
 //! - Null metadata counts as empty.
 
 use thalweg_model::{ErrorCode, PartitionIndex};
@@ -34,7 +34,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetCom
     OffsetCommitResponse { topics, ..Default::default() }
 }
 
-/// The answer as far as the image knows it: 3 for what does not exist, 0 for what the coordinator is to decide.
+/// The response as far as the image decides it: error 3 for unknown partitions, and 0 for those left to the coordinator.
 fn outline(image: &Image, request: &OffsetCommitRequest) -> Vec<OffsetCommitResponseTopic> {
     let partition = |topic: &str, partition_index: i32| {
         let exists = image.partition(topic, PartitionIndex(partition_index)).is_some();
@@ -51,7 +51,7 @@ fn outline(image: &Image, request: &OffsetCommitRequest) -> Vec<OffsetCommitResp
         .collect()
 }
 
-/// What of the request the outline leaves to the coordinator, in order.
+/// The commit for the coordinator: the offsets of the partitions that have no error in `outline`, in order.
 fn forwarded(request: OffsetCommitRequest, outline: &[OffsetCommitResponseTopic]) -> v1::GroupCommit {
     let offset = |topic: &str, asked: OffsetCommitRequestPartition| v1::CommitOffset {
         topic: topic.to_owned(),
@@ -60,12 +60,14 @@ fn forwarded(request: OffsetCommitRequest, outline: &[OffsetCommitResponseTopic]
         leader_epoch: asked.committed_leader_epoch,
         metadata: asked.committed_metadata.unwrap_or_default(),
     };
+
     let mut offsets = Vec::new();
     for (topic, answers) in request.topics.into_iter().zip(outline) {
         let undecided = topic.partitions.into_iter().zip(&answers.partitions);
         let undecided = undecided.filter(|(_, answer)| answer.error_code == ErrorCode::None.code());
         offsets.extend(undecided.map(|(asked, _)| offset(&topic.name, asked)));
     }
+
     v1::GroupCommit {
         group_id: request.group_id,
         generation_id: request.generation_id_or_member_epoch,
@@ -75,7 +77,7 @@ fn forwarded(request: OffsetCommitRequest, outline: &[OffsetCommitResponseTopic]
     }
 }
 
-/// Puts the coordinator's codes where the outline left room for them.
+/// Puts the coordinator's codes into the partitions that have no error yet.
 fn fill(topics: &mut [OffsetCommitResponseTopic], codes: Vec<ErrorCode>) {
     let open = topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|partition| partition.error_code == 0);
     open.zip(codes).for_each(|(partition, code)| partition.error_code = code.code());

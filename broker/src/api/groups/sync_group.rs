@@ -1,7 +1,7 @@
-//! SyncGroup (key 14, versions 0-5): brings the leader's assignment, or fetches one's own.
+//! SyncGroup (key 14, versions 0-5): submits the leader's assignment, and returns each member's part.
 //!
-//! Assignments are opaque and go through untouched. From version 5 on the member says which protocol it expects (KIP-559)
-//! and must do so: error 23.
+//! Assignments are opaque, and are forwarded unchanged. From version 5 on, the member must name the protocol that it
+//! expects (KIP-559), or it gets error 23.
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;

@@ -12,7 +12,7 @@ use crate::session::events::Reply;
 use crate::session::journal::{Departure, Note};
 
 impl Group {
-    /// Members have changed: opens the barrier, or closes it if all are there now.
+    /// Handles a change of members: opens the barrier, or closes it if all have now joined.
     pub(super) fn rebalance(&mut self, cx: &mut Cx<'_>) {
         match self.phase {
             Phase::Preparing { .. } => self.try_close(cx),
@@ -20,6 +20,7 @@ impl Group {
         }
     }
 
+    /// Starts a rebalance: fails the waiting SyncGroup calls, and opens the barrier.
     pub(super) fn prepare(&mut self, cx: &mut Cx<'_>) {
         let now = cx.now;
         let mut disturbed = Vec::new();
@@ -33,6 +34,7 @@ impl Group {
             let refused = self.rebalancing();
             cx.reply(ticket, refused_sync(refused));
         }
+
         self.notes.push(Note::Opened);
         let timeout = self.rebalance_timeout_ms();
         let delay = u64::from(cx.settings.group_initial_rebalance_delay_ms);
@@ -67,26 +69,29 @@ impl Group {
         self.close(cx);
     }
 
-    /// Ends the barrier: whoever has joined forms the next generation. Static members stay until their session ends.
+    /// Closes the barrier, and proposes the next generation from the members that have joined. Absent static members stay
+    /// until their sessions expire.
     pub(super) fn close(&mut self, cx: &mut Cx<'_>) {
         let absent = self.members.iter().filter(|(_, m)| m.joining.is_none() && m.instance_id.is_none());
         let absent: Vec<String> = absent.map(|(id, _)| id.clone()).collect();
         for id in absent {
             self.take_out(cx, &id, Departure::MissedBarrier);
         }
+
         let has_joined = |id: &String| self.members.get(id).is_some_and(|member| member.joining.is_some());
         if !self.leader.as_ref().is_some_and(has_joined) {
             let joined = self.members.iter().find(|(_, member)| member.joining.is_some());
             let joined = joined.map(|(id, _)| id.clone());
             if joined.is_none() && !self.members.is_empty() {
-                // Only static members are left, and none is here: wait for them or for the end of their sessions.
+                // Only static members are left, and none has joined. Waits for them, or for their sessions to expire.
                 let deadline = cx.now.plus_ms(self.rebalance_timeout_ms());
                 self.phase = Phase::Preparing { deadline, initial: None };
                 return;
             }
             self.leader = joined;
         }
-        // The registries know the last generation, also where a deleted group begins anew.
+
+        // The registries have the last generation, even for a group that was deleted and is created again.
         self.generation = cx.state.last_generation(&self.id);
         let protocol_name = self.elected_protocol();
         let group = GroupRecord {
@@ -99,10 +104,12 @@ impl Group {
             assigned: false,
             changed_at_ms: 0,
         };
+
         self.in_flight = Some(InFlight::Generation { protocol_name });
         cx.out.push(GroupEffect::Propose(Kind::SaveGeneration(SaveGeneration { group: Some(group) })));
     }
 
+    /// Answers the waiting JoinGroup calls, after the generation is stored.
     pub(super) fn closed(&mut self, cx: &mut Cx<'_>, protocol_name: Option<String>) {
         self.generation = self.generation.saturating_add(1);
         self.rebalances += 1;
@@ -112,10 +119,12 @@ impl Group {
             protocol: self.protocol_name.clone().unwrap_or_default(),
             member_count: self.members.len(),
         });
+
         if self.members.is_empty() {
             self.phase = Phase::Empty;
             return;
         }
+
         self.phase = Phase::Completing { sync_deadline: cx.now.plus_ms(self.rebalance_timeout_ms()) };
         let mut answers = Vec::new();
         self.members.edit_all(|id, member| {
@@ -127,17 +136,19 @@ impl Group {
                 answers.push((ticket, id.to_owned()));
             }
         });
+
         for (ticket, id) in answers {
             let is_leader = self.leader.as_ref() == Some(&id);
             cx.reply(ticket, Reply::Join(self.joined(&id, is_leader)));
         }
     }
 
-    /// Members that were told of the generation but never asked for their assignment are dropped (case 61).
+    /// Removes the members that joined the generation but never sent SyncGroup, and starts a rebalance.
     pub(super) fn drop_unsynced(&mut self, cx: &mut Cx<'_>) {
         if self.members.have_all_synced() && self.is_stable() {
             return;
         }
+
         let silent = self.members.iter().filter(|(_, member)| !member.has_synced).map(|(id, _)| id.clone());
         let silent: Vec<String> = silent.collect();
         for id in silent {
@@ -146,9 +157,10 @@ impl Group {
         self.prepare(cx);
     }
 
-    /// Each member votes for its first choice among what all know; ties go to the leader's preference.
+    /// Each member votes for its first choice among the protocols that all support. The leader's order breaks ties.
     pub(super) fn elected_protocol(&self) -> Option<String> {
         let leader = self.leader.as_ref().and_then(|id| self.members.get(id))?;
+
         let choices = self.members.values().filter_map(|member| {
             member.protocols.iter().map(|own| own.name.as_str()).find(|name| self.members.all_offer(name))
         });
@@ -156,6 +168,7 @@ impl Group {
         for choice in choices {
             *votes.entry(choice).or_default() += 1;
         }
+
         let most = votes.values().max()?;
         leader
             .protocols
@@ -165,7 +178,7 @@ impl Group {
             .map(str::to_owned)
     }
 
-    /// The longest that any member may take.
+    /// The largest rebalance timeout among the members.
     pub(super) fn rebalance_timeout_ms(&self) -> u64 {
         let longest = self.members.values().map(|member| member.rebalance_timeout_ms).max();
         u64::try_from(longest.unwrap_or(0)).unwrap_or(0)

@@ -1,4 +1,4 @@
-//! Joining: who may, and as whom.
+//! JoinGroup for a classic group: admits members, gives them ids, and replaces restarted static members.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ impl Group {
         }
     }
 
-    /// Whether the group has a protocol and a place for the member.
+    /// Checks that the member shares a protocol with the group, and that the group has room for it.
     pub(super) fn admit(&mut self, cx: &Cx<'_>, request: &JoinRequest) -> Result<(), KafkaError> {
         let others = &self.members;
         let shares = |protocol: &thalweg_proto::v1::JoinProtocol| others.all_offer(&protocol.name);
@@ -46,6 +46,7 @@ impl Group {
             );
             return Err(error(ErrorCode::InconsistentGroupProtocol, message));
         }
+
         let max = cx.settings.group_max_size;
         let known = self.members.get(&request.member_id);
         let has_place = match self.phase {
@@ -61,6 +62,7 @@ impl Group {
             let message = format!("group '{}' is full with {max} members (group.max.size)", self.id);
             return Err(error(ErrorCode::GroupMaxSizeReached, message));
         }
+
         let before = known.or_else(|| self.members.get(replaced?)).map_or(0, Member::bytes);
         let bytes = self.members.bytes() - before + Member::new(request.clone()).bytes();
         if bytes > MEMBERS_BYTES_MAX {
@@ -83,6 +85,7 @@ impl Group {
             }
             return;
         }
+
         let id = limits::member_id(&request.client_id, fresh_id);
         if request.api_version >= MEMBER_ID_REQUIRED_SINCE {
             let timeout = u64::try_from(request.session_timeout_ms).unwrap_or(0);
@@ -105,6 +108,7 @@ impl Group {
         if let Phase::Preparing { initial: Some(initial), .. } = &mut self.phase {
             initial.has_new_member = true;
         }
+
         let reason = request.reason.clone();
         let mut member = Member::new(request);
         member.wait_to_join(cx.now, ticket);
@@ -113,13 +117,13 @@ impl Group {
         self.rebalance(cx);
     }
 
-    /// A member that the group knows joins again.
+    /// Handles a JoinGroup from a known member.
     pub(super) fn rejoin(&mut self, cx: &mut Cx<'_>, ticket: Ticket, request: JoinRequest) {
         let id = request.member_id.clone();
         let is_leader = self.leader.as_ref() == Some(&id);
         let is_unchanged = self.members.get(&id).is_some_and(|member| member.offers(&request));
         match self.phase {
-            // It may have missed the answer: same generation again (case 59).
+            // The member may have missed the response, so it gets the same generation again.
             Phase::Completing { .. } if is_unchanged => self.answer_at_once(cx, ticket, &id, is_leader),
             // A leader asks for a rebalance by joining, as when the topics have changed.
             Phase::Stable { .. } if is_unchanged && !is_leader => self.answer_at_once(cx, ticket, &id, false),
@@ -130,10 +134,11 @@ impl Group {
             Phase::Preparing { .. } | Phase::Completing { .. } | Phase::Stable { .. } => {
                 if let Some(mut member) = self.members.remove(&id) {
                     if let Some(Waiter(earlier)) = member.joining.take() {
-                        // The client gave that call up; it may still be open at a broker.
+                        // The client has abandoned that call, but it may still be open at a broker.
                         cx.reply(earlier, refused_join(&id, error(ErrorCode::RebalanceInProgress, "joined again")));
                     }
-                    // Whoever answers an open barrier asks for nothing.
+
+                    // A member that joins an open barrier did not cause the rebalance, so the journal omits it.
                     let asks = !matches!(self.phase, Phase::Preparing { .. });
                     let reason = request.reason.clone();
                     member.update(request);
@@ -153,7 +158,7 @@ impl Group {
         cx.reply(ticket, Reply::Join(self.joined(id, with_members)));
     }
 
-    /// A static member comes back under a new id; whoever used the old one is fenced (KIP-345).
+    /// Gives a restarted static member a new id, and fences the old one (KIP-345).
     pub(super) fn replace(&mut self, cx: &mut Cx<'_>, ticket: Ticket, old: &str, id: String, request: JoinRequest) {
         let Some(mut member) = self.members.remove(old) else { return };
         let fenced =
@@ -164,6 +169,7 @@ impl Group {
         if let Some(waiting) = member.syncing.take() {
             cx.reply(waiting, refused_sync(fenced(old)));
         }
+
         let old_metadata = member.metadata(self.protocol_name.as_deref());
         let api_version = request.api_version;
         if let Some(instance) = &request.instance_id {
@@ -173,15 +179,18 @@ impl Group {
         if self.leader.as_deref() == Some(old) {
             self.leader = Some(id.clone());
         }
+
         let reason = request.reason.clone();
         member.update(request);
         member.renew(cx.now);
         let who = member.who(&id);
         self.members.insert(id.clone(), member);
+
         if self.is_stable() && self.assignment_still_fits(&old_metadata, &self.metadata_of(&id)) {
             self.store_replacement(cx, ticket, old, &id, old_leader, api_version);
             return;
         }
+
         self.members.edit(&id, |member| member.wait_to_join(cx.now, ticket));
         self.notes.push(Note::Joined { member: who, again: true, reason });
         self.rebalance(cx);
@@ -194,6 +203,7 @@ impl Group {
         }
         let parsed = subscription::parse(old_metadata).zip(subscription::parse(new_metadata));
         let Some((old, new)) = parsed.filter(|_| self.protocol_type() == Some(PROTOCOL_TYPE)) else { return true };
+
         // A cooperative rebalance leaves a moving partition unassigned until its owner joins again. A restarted owner never would.
         let mut moving: BTreeSet<_> = old.owned.into_iter().filter(|(topic, _)| old.topics.contains(topic)).collect();
         for member in self.members.values() {
@@ -215,13 +225,15 @@ impl Group {
         api_version: i32,
     ) {
         let is_leader = self.leader.as_deref() == Some(id);
-        // From v9 on a leader is told not to assign; before, it is told of another leader, so that it does not (KIP-814).
+        // From version 9 on, a leader is told to skip the assignment. Earlier versions get another leader id, which has
+        // the same effect (KIP-814).
         let knows_skip = api_version >= SKIP_ASSIGNMENT_SINCE;
         let mut answer = self.joined(id, is_leader && knows_skip);
         answer.skip_assignment = is_leader && knows_skip;
         if is_leader && !knows_skip {
             answer.leader = old_leader.unwrap_or_default();
         }
+
         let command = ReplaceMember {
             group_id: self.id.clone(),
             generation_id: self.generation,

@@ -37,13 +37,14 @@ impl Group {
                 error: Some(outcome),
             });
         }
+
         cx.reply(ticket, Reply::Leave(LeaveResponse { error: Some(ok()), members: left }));
-        let is_nobody = leaving.is_empty();
+        let has_no_leavers = leaving.is_empty();
         for (id, reason) in leaving {
             self.take_out(cx, &id, Departure::Left(reason));
         }
-        if is_nobody {
-            // Only ids that had not joined may have gone; the barrier waits for those, too.
+        if has_no_leavers {
+            // At most pending ids were removed, and the barrier waits for those too.
             self.try_close(cx);
         } else {
             self.after_removal(cx);
@@ -59,6 +60,7 @@ impl Group {
         let Some(member) = self.members.remove(id) else { return };
         self.notes.push(Note::Left(member.who(id), why));
         self.notes.extend(self.members.is_empty().then_some(Note::Emptied));
+
         if let Some(instance) = &member.instance_id {
             self.instances.remove(instance);
         }
@@ -70,6 +72,7 @@ impl Group {
             let refused = self.unknown(id);
             cx.reply(ticket, refused_sync(refused));
         }
+
         if self.leader.as_deref() == Some(id) {
             self.leader = self.members.keys().next().cloned();
         }

@@ -1,4 +1,4 @@
-//! A member of a group, and until when it counts as alive.
+//! A member of a classic group, and its session deadline.
 
 use std::collections::BTreeSet;
 
@@ -18,18 +18,18 @@ pub(super) struct Member {
     pub rebalance_timeout_ms: i32,
     pub protocols: Vec<GroupProtocol>,
     pub assignment: Bytes,
-    /// Waits at the barrier. Invariant: at most one of `join` and `sync`.
+    /// The JoinGroup call that waits at the barrier. Invariant: at most one of `joining` and `syncing` is set.
     pub joining: Option<Waiter>,
     pub syncing: Option<Ticket>,
     /// Has asked for the assignment of this generation.
     pub has_synced: bool,
     /// Has not been in a generation yet.
     pub is_new: bool,
-    /// Dropped at this time. Far off while it waits for us.
+    /// When the member expires. Far in the future while one of its calls waits.
     pub deadline: MonoTime,
 }
 
-/// Whoever called may have gone away since; the member has joined all the same.
+/// A waiting JoinGroup call. Its client may have disconnected since; the member counts as joined regardless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Waiter(pub Ticket);
 
@@ -64,7 +64,7 @@ impl Member {
             assignment: stored.assignment.clone(),
             joining: None,
             syncing: None,
-            // Whether it had is not stored; whoever has not, asks again.
+            // This is not stored. A member that lacks its assignment sends SyncGroup again.
             has_synced: assigned,
             is_new: false,
             deadline: NEVER,
@@ -95,7 +95,7 @@ impl Member {
         }
     }
 
-    /// What it joins with now. Its place and assignment stay.
+    /// Takes the settings and protocols of a new JoinGroup. The instance id and the assignment stay.
     pub fn update(&mut self, request: JoinRequest) {
         self.client_id = request.client_id;
         self.client_host = request.client_host;
@@ -105,7 +105,7 @@ impl Member {
         self.protocols = protocols.map(|one| GroupProtocol { name: one.name, metadata: one.metadata }).collect();
     }
 
-    /// Whether it would join with just what it has.
+    /// Whether `request` has the same protocols and metadata as the member.
     pub fn offers(&self, request: &JoinRequest) -> bool {
         self.protocols.len() == request.protocols.len()
             && self
@@ -137,7 +137,7 @@ impl Member {
         own.map(|own| own.metadata.clone()).unwrap_or_default()
     }
 
-    /// Has been heard from. Without effect while it waits for us: then nothing is heard from it.
+    /// Restarts the session timeout. Has no effect while one of the member's calls waits, because it sends nothing then.
     pub fn renew(&mut self, now: MonoTime) {
         if self.joining.is_none() && self.syncing.is_none() {
             self.deadline = now.plus_ms(u64::try_from(self.session_timeout_ms).unwrap_or(0));
@@ -146,7 +146,7 @@ impl Member {
 
     pub fn wait_to_join(&mut self, now: MonoTime, ticket: Ticket) {
         self.joining = Some(Waiter(ticket));
-        // A member without a past may be a client that gave up and joined again as another; such must not pile up.
+        // A new member's client may give up and join again under another id, so such members expire instead of piling up.
         self.deadline = if self.is_new { now.plus_ms(NEW_MEMBER_WAIT_MS) } else { NEVER };
     }
 }

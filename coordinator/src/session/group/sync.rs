@@ -1,4 +1,4 @@
-//! Syncing: the leader assigns, everyone learns its part.
+//! SyncGroup for a classic group: stores the leader's assignment, and gives each member its part.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +20,7 @@ impl Group {
             cx.reply(ticket, refused_sync(refused));
             return;
         }
+
         let id = request.member_id;
         self.members.edit(&id, |member| member.has_synced = true);
         match self.phase {
@@ -53,6 +54,7 @@ impl Group {
 
     pub(super) fn check_sync(&self, request: &SyncRequest) -> Result<(), KafkaError> {
         self.check(&request.member_id, request.instance_id.as_deref(), Some(request.generation_id))?;
+
         let differs = |given: &Option<String>, ours: &Option<String>| given.is_some() && given != ours;
         if differs(&request.protocol_type, &self.protocol_type) || differs(&request.protocol_name, &self.protocol_name)
         {
@@ -64,6 +66,7 @@ impl Group {
             );
             return Err(error(ErrorCode::InconsistentGroupProtocol, message));
         }
+
         let bytes: usize =
             request.assignments.iter().map(|one| FIELD_BYTES + one.member_id.len() + one.assignment.len()).sum();
         if bytes > ASSIGNMENTS_BYTES_MAX {
@@ -86,9 +89,11 @@ impl Group {
         cx.out.push(GroupEffect::Propose(Kind::SaveAssignment(command)));
     }
 
+    /// Answers the waiting SyncGroup calls, after the assignment is stored.
     pub(super) fn assigned(&mut self, cx: &mut Cx<'_>, assignments: Vec<SyncAssignment>) {
         let Phase::Completing { sync_deadline } = self.phase else { return };
         self.phase = Phase::Stable { sync_deadline };
+
         let mut given: BTreeMap<String, Bytes> =
             assignments.into_iter().map(|one| (one.member_id, one.assignment)).collect();
         let mut answers = Vec::new();
@@ -99,6 +104,7 @@ impl Group {
                 answers.push((ticket, member.assignment.clone()));
             }
         });
+
         let shares = self.members.iter().map(|(id, member)| (member.who(id), member.assignment.clone()));
         self.notes.push(Note::Assigned(shares.collect()));
         for (ticket, assignment) in answers {
