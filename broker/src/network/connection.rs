@@ -7,17 +7,19 @@
 //! Any other request runs alone: it starts after all earlier responses, and no later request starts before its response
 //! is sent.
 
+mod alone;
+
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
+use thalweg_model::NodeId;
 use thalweg_model::limits::prefix;
-use thalweg_model::{ErrorCode, NodeId};
 use thalweg_security::subject::Subject;
 use thalweg_wire::Api;
-use thalweg_wire::header::{self, Header, HeaderError};
+use thalweg_wire::header::{self, Header};
 use thalweg_world::send::{Part, Sent};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -27,18 +29,17 @@ use tokio_util::sync::CancellationToken;
 use super::authenticator::Authenticator;
 use super::ended::Ended;
 use super::in_flight::Pending;
-use super::list_offsets_v0;
 use super::login::{Login, Renewal, Session};
 use super::node_login::NodeLogin;
 use super::push_back::{self, Delayed};
-use super::throttle::{self, Throttle};
+use super::throttle::Throttle;
 use crate::api::caller::Caller;
+use crate::api::data::produce;
 use crate::api::data::replica_fetch::FollowerConnection;
-use crate::api::data::{fetch, produce};
-use crate::api::request::{CloseReason, ConnectionInfo, Reply, RequestContext};
+use crate::api::dispatch;
+use crate::api::request::{ConnectionInfo, Reply, RequestContext};
 use crate::api::services::Services;
 use crate::api::state::codec_pool::CodecHistory;
-use crate::api::{self, dispatch};
 use crate::cluster::unreachable;
 use crate::config::keys;
 use crate::machine::api::schema_ids::Validator;
@@ -364,89 +365,6 @@ impl Connection {
             }
         };
         futures_util::future::try_join(appending, answering).await.map(drop)
-    }
-
-    /// Handles a request that cannot be pipelined, and sends its response.
-    async fn answer_alone(&mut self, frame: Frame, stop: &CancellationToken) -> Result<(), Ended> {
-        let Frame { bytes, share } = frame;
-        let is_renewal = |session: &Session| session.mechanism.is_some() && key(&bytes) == Some(Api::SaslHandshake);
-        if let Some(previous) = self.session.take_if(|session| is_renewal(session)) {
-            let renewal = Renewal { previous: &previous, handshake: bytes };
-            let is_renewed = Box::pin(self.log_in(Arc::clone(&previous.authenticator), Some(renewal), stop)).await;
-            return if is_renewed { Ok(()) } else { Err(Ended::RenewalFailed) };
-        }
-
-        let upgraded = list_offsets_v0::upgrade_request(&bytes);
-        let (is_upgraded, bytes) = (upgraded.is_some(), upgraded.unwrap_or(bytes));
-        let (header, body) = match header::read_request_header(&bytes) {
-            Ok(request) => request,
-            Err(HeaderError::UnsupportedVersion { api: Api::ApiVersions, correlation_id, .. }) => {
-                let frame = api::api_versions::unsupported(correlation_id)
-                    .map_err(|source| CloseReason::Unwritable { api: Api::ApiVersions, source })?;
-                self.send(Reply::Frame(frame)).await?;
-                return Ok(());
-            }
-            Err(error @ HeaderError::UnknownApi { api_key, api_version, correlation_id }) => {
-                let is_logged_in = self.session.as_ref().is_some_and(|session| session.user.is_some());
-                let frame = api::switched_off::response(api_key, api_version, correlation_id, is_logged_in);
-                return self.send(Reply::Frame(frame.ok_or(error)?)).await;
-            }
-            Err(error) => return Err(error.into()),
-        };
-
-        let key = header.api;
-        let cx = self.context(header);
-        self.services.metrics.count_api(key);
-        if key == Api::Metadata && api::state::staleness::sends_away(&self.services, &cx, &mut self.stale) {
-            return Err(Ended::Withdrawn);
-        }
-
-        let is_fetch = throttle::is_fetch(key);
-        let muted_until = if is_fetch { None } else { self.throttle.charge_request(&self.services, &cx, bytes.len()) };
-        let mut reply = if key == Api::Fetch && self.throttle.defers_fetch(&self.services, &cx, &body) {
-            fetch::encode(&cx, fetch::refused(ErrorCode::None))?
-        } else {
-            let (services, follower, arrived) = (Arc::clone(&self.services), &mut self.follower, Notify::new());
-            let answer = async {
-                match key {
-                    Api::Fetch => fetch::handle(&services, &cx, &body, follower, &arrived).await,
-                    _ => dispatch::answer(&services, &cx, &body, muted_until).await,
-                }
-            };
-            tokio::pin!(answer);
-            // The client chooses how long these requests wait, so shutdown and the request budget may end them.
-            let may_park = key == Api::Fetch || dispatch::ends_with_input(key);
-            let budget = self.input.budget().clone();
-            loop {
-                tokio::select! {
-                    biased;
-                    reply = &mut answer => break reply?,
-                    // Dropping `answer` cancels the handler and its calls.
-                    ended = self.input.end_of(&self.stream, &arrived), if !self.input.has_ended() => {
-                        ended?;
-                        if dispatch::ends_with_input(key) {
-                            return Err(Ended::Left);
-                        }
-                    }
-                    lost = broken(self.stream.tcp()), if self.input.has_ended() => lost?,
-                    () = budget.reclaimed(Some(&share)), if may_park => return Err(Ended::Reclaimed),
-                    () = stop.cancelled(), if may_park => return Ok(()),
-                }
-            }
-        };
-
-        // Frees the request's memory before the send, which a client can delay.
-        drop((bytes, body, share));
-        if is_upgraded && let Reply::Frame(frame) = &mut reply {
-            *frame = list_offsets_v0::downgrade_response(frame).ok_or(CloseReason::NotServed { api: key })?;
-        }
-        if is_fetch && self.follower.is_none() {
-            self.throttle.charge_fetch(&self.services, &cx, &mut reply);
-        }
-
-        self.send(reply).await?;
-        self.last_active = Instant::now();
-        Ok(())
     }
 
     /// Sends the responses of the finished requests at the front of `pending`, in one write.

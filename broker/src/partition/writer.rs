@@ -1,18 +1,17 @@
 //! The single writer of one replica. It joins the log, the replica's state machine and the waiting acknowledgements.
 //!
-//! A produced batch is enqueued, appended and parked in `appending`. A flush or a follower's fetch then advances the
-//! counted offset or the high watermark, and `advance` acknowledges the batches below them.
+//! A produced batch is enqueued, appended and parked in `appending`. A flush (`flushing`) or a follower's fetch
+//! (`leading`) then advances the counted offset or the high watermark, and `advance` acknowledges the batches below them.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_model::{Durability, ErrorCode, MonoTime, NodeId, Offset, Timestamp, TopicConfig};
-use thalweg_storage::{FlushOutcome, FlushTicket, LogConfig, PartitionLog};
+use thalweg_model::{ErrorCode, MonoTime, NodeId, Offset, Timestamp, TopicConfig};
+use thalweg_storage::{LogConfig, PartitionLog};
 use tracing::error;
 
 use super::ack::{Ack, AppendOutcome};
-use super::disk::budget::{FLUSH_DELAY_MAX, UnsyncedBytes, is_budgeted};
+use super::disk::budget::{UnsyncedBytes, is_budgeted};
 use super::partitions::Partition;
 use super::replication::fetch_link::FetchLink;
 use super::replication::integrity::Cause;
@@ -28,6 +27,7 @@ use crate::transport::request_budget::BudgetShare;
 
 mod appending;
 mod compacting;
+mod flushing;
 mod following;
 mod guard;
 mod leading;
@@ -172,13 +172,6 @@ impl PartitionWriter {
         &self.replica
     }
 
-    /// The deadline of the next flush. `None` also if the unflushed records were truncated, or the disk has failed.
-    pub fn flush_due(&self) -> Option<MonoTime> {
-        self.flush_retry
-            .or(self.flush_due)
-            .filter(|_| !self.flush_under_way && self.unflushed() > 0 && !self.partition.is_offline())
-    }
-
     /// Advances the high watermark, wakes the waiting fetches, and acknowledges the batches that are now complete.
     fn advance(&mut self) {
         // Acknowledgements come last: a producer that reads its own record must find it, also through a fetch session, which
@@ -197,100 +190,6 @@ impl PartitionWriter {
         // Even if the high watermark did not move, because a duplicate batch may wait for an offset below it.
         for (ack, outcome) in self.by_high_watermark.pass(self.replica.high_watermark()) {
             ack.answer(outcome);
-        }
-    }
-
-    /// The next flush, if one is wanted now and none is under way.
-    pub fn wanted_flush(&mut self, now: MonoTime) -> Option<FlushTicket> {
-        if self.flush_under_way || self.partition.is_offline() {
-            return None;
-        }
-        if let Some(retry) = self.flush_retry {
-            return if retry <= now { self.start_flush() } else { None };
-        }
-        if self.unflushed() == 0 {
-            // An idle log would keep the files of its last roll open for ever.
-            return if self.log.has_unsynced_roll() { self.start_flush() } else { None };
-        }
-
-        let config = self.partition.config();
-        let wanted = match config.durability {
-            Durability::Flushed if self.may_flush_late() => self.flush_due.is_some_and(|due| due <= now),
-            Durability::Flushed => true,
-            Durability::Replicated => {
-                self.unflushed() >= config.flush_messages || self.flush_due.is_some_and(|due| due <= now)
-            }
-        };
-        drop(config);
-        if wanted { self.start_flush() } else { None }
-    }
-
-    /// Starts a flush regardless of the topic's policy.
-    pub fn start_flush(&mut self) -> Option<FlushTicket> {
-        if self.flush_under_way {
-            return None;
-        }
-
-        (self.flush_due, self.flush_retry) = (None, None);
-        // Without a ticket there is nothing to flush, or the directory has failed, which is reported separately.
-        let ticket = self.log.flush_ticket()?;
-        self.flush_under_way = true;
-        self.unsynced.flush_began();
-        Some(ticket)
-    }
-
-    fn count_unsynced(&mut self, batches: &[&[u8]]) {
-        if self.is_budgeted && !self.may_flush_late() {
-            self.unsynced.written(batches.iter().map(|batch| batch.len() as u64).sum());
-        }
-    }
-
-    /// Releases this log's share of the sync budget unless a flush is running or near, so that no writer waits for a
-    /// flush that never comes. That happens when the records were refused, truncated or synced in another way, the log
-    /// has failed, or its topic now postpones its syncs.
-    pub(super) fn leave_budget_unless_flushing(&mut self, now: MonoTime) {
-        if !self.flush_under_way && self.flush_due().is_none_or(|due| due.since(now) > 2 * FLUSH_DELAY_MAX) {
-            self.unsynced.forget();
-            self.resume_fetching();
-        }
-    }
-
-    /// Syncs on this thread, which blocks all of the worker's partitions, so it is for rare events. Returns whether the
-    /// disk works.
-    fn flush_now(&mut self) -> bool {
-        match self.log.sync() {
-            Ok(flushed_offset) => {
-                self.flush_due = None;
-                self.replica.flushed(flushed_offset);
-                self.publish_synced_counted();
-            }
-            // The records are synced first, so they are on the disk; they count after the retry.
-            Err(error) if error.shortage().is_some() => {
-                self.flush_retry = Some(self.env.clock.mono().plus(FLUSH_RETRY))
-            }
-            Err(_) => self.fail(),
-        }
-        !self.partition.is_offline()
-    }
-
-    pub fn flushed(&mut self, outcome: FlushOutcome, now: MonoTime) {
-        self.flush_under_way = false;
-        self.unsynced.flush_ended();
-        match self.log.flushed(outcome) {
-            Ok(flushed_offset) => {
-                let counted = self.replica.counted();
-                self.replica.flushed(flushed_offset);
-                self.publish_synced_counted();
-                self.report_counted(counted);
-                self.resume_fetching();
-
-                if self.unflushed() > 0 && self.flush_due.is_none() {
-                    self.flush_due = self.due_after(now);
-                }
-                self.advance();
-            }
-            Err(error) if error.shortage().is_some() => self.flush_retry = Some(now.plus(FLUSH_RETRY)),
-            Err(_) => self.fail(),
         }
     }
 
@@ -472,28 +371,6 @@ impl PartitionWriter {
     fn publish_synced_counted(&self) {
         self.partition.publish_synced_counted(self.replica.has_synced_counted());
     }
-
-    /// No producer waits for a moving replica before it has caught up. It therefore syncs more at a time, and leaves the
-    /// disk to the in-sync replicas.
-    fn may_flush_late(&self) -> bool {
-        self.is_behind && self.partition.is_arriving()
-    }
-
-    /// The number of records that a power loss could remove.
-    fn unflushed(&self) -> i64 {
-        self.replica.log_end_offset().since(self.replica.flushed_offset())
-    }
-
-    fn due_after(&self, now: MonoTime) -> Option<MonoTime> {
-        let config = self.partition.config();
-        match config.durability {
-            Durability::Flushed => self.may_flush_late().then(|| now.plus(LATE_FLUSH)),
-            Durability::Replicated => {
-                let flush_ms = u64::try_from(config.flush_ms).unwrap_or(0);
-                Some(now.plus(Duration::from_millis(flush_ms)))
-            }
-        }
-    }
 }
 
 /// Creates the replica's state machine for a log that was just opened.
@@ -521,7 +398,3 @@ impl std::fmt::Debug for PartitionWriter {
         f.debug_struct("Owner").field("tp", &self.partition.tp()).field("replica", &self.replica).finish()
     }
 }
-
-/// How long a moving replica may postpone a flush. Short enough that a sync never has much to write.
-const LATE_FLUSH: Duration = Duration::from_millis(250);
-const FLUSH_RETRY: Duration = Duration::from_millis(250);

@@ -6,6 +6,7 @@
 mod entries;
 mod moves;
 mod sizing;
+mod validation;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -13,7 +14,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
-use thalweg_wire::batch::{BatchHeader, verify_crc};
 use thalweg_wire::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic, PartitionData, ReplicaState};
 use thalweg_wire::messages::{FetchRequest, FetchResponse};
 use thalweg_wire::{Api, DecodeError, Message, header};
@@ -401,7 +401,7 @@ impl ReplicaFetcher {
 
         let mark = RemovalMark { removed_offset: Offset(data.snapshot_id.end_offset), version: data.snapshot_id.epoch };
         let may_have_gaps = mark.removed_offset >= Offset::ZERO || partition.config().cleanup_policy.compact;
-        let records = match checked(&records, &position, may_have_gaps) {
+        let records = match validation::checked(&records, &position, may_have_gaps) {
             Ok(len) if !is_full => records.slice(..len),
             // Copied, so that the next response reuses the buffer. Otherwise three replicas lose a tenth of their throughput.
             Ok(len) => Bytes::copy_from_slice(&records[..len]),
@@ -445,47 +445,6 @@ fn fetch_partition(partition: PartitionIndex, position: &FetchPosition, bytes_ma
         counted_offset: if all_counted { -1 } else { position.counted.0 },
         ..Default::default()
     }
-}
-
-/// Validates a leader's records. Returns the length of the whole batches at the front, which follow `position` (F3).
-fn checked(records: &[u8], position: &FetchPosition, may_have_gaps: bool) -> Result<usize, String> {
-    let mut taken = 0;
-    let mut next = position.fetch_offset;
-    let mut epoch = position.last_fetched_epoch;
-    while taken < records.len() {
-        let rest = &records[taken..];
-        let header = match BatchHeader::read(rest) {
-            Ok(header) => header,
-            // The last batch may be incomplete. That is an error only if it is also the first.
-            Err(thalweg_wire::batch::BatchError::Truncated { .. }) if taken > 0 => break,
-            Err(error) => return Err(error.to_string()),
-        };
-        verify_crc(&rest[..header.size_bytes()]).map_err(|error| error.to_string())?;
-
-        // The first batch may begin earlier: the leader's log start can lie inside it, or it covers lost offsets and is empty.
-        let may_overlap = taken == 0 && (position.log_start_offset == next || header.record_count == 0);
-        let overlaps = may_overlap
-            && header.base_offset >= Offset::ZERO
-            && (header.base_offset..header.next_offset()).contains(&next);
-        let follows = header.base_offset == next || overlaps || (may_have_gaps && header.base_offset > next);
-        if !follows || header.last_offset_delta < 0 {
-            return Err(format!("a batch begins at {} where {next} was next", header.base_offset));
-        }
-
-        if header.leader_epoch > position.leader_epoch {
-            return Err(format!(
-                "a batch of epoch {} from a leader of epoch {}",
-                header.leader_epoch, position.leader_epoch
-            ));
-        }
-        if header.leader_epoch < epoch && header.base_offset >= next {
-            return Err(format!("a batch of epoch {} after one of epoch {epoch}", header.leader_epoch));
-        }
-
-        (next, epoch) = (header.next_offset(), header.leader_epoch);
-        taken += header.size_bytes();
-    }
-    Ok(taken)
 }
 
 async fn next_frame(peer: &mut Option<Peer>) -> Result<(Bytes, Instant), PeerError> {

@@ -1,5 +1,6 @@
 //! One TCP connection: requests leave in order, answers come back in the same order.
 
+mod reader;
 mod writer;
 
 use std::collections::VecDeque;
@@ -12,17 +13,16 @@ use bytes::{Bytes, BytesMut};
 use thalweg_model::ErrorCode;
 use thalweg_wire::api::Api;
 use thalweg_wire::codec::{Message, Reader, Request, Structure};
-use thalweg_wire::frame::FrameDecoder;
-use thalweg_wire::header::{encode_request, read_response_header};
+use thalweg_wire::header::encode_request;
 use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use tokio::io::AsyncReadExt;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tracing::debug;
 
+use self::reader::read_answers;
 use self::writer::Writer;
-use super::stream::{self, ReadHalf, SocketHandle};
+use super::stream::{self, SocketHandle};
 use super::versions::OfferedVersions;
 use crate::cause::{CLOSED_BY_BROKER, NOTHING_LISTENS};
 use crate::error::{ClientError, Result};
@@ -395,60 +395,6 @@ async fn negotiate(shared: &Shared) -> Result<OfferedVersions> {
         theirs: offered.describe(Api::ApiVersions.code()),
         address: shared.address.clone(),
     })
-}
-
-async fn read_answers(mut read: ReadHalf, pending: Arc<Mutex<Pending>>, address: String, bytes_max: usize) {
-    loop {
-        let frame = match read_frame(&mut read, &address, bytes_max).await {
-            Ok(frame) => frame,
-            Err(error) => return close(&pending, error),
-        };
-        let waiting = lock(&pending).waiting.pop_front();
-        let Some(waiting) = waiting else {
-            return close(&pending, malformed("nothing", &address, "an answer that nobody asked for"));
-        };
-        match body_of(&frame, &waiting, &address) {
-            Ok(body) => {
-                // Whoever asked may have gone.
-                let _ = waiting.reply.send(Ok(body));
-            }
-            Err(error) => {
-                let _ = waiting.reply.send(Err(error.clone()));
-                return close(&pending, error);
-            }
-        }
-    }
-}
-
-async fn read_frame(read: &mut ReadHalf, address: &str, bytes_max: usize) -> Result<Bytes> {
-    let mut prefix = [0; 4];
-    read.read_exact(&mut prefix).await.map_err(|error| disconnected(address, describe_io(&error)))?;
-    // With only the size read, what is missing is the frame.
-    let length = FrameDecoder::new(bytes_max)
-        .missing(&prefix)
-        .map_err(|error| malformed("a request", address, format!("{error} (response_bytes_max)")))?;
-    let mut frame = BytesMut::with_capacity(length);
-    while frame.len() < length {
-        let mut rest = (&mut *read).take((length - frame.len()) as u64);
-        match rest.read_buf(&mut frame).await {
-            Ok(0) => return Err(disconnected(address, "closed in the middle of an answer")),
-            Ok(_) => {}
-            Err(error) => return Err(disconnected(address, describe_io(&error))),
-        }
-    }
-    Ok(frame.freeze())
-}
-
-/// Checks the header and strips it.
-fn body_of(frame: &Bytes, waiting: &Waiting, address: &str) -> Result<Bytes> {
-    let what = waiting.key.name();
-    let (correlation_id, body) = read_response_header(frame, waiting.key, waiting.version)
-        .map_err(|error| malformed(what, address, error.to_string()))?;
-    if correlation_id != waiting.correlation_id {
-        let detail = format!("it answers request {correlation_id}, due is {}", waiting.correlation_id);
-        return Err(malformed(what, address, detail));
-    }
-    Ok(body)
 }
 
 fn encode<R: Request>(

@@ -14,6 +14,8 @@
 //! - A throttle time of 1 asks the follower to slow its moves down, because producers are waiting longer than usual.
 //! - The wait ends early when the follower's next request arrives, because that request has progress to report.
 
+mod session_partition;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +23,7 @@ use std::time::Duration;
 use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 use thalweg_wire::fetch_response::{FetchAnswer, FetchAnswerPartition, FetchAnswerTopic, RecordSlice};
 use thalweg_wire::messages::FetchRequest;
-use thalweg_wire::messages::fetch::{EpochEndOffset, FetchPartition, PartitionData, SnapshotId};
+use thalweg_wire::messages::fetch::FetchPartition;
 use thalweg_world::disk;
 use thalweg_world::send::FileSlice;
 use tokio::sync::Notify;
@@ -35,7 +37,6 @@ use crate::machine::replication::catch_up_pace::{Backlog, BacklogReader};
 use crate::machine::replication::follower::{EpochEnd, FetchPosition};
 use crate::machine::replication::follower_session::{Asked, FollowerRequest, FollowerSession, Looked, Slot};
 use crate::machine::replication::leader::{FetchVerdict, FollowerId};
-use crate::partition::error_map;
 use crate::partition::fetch::delayed::DelayedFetch;
 use crate::partition::fetch::reader;
 use crate::partition::partitions::{LocalTopic, Partition};
@@ -369,107 +370,6 @@ impl ColdLook {
     fn warm(&self) {
         let _ = reader::slices(&self.partition, self.from, Offset::MAX, self.bytes_max, true);
     }
-}
-
-impl SessionPartition {
-    /// `None` if producers may wait for the follower: it has all committed records, as every member of the ISR does, or the ISR is
-    /// too small without it.
-    fn backlog(&self, asked: &Asked) -> Option<Backlog> {
-        let partition = self.partition.as_ref().ok()?;
-        let record_count = partition.high_watermark().0.saturating_sub(asked.position.fetch_offset.0);
-        (record_count > 0 && partition.has_min_isr())
-            .then_some(Backlog { partition: (asked.topic_id, asked.partition), record_count })
-    }
-
-    fn look(&self, asked: &Asked, room: Room) -> Look {
-        let error = |error| Look::News(Content::Error(error));
-        let partition = match &self.partition {
-            Ok(partition) => partition,
-            Err(code) => return error(*code),
-        };
-        if let Some(watch) = &self.watch {
-            watch.looking();
-        }
-
-        let position = &asked.position;
-        if let Err(code) = partition.check_leader(position.leader_epoch) {
-            return error(code);
-        }
-
-        let log_end_offset = partition.view().log_end_offset();
-        if position.fetch_offset < log_end_offset {
-            let (bytes_left, at_least_one, must_reach) = match room {
-                Room::First(bytes) => (bytes, true, Offset::ZERO),
-                Room::Left(bytes) => (bytes, false, Offset::ZERO),
-                Room::Spare(bytes) => (bytes, false, log_end_offset),
-            };
-            if bytes_left == 0 && !at_least_one {
-                return Look::NoRoom;
-            }
-            let bytes_max = usize::try_from(asked.bytes_max).unwrap_or(0).min(bytes_left);
-            return match reader::slices(partition, position.fetch_offset, Offset::MAX, bytes_max, at_least_one) {
-                Ok(slices) if slices.last().is_none_or(|last| last.next_offset < must_reach) => Look::NoRoom,
-                Ok(slices) => {
-                    let slice = |source| RecordSlice { bytes: fetch::slice_bytes(&source), source };
-                    Look::News(Content::Records(slices.into_iter().map(reader::file_slice).map(slice).collect()))
-                }
-                Err(cause) if cause.would_wait() => {
-                    Look::Cold(ColdLook { partition: Arc::clone(partition), from: position.fetch_offset, bytes_max })
-                }
-                Err(cause) => error(error_map::read(&cause)),
-            };
-        }
-
-        let (log_start_offset, high_watermark) = marks(partition);
-        let knows_more = high_watermark > position.high_watermark || log_start_offset > position.log_start_offset;
-        if knows_more { Look::News(Content::Marks) } else { Look::Quiet }
-    }
-
-    fn answer(&self, asked: &Asked, content: Content) -> (FetchAnswerPartition<FileSlice>, Looked) {
-        let mut data = PartitionData {
-            partition_index: asked.partition.0,
-            high_watermark: -1,
-            aborted_transactions: None,
-            ..Default::default()
-        };
-
-        if let Ok(partition) = &self.partition {
-            let (log_start_offset, high_watermark) = marks(partition);
-            (data.log_start_offset, data.high_watermark) = (log_start_offset.0, high_watermark.0);
-            if partition.is_compacted() {
-                // Taken after the records were found, so it covers every removal that they reflect.
-                let mark = partition.compaction.mark();
-                data.snapshot_id = SnapshotId { end_offset: mark.removed_offset.0, epoch: mark.version };
-            }
-        }
-
-        let mut records = Vec::new();
-        let outcome = match content {
-            Content::Records(slices) => {
-                records = slices;
-                Looked::Answered
-            }
-            Content::Error(error) => {
-                data.error_code = error.code();
-                Looked::Answered
-            }
-            Content::Diverging(EpochEnd { epoch, end_offset }) => {
-                data.diverging_epoch = EpochEndOffset { epoch: epoch.0, end_offset: end_offset.0 };
-                Looked::Answered
-            }
-            Content::Marks => Looked::Marks {
-                high_watermark: Offset(data.high_watermark),
-                log_start_offset: Offset(data.log_start_offset),
-            },
-        };
-        (FetchAnswerPartition { data, records }, outcome)
-    }
-}
-
-/// The local start and the high watermark. Followers copy only what the leader's disk holds.
-fn marks(partition: &Partition) -> (Offset, Offset) {
-    let log_start_offset = partition.view().log_start_offset();
-    (log_start_offset, partition.high_watermark().max(log_start_offset))
 }
 
 fn follower_request(follower: FollowerId, request: FetchRequest) -> FollowerRequest {

@@ -1,24 +1,25 @@
 //! Reads a consumer's fetch from this broker's logs and from the bucket's cache. The records are returned as file slices.
 
+mod read_plan;
+
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use smallvec::SmallVec;
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
-use thalweg_storage::{AbortedTxn, LogSlice, ReadError, skip_empty_batches};
+use thalweg_storage::{AbortedTxn, LogSlice, ReadError};
 use thalweg_world::disk;
 use thalweg_world::send::FileSlice;
-use tracing::error;
 
+use self::read_plan::ReadPlan;
 use super::delayed::DelayedFetch;
 use crate::machine::api::fetch_session::{TopicKey, Wanted};
 use crate::machine::api::offsets_topic;
 use crate::machine::replication::follower::EpochEnd;
 use crate::machine::replication::read_replica::{ConsumerFetch, Dismissal};
 use crate::machine::tier::chunk_admission::ClientId;
-use crate::partition::error_map;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::{LocalTopic, Partition, Visible};
-use crate::partition::tier::read::{Chunk, Miss, Outcomes, Place, TierReader, is_evicted};
+use crate::partition::tier::read::{Chunk, Miss, Place, TierReader, is_evicted};
 
 /// Reads the partitions of one fetch, which it looks up once.
 pub struct Reader<'a> {
@@ -307,106 +308,9 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A read of one partition that has passed all checks.
-#[derive(Clone)]
-struct ReadPlan {
-    partition: Arc<Partition>,
-    leads: bool,
-    visible: Visible,
-    from: Offset,
-    /// `None` for a read of the local log.
-    chunk: Option<Arc<Chunk>>,
-    /// The outcomes of the chunk's transactions, with `committed_only`.
-    outcomes: Option<Outcomes>,
-    committed_only: bool,
-    bytes_max: usize,
-    at_least_one: bool,
-}
-
 /// Nearly always one slice.
 type Slices = SmallVec<[LogSlice; 1]>;
 type Records = (Slices, Option<Vec<AbortedTxn>>);
-
-impl ReadPlan {
-    /// The end of what the consumer may see, exclusive.
-    fn bound(&self) -> Offset {
-        if self.committed_only { self.visible.last_stable_offset } else { self.visible.high_watermark }
-    }
-
-    /// Finds the records, and with `committed_only` the aborted transactions among them.
-    fn records(&self) -> Result<Records, ReadError> {
-        if let Some(chunk) = &self.chunk {
-            return self.records_of(chunk);
-        }
-
-        let bound = self.bound();
-        let removals = || (self.partition.compaction.mark(), self.partition.view().log_start_offset());
-        loop {
-            let before = removals();
-            let read = |from| slices(&self.partition, from, bound, self.bytes_max, self.at_least_one);
-            let slices: Slices = if self.partition.view().has_gaps() {
-                skip_empty_batches(self.from, |from| read(from).map(Slices::into_vec))?.into()
-            } else {
-                read(self.from)?
-            };
-            let aborted = self.committed_only.then(|| aborted(&self.partition, self.from, &slices)).transpose()?;
-            // The cleaner and retention remove a transaction's index entry with its marker. Earlier slices may hold its records.
-            if aborted.is_none() || removals() == before {
-                return Ok((slices, aborted));
-            }
-        }
-    }
-
-    fn records_of(&self, chunk: &Chunk) -> Result<Records, ReadError> {
-        let outcomes = self.outcomes.as_ref();
-        let bound = outcomes.map_or(Offset::MAX, |outcomes| outcomes.response_end(self.from)).min(self.bound());
-        let read = |from| {
-            let slice = chunk.read(from, bound, self.bytes_max, self.at_least_one)?;
-            Ok(if slice.is_empty() { Vec::new() } else { vec![slice] })
-        };
-        let slices = if chunk.has_empty_batches { skip_empty_batches(self.from, read) } else { read(self.from) }?;
-        let end = slices.last().map_or(Offset::NONE, |last| last.next_offset);
-        Ok((
-            slices.into(),
-            outcomes.map(|outcomes| outcomes.aborted(self.partition.view(), self.from, end)).transpose()?,
-        ))
-    }
-
-    fn answer(&self, records: Result<Records, ReadError>) -> PartitionRead {
-        let error = match records {
-            Ok((slices, aborted)) => {
-                let visible = self.visible;
-                return PartitionRead {
-                    error: ErrorCode::None,
-                    visible,
-                    slices: slices.into_iter().map(file_slice).collect(),
-                    aborted,
-                    diverging: None,
-                    preferred: None,
-                };
-            }
-            Err(error) => error,
-        };
-
-        let code = match error_map::read(&error) {
-            // This follower lags, and the leader has already served the offset.
-            ErrorCode::OffsetOutOfRange if !self.leads && self.from > self.visible.log_start_offset => {
-                ErrorCode::OffsetNotAvailable
-            }
-            code => code,
-        };
-
-        if code == ErrorCode::KafkaStorageError {
-            error!(tp = %self.partition.tp(), offset = %self.from, %error, "a log cannot be read");
-            self.partition.integrity().suspect(self.partition.tp(), self.from);
-        }
-        self.failed(code)
-    }
-
-    fn failed(&self, error: ErrorCode) -> PartitionRead {
-        PartitionRead::failed(error, self.visible)
-    }
-}
 
 impl Reader<'_> {
     fn dismissal(&self, wanted: &Wanted) -> Option<Dismissal> {
@@ -491,11 +395,6 @@ pub(crate) fn slices(
         slices.push(slice);
     }
     Ok(slices)
-}
-
-fn aborted(partition: &Partition, from: Offset, slices: &[LogSlice]) -> Result<Vec<AbortedTxn>, ReadError> {
-    let Some((first, last)) = slices.first().zip(slices.last()) else { return Ok(Vec::new()) };
-    partition.view().aborted_transactions(first.first_offset.min(from), last.next_offset)
 }
 
 pub(crate) fn file_slice(slice: LogSlice) -> FileSlice {
