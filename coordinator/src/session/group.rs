@@ -164,7 +164,6 @@ impl Group {
             let restored = Member::restore(member, stored.assigned, now);
             group.members.insert(member.member_id.clone(), restored);
         }
-
         let first = group.members.keys().next().cloned();
         group.leader = stored.leader_id.clone().filter(|id| group.members.contains_key(id)).or(first);
 
@@ -327,7 +326,6 @@ impl Group {
         if let Err(refused) = self.check(&heartbeat.member_id, instance, Some(heartbeat.generation_id)) {
             return refused;
         }
-
         self.members.edit(&heartbeat.member_id, |member| member.renew(now));
         match self.phase {
             Phase::Empty => self.unknown(&heartbeat.member_id),
@@ -350,7 +348,6 @@ impl Group {
         if matches!(self.phase, Phase::Completing { .. }) {
             return Err(self.rebalancing());
         }
-
         self.members.edit(&commit.member_id, |member| member.renew(now));
         Ok(())
     }
