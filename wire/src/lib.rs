@@ -43,4 +43,4 @@ pub use api::Api;
 pub use codec::{DecodeError, DecodeErrorKind, EncodeError, Message, Reader, Request};
 pub use compat::{ApiKey, ExtendedApiKey, extended_api};
 #[doc(hidden)]
-pub use question::Question;
+pub use question::{Question, TypedQuestion, typed};

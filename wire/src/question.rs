@@ -1,9 +1,30 @@
 //! The one table of Inspect questions: their codes, subjects and answers.
 
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
 use crate::messages::InspectRequest;
+use crate::{
+    access, clocks, diagnosis, exposure, group_rebalance, health, history, holds, inspect, link, obstacles, placement,
+    queues, tiering,
+};
+
+/// A question whose answer has one type. The client and the broker both take that type from here.
+#[doc(hidden)]
+pub trait TypedQuestion {
+    const QUESTION: Question;
+    type Answer: Serialize + DeserializeOwned;
+
+    /// The request that asks this question.
+    fn about(subject: impl Into<String>) -> InspectRequest {
+        Self::QUESTION.about(subject)
+    }
+}
 
 macro_rules! questions {
-    ($($(#[$meta:meta])* $name:ident = $code:literal,)+) => {
+    ($($(#[$meta:meta])* $name:ident = $code:literal $(=> $answer:ty)?,)+) => {
         /// What an Inspect request asks or orders. Answers are JSON, and so is a subject that is not a name. Both are empty
         /// unless stated.
         #[doc(hidden)]
@@ -22,61 +43,65 @@ macro_rules! questions {
                 }
             }
         }
+
+        /// A [`TypedQuestion`] for each question whose row in the table has the type of its answer.
+        #[doc(hidden)]
+        pub mod typed {
+            use super::*;
+
+            $($(
+                pub struct $name;
+
+                impl TypedQuestion for $name {
+                    const QUESTION: Question = Question::$name;
+                    type Answer = $answer;
+                }
+            )?)+
+        }
     };
 }
 
 questions! {
-    /// The subject is a group id. Returns a `GroupReport`.
-    Group = 1,
-    /// The subject is a topic. Returns a `TopicReport` of the partitions that the broker leads.
-    Topic = 2,
-    /// Returns a `NodeReport`.
-    Node = 3,
-    /// Returns a `PlacementReport`.
-    Placement = 4,
+    /// The subject is a group id.
+    Group = 1 => inspect::GroupReport,
+    /// The subject is a topic. Covers the partitions that the broker leads.
+    Topic = 2 => inspect::TopicReport,
+    Node = 3 => inspect::NodeReport,
+    Placement = 4 => placement::PlacementReport,
     /// Carries out the `placement::Order` that is the subject.
     Order = 5,
-    /// Returns a `TrafficReport`.
-    Traffic = 6,
-    /// Returns a `VoterRack` for each voter.
-    VoterRacks = 29,
-    /// Returns a `QuorumReport`.
-    Quorum = 30,
-    /// Returns a `BrokerHealth`.
-    BrokerHealth = 31,
+    Traffic = 6 => inspect::TrafficReport,
+    VoterRacks = 29 => Vec<health::VoterRack>,
+    Quorum = 30 => health::QuorumReport,
+    BrokerHealth = 31 => health::BrokerHealth,
     /// Deletes the `Stray` whose name is the subject.
     DeleteStray = 32,
-    /// Returns a `MetadataLag`.
-    MetadataLag = 33,
+    MetadataLag = 33 => health::MetadataLag,
     /// Returns the node's configuration, metrics and recent log entries, as a string of JSON.
-    Diagnostics = 34,
-    /// Returns a `ClockReport`.
-    Clocks = 35,
-    /// Returns `Obstacles`.
-    Obstacles = 36,
+    Diagnostics = 34 => String,
+    Clocks = 35 => clocks::ClockReport,
+    Obstacles = 36 => obstacles::Obstacles,
     /// The subject is a `ReplicaRequest`, which names its answer.
     Replicas = 40,
     /// A leader has lost the coordinators. The subject is a list of `[TOPIC_ID, PARTITION, LEADER_EPOCH]`. Returns those that the
     /// broker grants, or `null` if it reaches the coordinators.
     FollowerLease = 45,
-    /// The subject is a topic. Returns a `PartitionTier` for each of its tiered partitions that the broker leads.
-    Tiers = 50,
-    /// Returns a `BucketHealth`.
-    BucketHealth = 51,
-    /// Returns a `TieredSpace`.
-    TieredSpace = 52,
+    /// The subject is a topic. Covers its tiered partitions that the broker leads.
+    Tiers = 50 => Vec<tiering::PartitionTier>,
+    BucketHealth = 51 => tiering::BucketHealth,
+    TieredSpace = 52 => tiering::TieredSpace,
     /// Between brokers. Returns whether the broker reads the bucket steadily.
-    ReadsBucket = 53,
+    ReadsBucket = 53 => bool,
     /// A follower asks its leader for uploads. The subject is a list of `[TOPIC_ID, PARTITION, END_OFFSET]`.
     WantedUploads = 54,
     /// A leader tells a follower that the bucket lacks offsets. The subject is `[TOPIC, PARTITION]`.
     LostOffsets = 55,
-    /// The subject is a link's name, or empty for all links. Returns a `LinkReport` for each.
-    Links = 60,
+    /// The subject is a link's name, or empty for all links.
+    Links = 60 => Vec<link::LinkReport>,
     /// The subject is a `LinkOrder`, which names its answer.
     LinkOrder = 61,
-    /// The subject is a topic. Returns a `TopicLink`, or `null` unless a link has the topic.
-    TopicLink = 62,
+    /// The subject is a topic. Returns `null` unless a link has the topic.
+    TopicLink = 62 => Option<link::TopicLink>,
     /// Between brokers. The subject is a `LoginOffer`. Returns whether the broker has the login now.
     LoginOffer = 63,
     /// From the link of another cluster. The schema registry defines the subject and the answer.
@@ -85,29 +110,28 @@ questions! {
     Compaction = 70,
     /// The subject is a topic. Returns a `GroupHold` for each named group and led partition. Without a subject, returns those
     /// of all topics that hold or have lost records.
-    Holds = 75,
+    Holds = 75 => Vec<holds::GroupHold>,
     /// A follower's disk is nearly full. The subject is a list of `[TOPIC_ID, PARTITION, END_OFFSET]` that no group may hold.
     WantedSpace = 76,
-    /// The subject is an `AccessRequest`. Returns an `AccessReport`.
-    Access = 90,
-    /// Returns an `ExposureReport`.
-    Exposure = 107,
-    /// The subject is a consumer group's id. Returns the `GroupPlan` that would even out its load.
-    GroupPlan = 111,
+    /// The subject is an `AccessRequest`.
+    Access = 90 => access::AccessReport,
+    Exposure = 107 => exposure::ExposureReport,
+    /// The subject is a consumer group's id. Returns the plan that would even out its load.
+    GroupPlan = 111 => group_rebalance::GroupPlan,
     /// As `GroupPlan`, and makes the moves.
-    GroupRebalance = 112,
-    /// The subject is a group id, or empty for all groups. Returns `Diagnoses`.
-    Diagnoses = 113,
-    /// The subject is a share group's id. Any broker returns a `QueueReport` for each partition.
-    Queues = 119,
+    GroupRebalance = 112 => group_rebalance::GroupPlan,
+    /// The subject is a group id, or empty for all groups.
+    Diagnoses = 113 => diagnosis::Diagnoses,
+    /// The subject is a share group's id. Any broker reports on all partitions.
+    Queues = 119 => Vec<queues::QueueReport>,
     /// Between brokers. As `Queues`, for the partitions that the broker leads.
-    LedQueues = 120,
-    /// Returns the `ThroughputSample`s of the last hour.
-    Throughput = 125,
-    /// The subject is a group id. Returns its `GroupLag` by time.
-    LagHistory = 126,
-    /// Returns the current `GroupLag` by group.
-    Lags = 127,
+    LedQueues = 120 => Vec<queues::QueueReport>,
+    /// Returns the samples of the last hour.
+    Throughput = 125 => Vec<history::ThroughputSample>,
+    /// The subject is a group id. Returns its lag by time.
+    LagHistory = 126 => BTreeMap<i64, history::GroupLag>,
+    /// Returns the current lag by group.
+    Lags = 127 => BTreeMap<String, history::GroupLag>,
 }
 
 impl Question {

@@ -3,11 +3,11 @@
 use serde_json::json;
 use thalweg_model::NodeId;
 use thalweg_model::acl::{ANY, Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
-use thalweg_wire::Question;
 use thalweg_wire::access::{AccessReport, AccessRequest};
 use thalweg_wire::messages::create_acls::AclCreation;
 use thalweg_wire::messages::delete_acls::DeleteAclsFilter;
 use thalweg_wire::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use thalweg_wire::{TypedQuestion, typed};
 
 use super::{Admin, missing};
 use crate::error::{ClientError, Result};
@@ -104,10 +104,9 @@ impl Admin {
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; the caller lacks Describe on the cluster (31).
     pub async fn explain_access(&self, request: &AccessRequest) -> Result<AccessReport> {
-        let request = Question::Access.about(json!(request).to_string());
+        let request = typed::Access::about(json!(request).to_string());
         let response = self.client.call_controller(&request, self.timeout()).await?;
-        ClientError::check(response.error_code, || "ACLs".to_owned(), response.error_message)?;
-        super::inspect::read(NodeId::NONE, &response.document)
+        super::inspect::answer::<typed::Access>(NodeId::NONE, response, "ACLs")
     }
 }
 

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use serde::de::DeserializeOwned;
-use thalweg_model::{ErrorCode, NodeId};
-use thalweg_wire::Question;
+use thalweg_model::ErrorCode;
 use thalweg_wire::group_rebalance::GroupPlan;
 use thalweg_wire::messages::consumer_group_describe::Assignment;
 use thalweg_wire::messages::{ConsumerGroupDescribeRequest, ShareGroupDescribeRequest};
+use thalweg_wire::{TypedQuestion, typed};
 
 use super::{Admin, GroupDescription, GroupMember, StreamsDetails, missing};
 use crate::consumer::protocol::TopicPartitions;
@@ -87,7 +86,7 @@ impl Admin {
     /// # Errors
     /// The group is not of [`GroupKind::Consumer`], or its assignor allows no moves.
     pub async fn plan_group_rebalance(&self, group_id: &str) -> Result<GroupPlan> {
-        self.inspect_group(Question::GroupPlan, group_id).await
+        self.inspect_group::<typed::GroupPlan>(group_id).await
     }
 
     /// Plans the moves and starts them. The members carry them out with their next heartbeats.
@@ -95,17 +94,12 @@ impl Admin {
     /// # Errors
     /// As [`Admin::plan_group_rebalance`].
     pub async fn rebalance_group(&self, group_id: &str) -> Result<GroupPlan> {
-        self.inspect_group(Question::GroupRebalance, group_id).await
+        self.inspect_group::<typed::GroupRebalance>(group_id).await
     }
 
-    pub(super) async fn inspect_group<T: DeserializeOwned>(&self, question: Question, group_id: &str) -> Result<T> {
-        let request = question.about(group_id);
-        let inspect = || async {
-            let response = self.client.call_any(&request).await?;
-            ClientError::check(response.error_code, || format!("group {group_id}"), response.error_message)?;
-            super::inspect::read(NodeId::NONE, &response.document)
-        };
-        self.client.retrying(inspect).await
+    pub(super) async fn inspect_group<Q: TypedQuestion>(&self, group_id: &str) -> Result<Q::Answer> {
+        let what = format!("group {group_id}");
+        self.client.retrying(|| self.inspect_any::<Q>(group_id, &what)).await
     }
 
     async fn describe_as(&self, group_id: &str, kind: GroupKind) -> Result<GroupDetails> {

@@ -2,19 +2,17 @@
 
 use std::time::Duration;
 
-use serde::de::DeserializeOwned;
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_wire::Question;
 use thalweg_wire::clocks::ClockReport;
 use thalweg_wire::exposure::ExposureReport;
 use thalweg_wire::health::{BrokerHealth, MetadataLag, QuorumReport, VoterRack};
 use thalweg_wire::holds::GroupHold;
-use thalweg_wire::messages::InspectRequest;
 use thalweg_wire::obstacles::Obstacles;
 use thalweg_wire::tiering::{BucketHealth, PartitionTier, TieredSpace};
+use thalweg_wire::{Question, TypedQuestion, typed};
 
 use super::Admin;
-use super::inspect::read;
+use super::inspect::answer;
 use crate::client::Lane;
 use crate::error::{ClientError, Result};
 use crate::net::Connection;
@@ -25,7 +23,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond.
     pub async fn quorum_health(&self, node: NodeId) -> Result<Option<QuorumReport>> {
-        self.health_report(node, Question::Quorum, SURVEY_TIME_MAX).await
+        self.optional_report::<typed::Quorum>(node, "", SURVEY_TIME_MAX).await
     }
 
     /// The racks of the voting coordinators, which a broker asks them for.
@@ -34,20 +32,20 @@ impl Admin {
     /// The broker does not respond, or reaches no coordinator.
     #[doc(hidden)]
     pub async fn voter_racks(&self, node: NodeId) -> Result<Option<Vec<VoterRack>>> {
-        self.health_report(node, Question::VoterRacks, SURVEY_TIME_MAX).await
+        self.optional_report::<typed::VoterRacks>(node, "", SURVEY_TIME_MAX).await
     }
 
     /// # Errors
     /// The broker does not respond.
     pub async fn broker_health(&self, node: NodeId) -> Result<Option<BrokerHealth>> {
-        self.health_report(node, Question::BrokerHealth, Duration::ZERO).await
+        self.optional_report::<typed::BrokerHealth>(node, "", Duration::ZERO).await
     }
 
     /// # Errors
     /// The broker does not respond.
     #[doc(hidden)]
     pub async fn obstacles(&self, node: NodeId) -> Result<Option<Obstacles>> {
-        self.health_report(node, Question::Obstacles, Duration::ZERO).await
+        self.optional_report::<typed::Obstacles>(node, "", Duration::ZERO).await
     }
 
     /// Asks one of [`Obstacles::fenced_addresses`].
@@ -56,11 +54,10 @@ impl Admin {
     /// No broker responds there, or it has no such report.
     #[doc(hidden)]
     pub async fn obstacles_at(&self, address: &str) -> Result<Obstacles> {
-        let request = Question::Obstacles.about("");
+        let request = typed::Obstacles::about("");
         let connection = Connection::open(address, self.client.connection_config()).await?;
         let response = connection.call(&request, Duration::ZERO).await?;
-        ClientError::check(response.error_code, || format!("the broker at {address}"), response.error_message)?;
-        read(NodeId::NONE, &response.document)
+        answer::<typed::Obstacles>(NodeId::NONE, response, &format!("the broker at {address}"))
     }
 
     /// How far a broker's metadata is behind the coordinators'. A broker that has stopped serving for that reason still responds.
@@ -68,7 +65,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond.
     pub async fn metadata_lag(&self, node: NodeId) -> Result<Option<MetadataLag>> {
-        self.health_report(node, Question::MetadataLag, Duration::ZERO).await
+        self.optional_report::<typed::MetadataLag>(node, "", Duration::ZERO).await
     }
 
     /// The configuration, metrics and recent log entries of a broker's node, as JSON for people. Its fields may change.
@@ -76,7 +73,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond, or denies the request.
     pub async fn diagnostics(&self, node: NodeId) -> Result<Option<String>> {
-        self.health_report(node, Question::Diagnostics, Duration::ZERO).await
+        self.optional_report::<typed::Diagnostics>(node, "", Duration::ZERO).await
     }
 
     /// The open ports and the certificates of a broker's node.
@@ -84,7 +81,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond.
     pub async fn exposure(&self, node: NodeId) -> Result<Option<ExposureReport>> {
-        self.health_report(node, Question::Exposure, Duration::ZERO).await
+        self.optional_report::<typed::Exposure>(node, "", Duration::ZERO).await
     }
 
     /// The nodes that do not trust their wall clocks, as far as a broker knows.
@@ -92,7 +89,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond.
     pub async fn clocks(&self, node: NodeId) -> Result<Option<ClockReport>> {
-        self.health_report(node, Question::Clocks, Duration::ZERO).await
+        self.optional_report::<typed::Clocks>(node, "", Duration::ZERO).await
     }
 
     /// A broker's uploads, and its problems with the cluster's bucket.
@@ -100,7 +97,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond.
     pub async fn bucket_health(&self, node: NodeId) -> Result<Option<BucketHealth>> {
-        self.health_report(node, Question::BucketHealth, Duration::ZERO).await
+        self.optional_report::<typed::BucketHealth>(node, "", Duration::ZERO).await
     }
 
     /// What the bucket saves on the broker's disks. Empty for a broker of an earlier version.
@@ -109,7 +106,7 @@ impl Admin {
     /// The broker does not respond.
     #[doc(hidden)]
     pub async fn tiered_space(&self, node: NodeId) -> Result<TieredSpace> {
-        Ok(self.health_report(node, Question::TieredSpace, Duration::ZERO).await?.unwrap_or_default())
+        Ok(self.optional_report::<typed::TieredSpace>(node, "", Duration::ZERO).await?.unwrap_or_default())
     }
 
     /// Where the records of `topic` lie, for each partition that the broker leads. Empty if the topic is not tiered.
@@ -117,8 +114,7 @@ impl Admin {
     /// # Errors
     /// The broker does not respond, or denies the request.
     pub async fn partition_tiers(&self, node: NodeId, topic: &str) -> Result<Vec<PartitionTier>> {
-        let request = Question::Tiers.about(topic);
-        Ok(self.optional_report(node, &request, Duration::ZERO).await?.unwrap_or_default())
+        Ok(self.optional_report::<typed::Tiers>(node, topic, Duration::ZERO).await?.unwrap_or_default())
     }
 
     /// See [`Question::Holds`].
@@ -127,7 +123,7 @@ impl Admin {
     /// The broker does not answer, or denies access.
     #[doc(hidden)]
     pub async fn group_holds(&self, node: NodeId, topic: &str) -> Result<Vec<GroupHold>> {
-        Ok(self.optional_report(node, &Question::Holds.about(topic), Duration::ZERO).await?.unwrap_or_default())
+        Ok(self.optional_report::<typed::Holds>(node, topic, Duration::ZERO).await?.unwrap_or_default())
     }
 
     /// Permanently deletes one of [`BrokerHealth::strays`].
@@ -140,28 +136,19 @@ impl Admin {
         ClientError::check(response.error_code, || format!("broker {node}"), response.error_message)
     }
 
-    async fn health_report<T: DeserializeOwned>(
+    pub(super) async fn optional_report<Q: TypedQuestion>(
         &self,
         node: NodeId,
-        question: Question,
+        subject: &str,
         extra: Duration,
-    ) -> Result<Option<T>> {
-        self.optional_report(node, &question.about(""), extra).await
-    }
-
-    pub(super) async fn optional_report<T: DeserializeOwned>(
-        &self,
-        node: NodeId,
-        request: &InspectRequest,
-        extra: Duration,
-    ) -> Result<Option<T>> {
-        let response = match self.client.call_node(node, Lane::Control, request, extra).await {
+    ) -> Result<Option<Q::Answer>> {
+        let request = Q::about(subject);
+        let response = match self.client.call_node(node, Lane::Control, &request, extra).await {
             Err(ClientError::UnsupportedApi { .. }) => return Ok(None),
             Ok(response) if response.error_code == ErrorCode::InvalidRequest.code() => return Ok(None),
             response => response?,
         };
-        ClientError::check(response.error_code, || format!("broker {node}"), response.error_message)?;
-        read(node, &response.document).map(Some)
+        answer::<Q>(node, response, &format!("broker {node}")).map(Some)
     }
 }
 

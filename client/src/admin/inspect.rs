@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use thalweg_model::NodeId;
-use thalweg_wire::Question;
 use thalweg_wire::diagnosis::Diagnoses;
 use thalweg_wire::inspect::{GroupReport, NodeReport, TopicReport, TrafficReport};
-use thalweg_wire::messages::ApiVersionsRequest;
 use thalweg_wire::messages::api_versions::ApiVersion;
+use thalweg_wire::messages::{ApiVersionsRequest, InspectResponse};
 use thalweg_wire::placement::{Order, PlacementReport};
+use thalweg_wire::{Question, TypedQuestion, typed};
 
 use super::Admin;
 use crate::client::Lane;
@@ -20,14 +20,11 @@ impl Admin {
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; error 69 if there is no such group.
     pub async fn explain_group(&self, group_id: &str) -> Result<GroupReport> {
-        let (node, document) = self
-            .client
-            .retrying(|| async {
-                let node = self.client.find_group_coordinator(group_id).await?;
-                Ok((node, self.inspect(node, Question::Group, group_id, format!("group {group_id}")).await?))
-            })
-            .await?;
-        read(node, &document)
+        let ask = || async {
+            let node = self.client.find_group_coordinator(group_id).await?;
+            self.inspect::<typed::Group>(node, group_id, format!("group {group_id}")).await
+        };
+        self.client.retrying(ask).await
     }
 
     /// The diagnosis and timeline of one group, or the diagnoses of all that the user may describe. Share groups have none.
@@ -36,13 +33,8 @@ impl Admin {
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; error 42 if the broker or the coordinator is too old.
     #[doc(hidden)]
     pub async fn diagnose_groups(&self, group_id: Option<&str>) -> Result<Diagnoses> {
-        let request = Question::Diagnoses.about(group_id.unwrap_or_default());
-        let ask = || async {
-            let answer = self.client.call_any(&request).await?;
-            ClientError::check(answer.error_code, || "the diagnosis of groups".to_owned(), answer.error_message)?;
-            Ok(answer.document)
-        };
-        read(NodeId::NONE, &self.client.retrying(ask).await?)
+        let group_id = group_id.unwrap_or_default();
+        self.client.retrying(|| self.inspect_any::<typed::Diagnoses>(group_id, "the diagnosis of groups")).await
     }
 
     /// Why each segment of a topic is kept, from all brokers that lead a part of it.
@@ -54,8 +46,7 @@ impl Admin {
         let leaders: std::collections::BTreeSet<NodeId> = info.partitions.iter().filter_map(|p| p.leader).collect();
         let mut sum = TopicReport::default();
         for node in leaders {
-            let document = self.inspect(node, Question::Topic, topic, format!("topic {topic}")).await?;
-            let part: TopicReport = read(node, &document)?;
+            let part = self.inspect::<typed::Topic>(node, topic, format!("topic {topic}")).await?;
             sum.partitions.extend(part.partitions);
             sum.left_out_count += part.left_out_count;
         }
@@ -68,8 +59,7 @@ impl Admin {
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; the broker does not answer.
     pub async fn explain_broker(&self, node: NodeId) -> Result<NodeReport> {
-        let document = self.inspect(node, Question::Node, "", format!("broker {node}")).await?;
-        read(node, &document)
+        self.inspect::<typed::Node>(node, "", format!("broker {node}")).await
     }
 
     /// The APIs that a broker offers to Kafka's clients. It offers others to the software name `thalweg`.
@@ -93,8 +83,7 @@ impl Admin {
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; the broker does not answer, or is too old to measure it.
     pub async fn traffic(&self, node: NodeId) -> Result<TrafficReport> {
-        let document = self.inspect(node, Question::Traffic, "", format!("broker {node}")).await?;
-        read(node, &document)
+        self.inspect::<typed::Traffic>(node, "", format!("broker {node}")).await
     }
 
     /// What the broker that answered first says of itself, wherever it tells clients to connect.
@@ -102,10 +91,7 @@ impl Admin {
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; no broker answers.
     pub async fn explain_any_broker(&self) -> Result<NodeReport> {
-        let request = Question::Node.about("");
-        let answer = self.client.call_any(&request).await?;
-        ClientError::check(answer.error_code, || "a broker".to_owned(), answer.error_message)?;
-        read(NodeId::NONE, &answer.document)
+        self.inspect_any::<typed::Node>("", "a broker").await
     }
 
     /// Where replicas lie, as the broker that answers first knows it.
@@ -113,10 +99,7 @@ impl Admin {
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; no broker answers.
     pub async fn placement(&self) -> Result<PlacementReport> {
-        let request = Question::Placement.about("");
-        let answer = self.client.call_any(&request).await?;
-        ClientError::check(answer.error_code, || "a broker".to_owned(), answer.error_message)?;
-        read(NodeId::NONE, &answer.document)
+        self.inspect_any::<typed::Placement>("", "a broker").await
     }
 
     /// Has the coordinators carry out an order.
@@ -131,13 +114,29 @@ impl Admin {
         ClientError::check(answer.error_code, || "refused".to_owned(), answer.error_message)
     }
 
-    /// `what` names the subject in an error.
-    async fn inspect(&self, node: NodeId, question: Question, subject: &str, what: String) -> Result<String> {
-        let request = question.about(subject);
-        let answer = self.client.call_node(node, Lane::Control, &request, Duration::ZERO).await?;
-        ClientError::check(answer.error_code, || what, answer.error_message)?;
-        Ok(answer.document)
+    /// Asks one broker. `what` names the subject in an error.
+    pub(super) async fn inspect<Q: TypedQuestion>(
+        &self,
+        node: NodeId,
+        subject: &str,
+        what: String,
+    ) -> Result<Q::Answer> {
+        let request = Q::about(subject);
+        let response = self.client.call_node(node, Lane::Control, &request, Duration::ZERO).await?;
+        answer::<Q>(node, response, &what)
     }
+
+    /// As [`Admin::inspect`], of any broker.
+    pub(super) async fn inspect_any<Q: TypedQuestion>(&self, subject: &str, what: &str) -> Result<Q::Answer> {
+        let request = Q::about(subject);
+        answer::<Q>(NodeId::NONE, self.client.call_any(&request).await?, what)
+    }
+}
+
+/// The answer in a response to `Q`, or the response's error. `what` names the subject in that error.
+pub(super) fn answer<Q: TypedQuestion>(node: NodeId, response: InspectResponse, what: &str) -> Result<Q::Answer> {
+    ClientError::check(response.error_code, || what.to_owned(), response.error_message)?;
+    read(node, &response.document)
 }
 
 pub(super) fn read<T: serde::de::DeserializeOwned>(node: NodeId, document: &str) -> Result<T> {

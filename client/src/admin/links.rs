@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use thalweg_model::NodeId;
-use thalweg_wire::Question;
 use thalweg_wire::link::{LinkOrder, LinkReport, TopicLink};
+use thalweg_wire::{Question, typed};
 
 use super::Admin;
 use super::inspect::read;
@@ -20,15 +20,13 @@ impl Admin {
     /// # Errors
     /// The broker does not respond, or denies the request.
     pub async fn link_reports(&self, node: NodeId, name: &str) -> Result<Vec<LinkReport>> {
-        let request = Question::Links.about(name);
-        Ok(self.optional_report(node, &request, Duration::ZERO).await?.unwrap_or_default())
+        Ok(self.optional_report::<typed::Links>(node, name, Duration::ZERO).await?.unwrap_or_default())
     }
 
     /// # Errors
     /// As [`Admin::link_reports`].
     pub async fn topic_link(&self, node: NodeId, topic: &str) -> Result<Option<TopicLink>> {
-        let request = Question::TopicLink.about(topic);
-        Ok(self.optional_report(node, &request, Duration::ZERO).await?.flatten())
+        Ok(self.optional_report::<typed::TopicLink>(node, topic, Duration::ZERO).await?.flatten())
     }
 
     /// Sends the order once, to `node` or else to the broker that takes admin requests.

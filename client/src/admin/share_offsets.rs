@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use thalweg_model::{Offset, TopicPartition};
-use thalweg_wire::Question;
 use thalweg_wire::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -13,6 +12,7 @@ use thalweg_wire::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
 };
 use thalweg_wire::queues::QueueReport;
+use thalweg_wire::typed;
 
 use super::{Admin, missing};
 use crate::consumer::topic_partition;
@@ -62,7 +62,7 @@ impl Admin {
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; error 69 if there is no such share group.
     pub async fn share_queues(&self, group_id: &str) -> Result<Vec<QueueReport>> {
-        self.inspect_group(Question::Queues, group_id).await
+        self.inspect_group::<typed::Queues>(group_id).await
     }
 
     /// Sets start offsets, and discards the delivery counts and acknowledgements of these partitions.

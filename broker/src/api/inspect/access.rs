@@ -1,6 +1,5 @@
 //! The Inspect request behind `thalweg acl explain`.
 
-use serde_json::{Value, json};
 use thalweg_model::acl::{CLUSTER_NAME, Operation, ResourceType};
 use thalweg_wire::access::{AccessReport, AccessRequest};
 
@@ -10,7 +9,7 @@ use crate::api::services::Services;
 use crate::machine::api::authorizer::Query;
 
 /// `None` if the subject is malformed.
-pub fn explain(services: &Services, cx: &RequestContext, subject: &str) -> Option<Value> {
+pub fn explain(services: &Services, cx: &RequestContext, subject: &str) -> Option<AccessReport> {
     let request: AccessRequest = serde_json::from_str(subject).ok()?;
     let query = Query {
         principal: &request.principal,
@@ -35,6 +34,5 @@ pub fn explain(services: &Services, cx: &RequestContext, subject: &str) -> Optio
             reason = format!("for the topic as a whole, the permission on the cluster is enough: {decision}");
         }
     }
-    let report = AccessReport { allowed: decision.is_allowed(), host: query.host.to_string(), reason };
-    Some(json!(report))
+    Some(AccessReport { allowed: decision.is_allowed(), host: query.host.to_string(), reason })
 }

@@ -7,6 +7,7 @@ use thalweg_model::topic_config::retention_groups;
 use thalweg_model::{ErrorCode, Offset, Timestamp};
 use thalweg_storage::LogConfig;
 use thalweg_storage::retention::{KeepReason, SegmentAge, Verdict};
+use thalweg_wire::holds::GroupHold;
 use thalweg_wire::inspect::SegmentReport;
 
 use super::{Refused, segment_report};
@@ -16,7 +17,7 @@ use crate::api::services::Services;
 use crate::machine::partition::hold::Hold;
 use crate::partition::retention;
 
-pub(super) async fn report(services: &Services, cx: &RequestContext, topic: &str) -> Value {
+pub(super) async fn report(services: &Services, cx: &RequestContext, topic: &str) -> Vec<GroupHold> {
     let (began, mut holds) = (services.clock.mono(), Vec::new());
     for partition in services.partitions.all() {
         let is_asked = topic.is_empty() || partition.topic.as_str() == topic;
@@ -34,7 +35,7 @@ pub(super) async fn report(services: &Services, cx: &RequestContext, topic: &str
     if let Some(access) = Access::of(services, cx) {
         access.filter_holds(&mut holds);
     }
-    json!(holds)
+    holds
 }
 
 pub(super) async fn make_space(services: &Services, subject: &str) -> Result<Value, Refused> {

@@ -23,12 +23,12 @@ use thalweg_model::{ErrorCode, Timestamp};
 use thalweg_proto::v1;
 use thalweg_storage::retention::{DeleteReason, KeepReason, SegmentAge, Verdict};
 use thalweg_storage::{LogConfig, LogError};
-use thalweg_wire::Question;
 use thalweg_wire::inspect::{
     CauseReport, GroupReport, MemberReport, MoveReport, PartitionReport, PartitionTraffic, ProgressReport,
     RebalanceReport, SegmentReport, TopicReport, TrafficReport,
 };
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
+use thalweg_wire::{Question, TypedQuestion, typed};
 
 use self::local_retention::LocalRetention;
 use crate::api::access::Access;
@@ -58,74 +58,75 @@ pub(crate) async fn respond(services: &Services, cx: &RequestContext, request: I
     }
 }
 
+/// A `match` on a question. A `typed` arm must yield its question's [`TypedQuestion::Answer`]; an `untyped` arm yields JSON.
+macro_rules! match_question {
+    ($question:expr, typed { $($name:ident => $report:expr,)+ } untyped { $($other:ident => $result:expr,)+ }) => {
+        match $question {
+            $(Question::$name => {
+                let report: <typed::$name as TypedQuestion>::Answer = $report;
+                Ok(json!(report))
+            })+
+            $(Question::$other => $result,)+
+        }
+    };
+}
+
 async fn answer(
     services: &Services,
     cx: &RequestContext,
     question: Question,
     subject: String,
 ) -> Result<Value, Refused> {
-    match question {
-        Question::Group => group(services, subject).await.map(|mut report| {
-            if let Some(access) = Access::of(services, cx) {
-                access.filter_group_report(&mut report);
-            }
-            json!(report)
-        }),
-        Question::Topic => topic(services, &subject).await.map(|report| json!(report)),
-        Question::Holds => Ok(Box::pin(holds::report(services, cx, &subject)).await),
-        Question::WantedSpace => Box::pin(holds::make_space(services, &subject)).await,
-        Question::Placement => Ok(json!(placement::report(services))),
-        Question::Order => placement::carry_out(services, &subject).await.map(|()| json!({})).map_err(explained),
-        Question::Replicas => replicas::handle(services, &subject).await.map_err(explained),
-        Question::Compaction => compaction::handle(services, &subject).await.map_err(explained),
-        Question::Access => access::explain(services, cx, &subject).ok_or((ErrorCode::InvalidRequest, None)),
-        Question::Exposure => {
-            let report = services.exposure.get().map(|exposure| json!(exposure.report(services.clock.wall())));
-            report.ok_or((ErrorCode::InvalidRequest, None))
+    let moves = |group_id, dry_run| v1::RebalanceConsumersRequest { group_id, dry_run };
+    match_question! {
+        question,
+        typed {
+            Group => group(services, cx, subject).await?,
+            Topic => topic(services, &subject).await?,
+            Holds => Box::pin(holds::report(services, cx, &subject)).await,
+            Placement => placement::report(services),
+            Access => access::explain(services, cx, &subject).ok_or(INVALID)?,
+            Exposure => services.exposure.get().ok_or(INVALID)?.report(services.clock.wall()),
+            Queues => reports::visible(services, cx, &subject).await.map_err(explained)?,
+            LedQueues => reports::led(services, &subject).await.map_err(explained)?,
+            GroupPlan => group_rebalance::handle(services, cx, moves(subject, true)).await?,
+            GroupRebalance => group_rebalance::handle(services, cx, moves(subject, false)).await?,
+            Diagnoses => Box::pin(diagnoses::report(services, cx, subject)).await.map_err(explained)?,
+            Traffic => traffic(services),
+            Throughput => services.history.lock().throughput().iter().copied().collect(),
+            LagHistory => history::lag_history(services, cx, &subject).await?,
+            Lags => history::lags(services, cx).await?,
+            Node => node::report(services, cx).await,
+            Clocks => services.clock_report().ok_or(INVALID)?,
+            Quorum => health::quorum(services).await,
+            VoterRacks => Box::pin(health::voter_racks(services)).await.map_err(explained)?,
+            BrokerHealth => health::broker(services).await,
+            Obstacles => health::obstacles(services, cx),
+            MetadataLag => services.metadata_lag(),
+            Diagnostics => {
+                let source = services.diagnostics.get().ok_or(INVALID)?;
+                source().await
+            },
+            BucketHealth => TierSurvey::of(services).health,
+            Tiers => report::of_topic(services, &subject),
+            TieredSpace => tier::measure(services).await?,
+            ReadsBucket => Box::pin(reach::reads_steadily(services)).await,
+            Links => link::report::of_links(&services.links, &subject).await,
+            TopicLink => link::report::of_topic(&services.image(), &subject),
         }
-        Question::Queues => Ok(json!(reports::visible(services, cx, &subject).await.map_err(explained)?)),
-        Question::LedQueues => Ok(json!(reports::led(services, &subject).await.map_err(explained)?)),
-        Question::GroupPlan | Question::GroupRebalance => {
-            let request = v1::RebalanceConsumersRequest { group_id: subject, dry_run: question == Question::GroupPlan };
-            group_rebalance::handle(services, cx, request).await.map(|plan| json!(plan))
+        untyped {
+            WantedSpace => Box::pin(holds::make_space(services, &subject)).await,
+            Order => placement::carry_out(services, &subject).await.map(|()| json!({})).map_err(explained),
+            Replicas => replicas::handle(services, &subject).await.map_err(explained),
+            Compaction => compaction::handle(services, &subject).await.map_err(explained),
+            FollowerLease => follower_lease::reply(services, &subject).map_err(|code| (code, None)),
+            WantedUploads => tier::want_uploads(services, &subject),
+            LostOffsets => tier::note_loss(services, &subject),
+            LoginOffer => Box::pin(link::login_sharing::take_offer(&services.links, &subject)).await.map_err(explained),
+            LinkOrder => Box::pin(link::orders::carry_out(&services.links, &subject)).await.map_err(explained),
+            LinkedSchemas => Box::pin(schemas::answer(services, cx, subject)).await.map_err(explained),
+            DeleteStray => health::delete_stray(services, subject).await.map(|()| json!({})).map_err(explained),
         }
-        Question::Diagnoses => Ok(json!(Box::pin(diagnoses::report(services, cx, subject)).await.map_err(explained)?)),
-        Question::Traffic => Ok(json!(traffic(services))),
-        Question::Throughput => Ok(json!(services.history.lock().throughput())),
-        Question::LagHistory => history::lag(services, cx, Some(&subject)).await.map_err(|code| (code, None)),
-        Question::Lags => history::lag(services, cx, None).await.map_err(|code| (code, None)),
-        Question::Node => Ok(json!(node::report(services, cx).await)),
-        Question::Clocks => {
-            services.clock_report().map(|report| json!(report)).ok_or((ErrorCode::InvalidRequest, None))
-        }
-        Question::Quorum => Ok(json!(health::quorum(services).await)),
-        Question::VoterRacks => {
-            let voters = Box::pin(health::voter_racks(services)).await;
-            voters.map(|voters| json!(voters)).map_err(explained)
-        }
-        Question::BrokerHealth => Ok(json!(health::broker(services).await)),
-        Question::Obstacles => Ok(json!(health::obstacles(services, cx))),
-        Question::FollowerLease => follower_lease::reply(services, &subject).map_err(|code| (code, None)),
-        Question::MetadataLag => Ok(json!(services.metadata_lag())),
-        Question::Diagnostics => match services.diagnostics.get() {
-            Some(source) => Ok(json!(source().await)),
-            None => Err((ErrorCode::InvalidRequest, None)),
-        },
-        Question::BucketHealth => Ok(json!(TierSurvey::of(services).health)),
-        Question::Tiers => Ok(json!(report::of_topic(services, &subject))),
-        Question::TieredSpace => tier::measure(services).await,
-        Question::WantedUploads => tier::want_uploads(services, &subject),
-        Question::LostOffsets => tier::note_loss(services, &subject),
-        Question::ReadsBucket => Ok(json!(Box::pin(reach::reads_steadily(services)).await)),
-        Question::Links => Ok(json!(link::report::of_links(&services.links, &subject).await)),
-        Question::TopicLink => Ok(json!(link::report::of_topic(&services.image(), &subject))),
-        Question::LoginOffer => {
-            let taken = Box::pin(link::login_sharing::take_offer(&services.links, &subject)).await;
-            taken.map_err(explained)
-        }
-        Question::LinkOrder => Box::pin(link::orders::carry_out(&services.links, &subject)).await.map_err(explained),
-        Question::LinkedSchemas => Box::pin(schemas::answer(services, cx, subject)).await.map_err(explained),
-        Question::DeleteStray => health::delete_stray(services, subject).await.map(|()| json!({})).map_err(explained),
     }
 }
 
@@ -147,7 +148,9 @@ fn traffic(services: &Services) -> TrafficReport {
 
 type Refused = (ErrorCode, Option<String>);
 
-async fn group(services: &Services, group_id: String) -> Result<GroupReport, Refused> {
+const INVALID: Refused = (ErrorCode::InvalidRequest, None);
+
+async fn group(services: &Services, cx: &RequestContext, group_id: String) -> Result<GroupReport, Refused> {
     let answer = services.groups.explain(v1::ExplainRequest { group_id }).await.map_err(|code| (code, None))?;
     let (code, message) = code_and_message(answer.error.as_ref());
     if code.is_error() {
@@ -160,11 +163,16 @@ async fn group(services: &Services, group_id: String) -> Result<GroupReport, Ref
         over_ms: one.over_ms,
         age_ms: one.age_ms,
     };
-    Ok(GroupReport {
+    let mut report = GroupReport {
         rebalances: answer.rebalances.into_iter().map(rebalance).collect(),
         progress: answer.progress.into_iter().map(progress).collect(),
         journal_age_ms: answer.journal_age_ms,
-    })
+    };
+
+    if let Some(access) = Access::of(services, cx) {
+        access.filter_group_report(&mut report);
+    }
+    Ok(report)
 }
 
 fn rebalance(one: v1::Rebalance) -> RebalanceReport {

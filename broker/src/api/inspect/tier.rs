@@ -2,15 +2,16 @@
 
 use serde_json::{Value, json};
 use thalweg_model::{ErrorCode, PartitionIndex};
+use thalweg_wire::tiering::TieredSpace;
 
 use super::Refused;
 use crate::api::services::Services;
 use crate::partition::manager::HasReplicaManager;
 use crate::tier::space;
 
-pub(super) async fn measure(services: &Services) -> Result<Value, Refused> {
+pub(super) async fn measure(services: &Services) -> Result<TieredSpace, Refused> {
     let manager = services.replica_manager();
-    let measured = tokio::task::spawn_blocking(move || json!(space::measure(&manager))).await;
+    let measured = tokio::task::spawn_blocking(move || space::measure(&manager)).await;
     measured.map_err(|error| (ErrorCode::KafkaStorageError, Some(error.to_string())))
 }
 
