@@ -255,7 +255,8 @@ mod tests {
         };
         let cluster = ClusterContext::new(config, Clock::manual(Timestamp(0)).0, Metrics::new());
         cluster.set_node_id(NodeId(0));
-        cluster.set_image(testing::image(&[("t", 1)]), 1);
+        // A topic's id is its place in the list.
+        cluster.set_image(testing::image(&[("s", 1), ("t", 1)]), 1);
         let error_before = |topics: &[(&str, i32)]| {
             let mut next = testing::image(topics);
             next.index = 2;
@@ -263,9 +264,9 @@ mod tests {
             cluster.absent("t", PartitionIndex(0))
         };
 
-        assert_eq!(error_before(&[("t", 1)]), ErrorCode::KafkaStorageError, "the log should be here");
-        assert_eq!(error_before(&[]), ErrorCode::NotLeaderOrFollower, "deleted");
-        assert_eq!(error_before(&[("u", 1), ("t", 1)]), ErrorCode::NotLeaderOrFollower, "created with another id");
+        assert_eq!(error_before(&[("s", 1), ("t", 1)]), ErrorCode::KafkaStorageError, "the log should be here");
+        assert_eq!(error_before(&[("s", 1)]), ErrorCode::NotLeaderOrFollower, "deleted");
+        assert_eq!(error_before(&[("t", 1)]), ErrorCode::NotLeaderOrFollower, "created with another id");
         assert_eq!(cluster.absent("t", PartitionIndex(1)), ErrorCode::UnknownTopicOrPartition);
     }
 }
