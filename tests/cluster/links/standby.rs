@@ -128,6 +128,8 @@ fn a_failback_deletes_the_topics_that_the_standby_deleted_once_their_records_are
     pair.link("--topics .* --standby");
     new.ok("link promote old");
     write(old, "gone", "late");
+    old.ok("topic add-partitions anew --to 2");
+    old.ok("topic produce anew -p 1 --value added");
     new.ok("topic delete gone anew namesake --yes");
     old.ok("topic delete namesake --yes");
     for (at, topic) in [(new, "anew"), (old, "namesake")] {
@@ -154,6 +156,7 @@ fn a_failback_deletes_the_topics_that_the_standby_deleted_once_their_records_are
     for (file, value) in [("0-0-0-1.unverified.ndjson", "copied"), ("0-1-1-1.lost.ndjson", "late")] {
         assert!(std::fs::read_to_string(folder.join("gone").join(file)).unwrap().contains(value));
     }
+    assert!(std::fs::read_to_string(folder.join("anew/1-0-0-1.lost.ndjson")).unwrap().contains("added"));
     until_shown(old, "topic list", &["anew"], &["gone"]);
     pair.until_copied("anew");
     assert_eq!([read(old, "anew -e"), read(old, "namesake -e")], ["other", "other"]);

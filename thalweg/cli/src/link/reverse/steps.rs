@@ -120,6 +120,9 @@ impl Failback {
                 fork.set_aside(&mut local, &mut source, &mut take).await?;
                 (fork.common_end, fork.kept_end)
             } else {
+                // A partition without an end was added here after the promotion, so none of its records was copied.
+                let has_ends = subject.promoted.as_ref().is_some_and(|topic| !topic.cleared_ends.is_empty());
+                let promoted_at = promoted_at.or(has_ends.then_some(Offset::ZERO));
                 set_aside_all(&mut local, promoted_at, &mut take).await?;
                 (promoted_at.unwrap_or(Offset::ZERO).min(local.offsets().end), Offset::ZERO)
             };
