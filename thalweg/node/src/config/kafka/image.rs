@@ -67,12 +67,12 @@ impl Image {
         dirs.into_iter().map(|dir| dir.join("kafka_jaas.conf")).filter(|path| may_exist(path)).collect()
     }
 
-    /// The data directories on volumes that the user mounted: our own, those that Kafka's settings name, and those of Kafka's
-    /// images, in this order.
+    /// The data directories on volumes that the user mounted: those that Kafka's settings name, those of Kafka's images, and our
+    /// own. That is last, because [`is_anonymous`] may miss a volume that the engine removes with the container.
     pub fn volumes(&self, named: impl IntoIterator<Item = PathBuf>) -> Vec<PathBuf> {
         let own = Some(within(&self.root, OWN_DIR)).filter(|dir| self.mount_points.contains(dir));
         let usual = DATA_DIRS.map(|dir| within(&self.root, dir));
-        own.into_iter().chain(named).chain(usual).filter(|dir| self.is_on_volume(dir)).collect()
+        named.into_iter().chain(usual).chain(own).filter(|dir| self.is_on_volume(dir)).collect()
     }
 
     pub fn is_on_volume(&self, dir: &Path) -> bool {
@@ -134,7 +134,7 @@ pub fn check_writable(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Whether the source of a mount is a volume that the engine made for the image's `VOLUME`. Engines name those with 64
+/// Whether the source of a mount is a volume that the engine made for the image's `VOLUME`. Docker names those with 64
 /// hexadecimal digits.
 fn is_anonymous(source: &str) -> bool {
     let is_id = |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());

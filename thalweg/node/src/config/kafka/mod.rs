@@ -136,8 +136,7 @@ fn choose_data_dir(
         _ if usable.is_some() => settings.apply_directories(config)?,
         Some(_) => {}
         None => {
-            let mut for_kafka = volumes.iter().take_while(|dir| **dir != config.data_dir);
-            if let Some(dir) = for_kafka.find_map(|dir| image?.kafka_data(dir)) {
+            if let Some(dir) = volumes.iter().find_map(|dir| image?.kafka_data(dir)) {
                 bail!("{} {HOLDS_KAFKA_DATA} mount an empty volume in its place, {COPY_WITH_LINK}", dir.display());
             }
             if let Some(dir) = volumes.first() {

@@ -341,7 +341,7 @@ fn a_new_node_uses_the_volume_of_kafkas_image_and_an_old_one_stays() {
 }
 
 #[test]
-fn a_volume_at_our_own_folder_comes_first_and_an_unused_one_is_reported() {
+fn a_volume_at_our_own_folder_comes_last_and_an_unused_one_is_reported() {
     let start = |file: &str, variables: &str, dir: &str, unused: &str| {
         let container = Container::new(&["/kafka", "/var/lib/thalweg"]);
         container.write(file, "");
@@ -351,8 +351,8 @@ fn a_volume_at_our_own_folder_comes_first_and_an_unused_one_is_reported() {
             assert!(warnings.contains(&format!("{unused} is not used")), "{warnings}");
         }
     };
-    start("kafka/client.properties", "", "var/lib/thalweg", "/kafka");
-    start("kafka/kafka-logs-1f2e/meta.properties", "", "var/lib/thalweg", "/kafka");
+    start("kafka/client.properties", "", "kafka/thalweg", "/var/lib/thalweg");
+    start("var/lib/thalweg/coordinator/CURRENT", "", "var/lib/thalweg", "/kafka");
     start("kafka/thalweg/coordinator/CURRENT", "", "kafka/thalweg", "/var/lib/thalweg");
     start("kafka/client.properties", "KAFKA_LOG_DIRS=@ROOT/kafka/a", "kafka/a", "/var/lib/thalweg");
 }
