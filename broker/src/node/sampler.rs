@@ -47,7 +47,10 @@ async fn sample(services: &Services) {
 async fn measure_lag(services: &Services) {
     let Some(lags) = topic_metrics::lags(services).await else { return };
     let measured = lags.into_iter().map(|lag| {
-        (GroupTopic { group: lag.group, topic: lag.topic }, GroupLag { records: lag.records, seconds: lag.seconds })
+        (
+            GroupTopic { group: lag.group.to_string(), topic: lag.topic.to_string() },
+            GroupLag { records: lag.records, seconds: lag.seconds },
+        )
     });
     services.history.lock().record_lags(services.clock.wall().0, measured);
     services.history.lag_measured_at.send_replace(Some(Instant::now()));
