@@ -1,9 +1,10 @@
 //! The committed offsets, by group and by topic.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::OffsetRecord;
+use thalweg_proto::v1::{GroupRecord, OffsetRecord};
 
 use super::{CommittedOffset, GroupOffsets, State};
 use crate::registry::persistent::{Map, Set, shrink, upsert};
@@ -26,6 +27,18 @@ impl State {
 
     pub fn offsets(&self) -> impl Iterator<Item = (&str, &GroupOffsets)> {
         self.offsets.by_group.iter().map(|(group, offsets)| (group.as_str(), offsets))
+    }
+
+    /// Both tables are sorted by group id, so this reads them side by side.
+    pub(crate) fn groups_with_offsets_from(
+        &self,
+        from: Bound<String>,
+    ) -> impl Iterator<Item = (&str, &GroupRecord, Option<&GroupOffsets>)> {
+        let mut offsets = self.offsets.by_group.range::<String, _>((from.clone(), Bound::Unbounded)).peekable();
+        self.groups_from(from).map(move |(id, record)| {
+            while offsets.next_if(|(other, _)| other.as_str() < id).is_some() {}
+            (id, record, offsets.next_if(|(other, _)| other.as_str() == id).map(|(_, topics)| topics))
+        })
     }
 
     /// The offsets in one topic, in order of group id.
@@ -85,5 +98,29 @@ impl OffsetTable {
                 })
             })
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_group_comes_with_its_own_offsets() {
+        let mut state = State::default();
+        for id in ["a", "c", "d", "f"] {
+            state.groups.insert_mut(id.into(), GroupRecord::default());
+        }
+        for id in ["a", "b", "d", "e"] {
+            state.offsets.insert(&OffsetRecord { group_id: id.into(), topic: id.into(), ..Default::default() });
+        }
+
+        let read = |from| {
+            let groups = state.groups_with_offsets_from(from);
+            Vec::from_iter(groups.map(|(id, _, offsets)| (id, offsets.map(|topics| topics.contains_key(id)))))
+        };
+        let expected = [("a", Some(true)), ("c", None), ("d", Some(true)), ("f", None)];
+        assert_eq!(read(Bound::Unbounded), expected);
+        assert_eq!(read(Bound::Excluded("a".into())), expected[1..]);
     }
 }

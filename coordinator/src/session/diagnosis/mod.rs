@@ -6,8 +6,10 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use thalweg_model::{MonoTime, NodeId, Offset};
-use thalweg_proto::v1::{DiagnoseGroupsRequest, DiagnoseGroupsResponse, GroupDiagnosis, GroupEvent};
+use thalweg_proto::v1::{DiagnoseGroupsRequest, DiagnoseGroupsResponse, GroupDiagnosis, GroupEvent, GroupRecord};
 
 use self::rules::{Facts, PartitionFacts};
 use super::Session;
@@ -16,7 +18,7 @@ use super::progress::ms_between;
 use super::timeline::DELETED;
 use super::walk::Walk;
 use crate::registry::retention_groups::keeps_offsets;
-use crate::registry::state::State;
+use crate::registry::state::{GroupOffsets, State};
 
 /// A response that is filled in between the session's steps.
 pub(crate) struct Diagnoses {
@@ -25,6 +27,13 @@ pub(crate) struct Diagnoses {
     /// The groups that the walk has examined.
     pub group_count: usize,
     pub response: DiagnoseGroupsResponse,
+}
+
+/// What the registry has of a group. A walk over all groups finds it without a search.
+#[derive(Clone, Copy)]
+struct Stored<'a> {
+    record: Option<&'a GroupRecord>,
+    offsets: Option<&'a GroupOffsets>,
 }
 
 /// The members of a group of any type.
@@ -50,8 +59,9 @@ impl Diagnoses {
     /// Adds the next groups in order of id. Returns whether they were the last.
     pub fn read_slice(&mut self, now: MonoTime, session: &Session, state: &State) -> bool {
         if let Some(id) = &self.request.group_id {
-            let exists = state.group(id).is_some() || session.groups.get(id).is_some();
-            self.response.groups.extend(exists.then(|| session.diagnose(now, state, id)));
+            let stored = Stored { record: state.group(id), offsets: state.offsets_of(id) };
+            let exists = stored.record.is_some() || session.groups.get(id).is_some();
+            self.response.groups.extend(exists.then(|| session.diagnose(now, state, id, stored)));
             let events = session.groups.journals().events.timeline.of_group(now, id).into_iter();
             self.response.events.extend(events.map(|(age_ms, event)| GroupEvent { age_ms, ..event.clone() }));
             return true;
@@ -61,12 +71,16 @@ impl Diagnoses {
         if exporter.is_some() && exporter != session.logs.first_reporter(now) {
             return true;
         }
-        let row_count = |id: &str| {
-            GROUP_ROWS + state.offsets_of(id).into_iter().flatten().map(|(_, offsets)| offsets.len()).sum::<usize>()
+
+        let groups = |from| {
+            let all = state.groups_with_offsets_from(from);
+            all.map(|(id, record, offsets)| (id, Stored { record: Some(record), offsets }))
         };
-        let slice = self.walk.slice(|from| state.groups_from(from), |id, _| row_count(id));
+        let slice = self.walk.slice(groups, |_, stored| {
+            GROUP_ROWS + stored.offsets.into_iter().flat_map(|topics| topics.values()).map(BTreeMap::len).sum::<usize>()
+        });
         self.group_count += slice.len();
-        let found = slice.into_iter().map(|(id, _)| session.diagnose(now, state, id));
+        let found = slice.into_iter().map(|(id, stored)| session.diagnose(now, state, id, stored));
         self.response.groups.extend(found.filter(|one| exporter.is_none() || has_metrics(one)));
         self.walk == Walk::Done
     }
@@ -77,7 +91,7 @@ fn has_metrics(diagnosis: &GroupDiagnosis) -> bool {
 }
 
 impl Session {
-    fn diagnose(&self, now: MonoTime, state: &State, id: &str) -> GroupDiagnosis {
+    fn diagnose(&self, now: MonoTime, state: &State, id: &str, stored: Stored<'_>) -> GroupDiagnosis {
         let journals = self.groups.journals();
         let membership = (self.consumers.membership(state, id))
             .or_else(|| self.streams.membership(id))
@@ -88,13 +102,13 @@ impl Session {
         events.truncate(events.iter().position(|(_, event)| event.kind == DELETED).unwrap_or(events.len()));
         let facts = Facts {
             now,
-            partitions: self.partition_facts(now, state, id, &membership),
+            partitions: self.partition_facts(now, state, id, stored.offsets, &membership),
             membership: &membership,
             events,
             settled_ms: ms_between(journals.changed_at(id), now),
             commit_delay_ms: journals.progress.usual_delay_ms(now, id),
             are_commits_tracked: !journals.progress.is_full(),
-            expects_members: state.group(id).is_some_and(|group| !group.protocol_type.is_empty()),
+            expects_members: stored.record.is_some_and(|group| !group.protocol_type.is_empty()),
             is_linked: state.is_linked_group(id),
         };
         GroupDiagnosis { group_id: id.to_owned(), ..facts.diagnose(|topic| keeps_offsets(state, topic, id)) }
@@ -106,11 +120,12 @@ impl Session {
         now: MonoTime,
         state: &'a State,
         id: &str,
+        offsets: Option<&'a GroupOffsets>,
         membership: &'a Membership<'a>,
     ) -> Vec<PartitionFacts<'a>> {
         let blank = |topic: &'a str, index: i32| PartitionFacts { topic, index, ..PartitionFacts::default() };
         let mut all = Vec::new();
-        for (topic, offsets) in state.offsets_of(id).into_iter().flatten() {
+        for (topic, offsets) in offsets.into_iter().flatten() {
             for (index, one) in offsets.iter().filter(|(_, one)| one.offset >= 0) {
                 all.push(PartitionFacts { offset: Some(Offset(one.offset)), ..blank(topic.as_str(), *index) });
             }
@@ -146,7 +161,9 @@ impl Session {
                 }
             }
         }
-        all.retain(|one| !has_deleted_topic || state.topic(one.topic).is_some());
+        if has_deleted_topic {
+            all.retain(|one| state.topic(one.topic).is_some());
+        }
         all
     }
 
