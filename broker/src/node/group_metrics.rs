@@ -1,6 +1,7 @@
 //! The metrics of the groups' diagnoses. The coordinator gives them to one broker only, so each series exists once.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus_client::encoding::{EncodeLabelSet, EncodeMetric, MetricEncoder};
@@ -13,7 +14,7 @@ use crate::cluster::diagnosis_client;
 
 /// Gauges whose labels are known to differ. With many groups, a `Family` takes much longer to fill.
 #[derive(Debug)]
-pub(super) struct Gauges<L>(pub Vec<(L, i64)>);
+pub(super) struct Gauges<L>(pub Vec<(Arc<L>, i64)>);
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub(super) struct GroupLabel {
@@ -38,8 +39,8 @@ pub(super) fn register(registry: &mut Registry, diagnoses: Vec<GroupDiagnosis>) 
     let by_topic = |count: fn(&GroupTopicCounts) -> i64| {
         let topics = diagnoses.iter().flat_map(|one| one.topics.iter().map(move |topic| (&one.group_id, topic)));
         let rows = topics.filter(|(_, counts)| count(counts) > 0);
-        let rows =
-            rows.map(|(id, counts)| (GroupLabel { group: id.clone(), topic: counts.topic.clone() }, count(counts)));
+        let rows = rows
+            .map(|(id, counts)| (GroupLabel { group: id.clone(), topic: counts.topic.clone() }.into(), count(counts)));
         Gauges(rows.collect())
     };
     let help = "records that were deleted before the group committed them";
@@ -48,13 +49,13 @@ pub(super) fn register(registry: &mut Registry, diagnoses: Vec<GroupDiagnosis>) 
     registry.register("group_partitions_without_offset", help, by_topic(|counts| counts.without_offset_count.into()));
 
     let problems = diagnoses.into_iter().filter(|one| one.is_problem);
-    let problems = problems.map(|one| (ProblemLabel { group: one.group_id, condition: one.condition }, 1));
+    let problems = problems.map(|one| (ProblemLabel { group: one.group_id, condition: one.condition }.into(), 1));
     registry.register("group_problem", "1 while the group's diagnosis is a problem", Gauges(problems.collect()));
 }
 
 impl<L: EncodeLabelSet> EncodeMetric for Gauges<L> {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|(labels, value)| encoder.encode_family(labels)?.encode_gauge(value))
+        self.0.iter().try_for_each(|(labels, value)| encoder.encode_family(&**labels)?.encode_gauge(value))
     }
 
     fn metric_type(&self) -> MetricType {

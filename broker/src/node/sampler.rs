@@ -48,7 +48,7 @@ async fn measure_lag(services: &Services) {
     let Some(lags) = topic_metrics::lags(services).await else { return };
     let measured = lags.into_iter().map(|lag| {
         (
-            GroupTopic { group: lag.group.to_string(), topic: lag.topic.to_string() },
+            GroupTopic { group: lag.label.group.clone(), topic: lag.label.topic.clone() },
             GroupLag { records: lag.records, seconds: lag.seconds },
         )
     });

@@ -13,7 +13,7 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use thalweg_model::{Offset, PartitionIndex, Timestamp, TopicName};
+use thalweg_model::{Offset, PartitionIndex, Timestamp};
 use thalweg_proto::v1;
 use thalweg_wire::queues::QueueReport;
 use tokio::time::Instant;
@@ -79,8 +79,7 @@ struct Led {
 /// How far behind a group is in one partition. A scrape makes one for each committed offset, so it is small and shares its names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Lag {
-    pub group: Arc<str>,
-    pub topic: TopicName,
+    pub label: Arc<GroupLabel>,
     partition: i32,
     pub records: i64,
     /// Since the oldest batch was written that the group has not read.
@@ -149,13 +148,12 @@ fn register_topics(registry: &mut Registry, led: &[Led]) {
 
 fn register_groups(registry: &mut Registry, lags: &[Lag]) {
     let mut sorted = Vec::from_iter(lags);
-    sorted.sort_by_key(|lag| (&lag.topic, &lag.group));
+    sorted.sort_by_key(|lag| (&lag.label.topic, &lag.label.group));
     let (mut records, mut seconds) = (Vec::new(), Vec::new());
-    for partitions in sorted.chunk_by(|a, b| a.group == b.group && a.topic == b.topic) {
-        let label =
-            GroupLabel { group: String::from(&*partitions[0].group), topic: partitions[0].topic.as_str().to_owned() };
-        records.push((label.clone(), partitions.iter().map(|lag| lag.records).sum()));
-        seconds.push((label, partitions.iter().map(|lag| lag.seconds).fold(0, i64::max)));
+    for partitions in sorted.chunk_by(|a, b| a.label == b.label) {
+        let label = &partitions[0].label;
+        records.push((Arc::clone(label), partitions.iter().map(|lag| lag.records).sum()));
+        seconds.push((Arc::clone(label), partitions.iter().map(|lag| lag.seconds).fold(0, i64::max)));
     }
     let help = "records that the group has not read, of partitions led here";
     registry.register("group_lag_records", help, Gauges(records));
@@ -171,10 +169,9 @@ fn register_share_groups(registry: &mut Registry, lags: &[Lag], now: Timestamp) 
         family("share_group_deleted_records", "records that were deleted unprocessed, of partitions led here");
     let deleted_at = family("share_group_deleted_timestamp_seconds", "when that was last noticed, or 0");
     for (lag, queue) in lags.iter().filter_map(|lag| Some((lag, lag.queue.as_ref()?))) {
-        let label = GroupLabel { group: lag.group.to_string(), topic: lag.topic.to_string() };
-        stopped.get_or_create(&label).inc_by(queue.is_stopped.into());
-        deleted.get_or_create(&label).inc_by(signed(queue.deleted_count));
-        let latest = deleted_at.get_or_create(&label);
+        stopped.get_or_create(&lag.label).inc_by(queue.is_stopped.into());
+        deleted.get_or_create(&lag.label).inc_by(signed(queue.deleted_count));
+        let latest = deleted_at.get_or_create(&lag.label);
         latest.set(latest.get().max(queue.deleted_age_ms.map_or(0, |age_ms| now.0.saturating_sub(age_ms) / 1000)));
     }
 }
@@ -201,7 +198,7 @@ fn register_partitions(registry: &mut Registry, led: &[Led], lags: &[Lag]) {
     let records = family("group_partition_lag_records", "records that the group has not read");
     let seconds = family("group_partition_lag_seconds", "age of the oldest batch that the group has not read");
     for lag in lags {
-        let (group, topic) = (lag.group.to_string(), lag.topic.to_string());
+        let GroupLabel { group, topic } = GroupLabel::clone(&lag.label);
         let label = GroupPartitionLabel { group, topic, partition: lag.partition };
         records.get_or_create(&label).set(lag.records);
         seconds.get_or_create(&label).set(lag.seconds);
@@ -221,11 +218,11 @@ pub(super) async fn lags(services: &Services) -> Option<Vec<Lag>> {
     };
     for group in groups {
         let Some(topic) = services.partitions.topic(&group.topic) else { continue };
-        let group_id = Arc::<str>::from(group.group_id);
+        let label = Arc::new(GroupLabel { group: group.group_id, topic: group.topic });
         for (index, offset) in group.partitions.into_iter().zip(group.offsets).filter(|(_, offset)| *offset >= 0) {
             let here = topic.partition(PartitionIndex(index));
             if let Some(partition) = here.filter(|partition| partition.leader_epoch().is_some()) {
-                read.push((Arc::clone(&group_id), Arc::clone(partition), Offset(offset), None));
+                read.push((Arc::clone(&label), Arc::clone(partition), Offset(offset), None));
             }
         }
     }
@@ -234,8 +231,8 @@ pub(super) async fn lags(services: &Services) -> Option<Vec<Lag>> {
     // Reads records, perhaps of old segments: not on a network thread.
     let measured = tokio::task::spawn_blocking(move || {
         let mut times = BTreeMap::new();
-        let lags = read.into_iter().map(|(group, partition, at, queue)| {
-            let lag = lag(group, &partition, at, now, &evicted, &mut times);
+        let lags = read.into_iter().map(|(label, partition, at, queue)| {
+            let lag = lag(label, &partition, at, now, &evicted, &mut times);
             let unfinished_count = queue.as_ref().and_then(|queue| Some(queue.waiting_count? + queue.in_flight_count));
             Lag { records: unfinished_count.map_or(lag.records, |count| signed(count).min(lag.records)), queue, ..lag }
         });
@@ -244,8 +241,8 @@ pub(super) async fn lags(services: &Services) -> Option<Vec<Lag>> {
     measured.await.ok()
 }
 
-/// A group, a partition, the group's first unread offset and, for a share group, its report.
-type Position = (Arc<str>, Arc<Partition>, Offset, Option<Box<QueueReport>>);
+/// A group and a topic, a partition, the group's first unread offset and, for a share group, its report.
+type Position = (Arc<GroupLabel>, Arc<Partition>, Offset, Option<Box<QueueReport>>);
 
 /// By a partition's number and a group's offset, what [`TierReader::first_unread`] found.
 type Evicted = BTreeMap<(u64, Offset), Result<FirstUnread, Offset>>;
@@ -267,7 +264,8 @@ async fn share_positions(services: &Services, group_id: &str) -> Vec<Position> {
         let partition = services.partitions.partition(&report.topic, PartitionIndex(report.partition))?;
         // Only the leader has this count.
         report.waiting_count?;
-        Some((Arc::from(group_id), partition, Offset(report.start_offset?), Some(Box::new(report))))
+        let label = Arc::new(GroupLabel { group: group_id.to_owned(), topic: report.topic.clone() });
+        Some((label, partition, Offset(report.start_offset?), Some(Box::new(report))))
     });
     positions.collect()
 }
@@ -284,7 +282,7 @@ async fn committed(services: &Services) -> Option<(Vec<v1::GroupPositions>, Vec<
 
 /// `times` remembers what was read: groups that stand at one place share it.
 fn lag(
-    group: Arc<str>,
+    label: Arc<GroupLabel>,
     partition: &Partition,
     committed: Offset,
     now: Timestamp,
@@ -304,7 +302,7 @@ fn lag(
         Some(FirstUnread::WrittenAt(written)) => (offset_count, now.0.saturating_sub(written.0).max(0) / 1000),
         None => (offset_count, 0),
     };
-    Lag { group, topic: partition.topic.clone(), partition: partition.index.0, records, seconds, queue: None }
+    Lag { label, partition: partition.index.0, records, seconds, queue: None }
 }
 
 fn new_family<L>(registry: &mut Registry, name: &str, help: &str) -> Family<L, Gauge>
