@@ -69,6 +69,12 @@ pub enum LinkOrder {
         topic_id: [u8; 16],
         partitions: Vec<PartitionRewind>,
     },
+    /// Deletes a held topic instead of its `Rewind`. Only the partitions' epochs count.
+    Discard {
+        name: String,
+        topic_id: [u8; 16],
+        partitions: Vec<PartitionRewind>,
+    },
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]

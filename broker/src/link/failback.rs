@@ -68,9 +68,9 @@ fn taken_configs(image: &Image, topic: &HeldTopic, defaults: &BTreeMap<String, S
     taken
 }
 
-pub(super) fn rewind(topic: TopicId, partitions: &[PartitionRewind]) -> Kind {
+pub(super) fn rewind(topic: TopicId, partitions: &[PartitionRewind]) -> v1::TopicRewind {
     let partitions = partitions.iter().map(|&PartitionRewind { leader_epoch, common_end_offset, kept_end_offset }| {
         v1::PartitionRewind { leader_epoch, common_end_offset, kept_end_offset }
     });
-    Kind::Rewind(v1::TopicRewind { topic_id: topic.0.to_vec().into(), partitions: partitions.collect() })
+    v1::TopicRewind { topic_id: topic.0.to_vec().into(), partitions: partitions.collect(), deletes_topic: false }
 }

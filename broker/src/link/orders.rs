@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use thalweg_client::{Client, ClientConfig};
 use thalweg_model::{ErrorCode, TopicId};
 use thalweg_proto::link_kinds::Change as Kind;
-use thalweg_proto::v1::{LinkPromotion, LinkRecord, LinkRemoval, LinkUpdate, LinkedTopicNames};
+use thalweg_proto::v1::{LinkPromotion, LinkRecord, LinkRemoval, LinkUpdate, LinkedTopicNames, TopicRewind};
 use thalweg_proto::{LEVEL_OF_LINKS, LEVEL_OF_STANDBY};
 use thalweg_wire::link::{CreatedLink, Held, LinkChanges, LinkLogin, LinkOrder, LinkSettings, Missing};
 use thalweg_wire::re2::{Alphabet, translate};
@@ -57,7 +57,13 @@ pub(crate) async fn carry_out(links: &Arc<Links>, subject: &str) -> Result<Value
             }
             return Ok(json!(Held { keeps_configs: true }));
         }
-        LinkOrder::Rewind { name, topic_id, partitions } => (name, failback::rewind(TopicId(topic_id), &partitions)),
+        LinkOrder::Rewind { name, topic_id, partitions } => {
+            (name, Kind::Rewind(failback::rewind(TopicId(topic_id), &partitions)))
+        }
+        LinkOrder::Discard { name, topic_id, partitions } => {
+            let rewind = failback::rewind(TopicId(topic_id), &partitions);
+            (name, Kind::Rewind(TopicRewind { deletes_topic: true, ..rewind }))
+        }
         LinkOrder::Delete { name } => (name, Kind::Remove(LinkRemoval {})),
     };
     change(links, &*find(links, &name)?, kind).await.map(|()| json!({}))

@@ -1,16 +1,19 @@
-//! A link takes over local topics in two steps: the hold stops all writes, and the rewind truncates the logs (REPLICATION K7).
+//! A link takes over local topics in two steps: the hold stops all writes, and the rewind truncates or deletes the logs (REPLICATION K7).
 
 use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, LeaderEpoch, PartitionEpoch, TopicId};
+use thalweg_proto::metadata::command;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{
-    AcceptedLossRecord, BucketHead, LinkRecord, LinkedItemRecord, LinkedPartitionRecord, LinkedTopicRecord, LogRewind,
-    OffsetRecord, PartitionRewind, SharePartitionRecord, ShareState, TopicRewind, TopicsHold,
+    AcceptedLossRecord, BucketHead, DeleteTopics, LinkRecord, LinkedItemRecord, LinkedPartitionRecord,
+    LinkedTopicRecord, LogRewind, OffsetRecord, PartitionRewind, SharePartitionRecord, ShareState, TopicRef,
+    TopicRewind, TopicsHold,
 };
 
 use super::groups::{Mark, group_record};
 use super::{Change, Checked, Decided, has_standby, invalid, topics};
+use crate::registry::dispatch::decide_command;
 use crate::registry::election::Partition;
 use crate::registry::state::{State, id_bytes, record_of_partition, topic_id};
 use crate::registry::{error, groups};
@@ -100,8 +103,21 @@ impl Change<'_> {
         }
         check_unused(state, &BTreeSet::from([id]))?;
         for ((index, partition), wanted) in state.partitions_of(id).zip(&rewind.partitions) {
-            self.rewind_partition(id, index, partition, wanted)?;
+            // The hold began a new epoch, so an end that was read in the current one is final.
+            if partition.leader_epoch.0 != wanted.leader_epoch {
+                return Err(error(ErrorCode::FencedLeaderEpoch, format!("partition {index} has had an election")));
+            }
+            if !rewind.deletes_topic {
+                self.rewind_partition(id, index, partition, wanted)?;
+            }
         }
+        if rewind.deletes_topic {
+            let topics = vec![TopicRef { topic_id: id_bytes(id), ..Default::default() }];
+            let deletion = command::Kind::DeleteTopics(DeleteTopics { topics });
+            self.records.extend(decide_command(state, self.context, &deletion).1);
+            return Ok(Vec::new());
+        }
+
         self.lower_offsets(id, &topic.name, &rewind.partitions);
         self.push(Kind::LinkedTopic(LinkedTopicRecord {
             failure: String::new(),
@@ -121,10 +137,6 @@ impl Change<'_> {
         partition: &Partition,
         wanted: &PartitionRewind,
     ) -> Checked {
-        // The hold began a new epoch, so an end that was read in the current one is final.
-        if partition.leader_epoch.0 != wanted.leader_epoch {
-            return Err(error(ErrorCode::FencedLeaderEpoch, format!("partition {index} has had an election")));
-        }
         if !(0..=wanted.common_end_offset).contains(&wanted.kept_end_offset.unwrap_or(0)) {
             return Err(invalid(format!("the offsets for partition {index} are out of order")));
         }

@@ -99,6 +99,7 @@ pub(super) fn needs_standby(change: &LinkChange) -> bool {
             !hold.items.is_empty()
                 || hold.topics.iter().any(|topic| topic.reversal_count > 0 || !topic.source_term.is_empty())
         }
+        Some(Kind::Rewind(rewind)) => rewind.deletes_topic,
         _ => false,
     }
 }

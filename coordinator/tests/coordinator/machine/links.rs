@@ -377,7 +377,11 @@ fn a_rewind_needs_stopped_groups_and_ends_that_were_read_after_the_hold_and_happ
         let leader_epoch = cluster.partition("t", 0).leader_epoch;
         let partitions =
             [3, 9].map(|end| PartitionRewind { leader_epoch, common_end_offset: end, kept_end_offset: Some(end) });
-        Change::Rewind(TopicRewind { topic_id: topic.topic_id.clone(), partitions: partitions.into() })
+        Change::Rewind(TopicRewind {
+            topic_id: topic.topic_id.clone(),
+            partitions: partitions.into(),
+            deletes_topic: false,
+        })
     };
     let early = rewind(&cluster);
     assert!(cluster.link(early.clone()).is_err());
@@ -465,6 +469,36 @@ fn a_link_takes_back_its_promoted_topic_once_for_each_count() {
         cluster.force_promotion();
         assert!(cluster.link(hold).unwrap_err().contains("belongs to link 'old'"));
     }
+}
+
+/// Goal: a failback never deletes a topic that may have taken records since its ends were read.
+#[test]
+fn a_failback_deletes_only_a_held_topic_in_the_epochs_of_its_ends() {
+    let mut cluster = Cluster::linked();
+    let deletion = |cluster: &Cluster| {
+        let partitions = [0, 1].map(|index| PartitionRewind {
+            leader_epoch: cluster.partition("t", index).leader_epoch,
+            ..Default::default()
+        });
+        let topic_id = cluster.linked_topic("t").topic_id;
+        Change::Rewind(TopicRewind { topic_id, partitions: partitions.into(), deletes_topic: true })
+    };
+    cluster.force_promotion();
+    let while_writable = deletion(&cluster);
+    assert!(cluster.link(while_writable.clone()).unwrap_err().contains("meanwhile"));
+
+    let topics = vec![LinkedTopicRecord { reversal_count: 1, ..cluster.linked_topic("t") }];
+    cluster.link(Change::Hold(TopicsHold { topics, ..Default::default() })).unwrap();
+    assert!(cluster.link(while_writable).unwrap_err().contains("election"));
+    let while_held = deletion(&cluster);
+    assert!(Cluster::at_level(13, 1).link(while_held.clone()).unwrap_err().contains("level 14"));
+    cluster.link(while_held.clone()).unwrap();
+    assert!(cluster.state().topic("t").is_none());
+    assert_eq!(cluster.link_records().len(), 1);
+
+    assert_eq!(cluster.follow(vec![source("t", 2, &[])]), [0]);
+    assert!(cluster.link(while_held).unwrap_err().contains("meanwhile"));
+    assert!(cluster.state().topic("t").is_some());
 }
 
 #[test]

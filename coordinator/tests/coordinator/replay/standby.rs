@@ -39,7 +39,7 @@ pub fn command_at(state: &State, step: u64) -> Kind {
         6 => hold(0, vec![LinkedItemRecord::default().with(Item::Acl(acl("User:revoked")))]),
         7 => {
             let partitions = vec![PartitionRewind { leader_epoch, common_end_offset: 5, kept_end_offset: Some(5) }];
-            Change::Rewind(TopicRewind { topic_id, partitions })
+            Change::Rewind(TopicRewind { topic_id, partitions, deletes_topic: false })
         }
         8 => {
             let acls = vec![AclRecord { removed: true, ..acl("User:revoked") }, acl("User:equal")];

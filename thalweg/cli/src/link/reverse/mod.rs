@@ -187,10 +187,7 @@ async fn reverse(failback: &mut Failback, survey: &Survey, dir: &Path, report: &
     // Each rewind restarts the link's tasks, so they come together.
     for (subject, topic) in survey.pending.iter().zip(&mut report.topics) {
         if topic.refusal.is_none() {
-            let changed = match topic.is_deleted {
-                true => failback.delete(subject, topic).await,
-                false => failback.rewind(subject, topic).await,
-            };
+            let changed = failback.rewind(subject, topic).await;
             topic.refusal = changed.err().map(|failure| failure.message().to_owned());
         }
     }

@@ -14,7 +14,7 @@ use thalweg_wire::records::Record;
 
 use super::files::{Folder, RecordFile};
 use super::history::{Fork, Log, Verdict, set_aside_all};
-use super::logs::{Extent, Site};
+use super::logs::Site;
 use super::report::{GroupReport, PartitionReport, TopicReport};
 use super::survey::{GroupOffsets, Subject, Survey, offsets};
 use crate::shared::output::note;
@@ -147,20 +147,26 @@ impl Failback {
         Ok(())
     }
 
+    /// Truncates the topic, or deletes it if the source has.
+    ///
     /// Removes no record that `report` has not covered: the ends are read again, in epochs that the coordinator checks.
     pub async fn rewind(&self, subject: &Subject, report: &TopicReport) -> Result<(), Failure> {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            let now = self.unchanged_extent(subject, report).await?;
+            let now = self.local.extent(&subject.local).await?;
+            if !now.offsets.iter().map(|offsets| offsets.end.0).eq(report.partitions.iter().map(|one| one.end_offset)) {
+                return Err(Failure::failed("its log has changed since the comparison; run this command again"));
+            }
+
             let partitions = now.topic.partitions.iter().zip(&report.partitions).map(|(led, one)| PartitionRewind {
                 leader_epoch: led.leader_epoch.0,
                 common_end_offset: one.common_end_offset,
                 kept_end_offset: Some(one.kept_end_offset).filter(|kept| *kept < one.end_offset),
             });
-            let rewind = LinkOrder::Rewind {
-                name: self.link.clone(),
-                topic_id: now.topic.id.0,
-                partitions: partitions.collect(),
+            let (name, topic_id, partitions) = (self.link.clone(), now.topic.id.0, Vec::from_iter(partitions));
+            let rewind = match report.is_deleted {
+                true => LinkOrder::Discard { name, topic_id, partitions },
+                false => LinkOrder::Rewind { name, topic_id, partitions },
             };
             let Err(failure) = order::<IgnoredAny>(&self.local.client, &rewind).await else { return Ok(()) };
             let remedy = match failure.error_code() {
@@ -173,35 +179,6 @@ impl Failback {
             };
             return Err(Failure::failed(format!("{}; {remedy}", failure.message())));
         }
-    }
-
-    /// Deletes no record that `report` has not covered: the ends are read again, in epochs that began with the hold or later.
-    pub async fn delete(&self, subject: &Subject, report: &TopicReport) -> Result<(), Failure> {
-        let (deadline, name) = (Instant::now() + PATIENCE, &subject.local.name);
-        loop {
-            let now = self.unchanged_extent(subject, report).await?;
-            let mut partitions = now.topic.partitions.iter().zip(&subject.local.partitions);
-            if subject.is_held || partitions.all(|(after, before)| after.leader_epoch.0 > before.leader_epoch.0) {
-                break;
-            }
-            if Instant::now() > deadline {
-                return Err(Failure::failed("it may still take records; run this command again"));
-            }
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
-
-        let deleted = self.local.client.admin().delete_topic(name).await;
-        deleted.map_err(|error| {
-            Failure::failed(format!("{error}; its records are set aside, so run `thalweg topic delete {name}`"))
-        })
-    }
-
-    async fn unchanged_extent(&self, subject: &Subject, report: &TopicReport) -> Result<Extent, Failure> {
-        let now = self.local.extent(&subject.local).await?;
-        if !now.offsets.iter().map(|offsets| offsets.end.0).eq(report.partitions.iter().map(|one| one.end_offset)) {
-            return Err(Failure::failed("its log has changed since the comparison; run this command again"));
-        }
-        Ok(now)
     }
 }
 

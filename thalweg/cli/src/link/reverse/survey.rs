@@ -37,8 +37,6 @@ pub struct Subject {
     pub local: TopicInfo,
     /// `None` if the source has deleted its promoted copy. It may have another topic of that name.
     pub source: Option<TopicInfo>,
-    /// An earlier run has stopped its writes.
-    pub is_held: bool,
     /// On either side.
     pub is_compacted: bool,
     /// The source's promoted copy of this topic, while the source has that link.
@@ -103,7 +101,6 @@ impl Survey {
             survey.pending.push(Subject {
                 local: topic.clone(),
                 source: counterpart.filter(|_| !is_deleted).cloned(),
-                is_held: ours.is_some_and(|(_, stored)| stored.needs_rewind),
                 is_compacted: false,
                 promoted: theirs.map(|(_, stored)| stored.clone()),
                 reversal_count: ours.map_or(0, |(_, stored)| stored.reversal_count.saturating_add(is_promoted.into())),
