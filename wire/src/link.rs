@@ -279,6 +279,8 @@ pub struct LinkSummary {
     pub is_paused: bool,
     /// `link reverse` has begun, and holds no topic yet.
     pub is_reversing: bool,
+    /// A standby was promoted while it had no topics.
+    pub is_promoted: bool,
     pub created_at_ms: i64,
 }
 

@@ -73,6 +73,7 @@ pub(super) fn summary(link: &LinkRecord) -> LinkSummary {
         login_version,
         is_paused,
         is_reversing: link.is_reversing,
+        is_promoted: link.is_promoted,
         created_at_ms,
     }
 }

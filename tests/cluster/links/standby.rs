@@ -163,6 +163,35 @@ fn a_failback_deletes_the_topics_that_the_standby_deleted_once_their_records_are
 }
 
 #[test]
+fn a_pair_whose_topics_were_all_deleted_still_changes_roles() {
+    let pair = Pair::start();
+    let (old, new) = (&pair.old, &pair.new);
+    let (back, forth) = (reverse_line(old, "back", &pair.target), reverse_line(new, "old", &pair.source));
+    old.ok("topic create gone");
+    pair.link("--topics .* --standby");
+    new.ok("link promote old");
+    new.ok("topic delete gone --yes");
+    old.ok(&back);
+    assert_eq!(old.json(&back)["topics"], json!([]));
+
+    assert_eq!(old.run("link promote back --topics gone").code, 3);
+    assert_eq!(old.json("link promote back")["topics"], json!([]));
+    assert_eq!(old.json("link status back")["state"], "promoted");
+    assert_eq!(old.run(&back).code, 3, "the wrong direction is refused");
+    old.ok("topic create later");
+    write(old, "later", "a");
+    new.ok(&forth);
+    pair.until_copied("later");
+
+    new.ok("link promote old");
+    write(new, "later", "b");
+    old.ok(&back);
+    pair.until_copied("later");
+    assert_eq!(old.json("link status back")["state"], "copying");
+    assert_eq!(read(old, "later -e"), "a b");
+}
+
+#[test]
 fn a_topic_or_a_copy_that_was_made_anew_does_not_block_the_second_reversal() {
     let pair = Pair::start();
     let (old, new) = (&pair.old, &pair.new);

@@ -111,9 +111,9 @@ impl Local {
         self.link.is_standby && self.topics.values().all(|topic| topic.is_copied() && !topic.record.needs_rewind)
     }
 
-    /// Whether the link has topics and copies none of them any more.
+    /// Whether the link has been promoted, and copies no topic any more.
     pub fn is_finished(&self) -> bool {
-        !self.topics.is_empty() && !self.topics.values().any(LocalTopic::is_copied)
+        self.link.is_promoted || (!self.topics.is_empty() && !self.topics.values().any(LocalTopic::is_copied))
     }
 }
 

@@ -59,7 +59,7 @@ impl Change<'_> {
             self.records.push(group_record(self.id, id, Mark::Removed));
         }
         self.release_items();
-        self.push(Kind::Link(LinkRecord { is_reversing: false, ..self.link.clone() }));
+        self.push(Kind::Link(LinkRecord { is_reversing: false, is_promoted: false, ..self.link.clone() }));
     }
 
     fn hold_topic(&mut self, id: TopicId, topic: &LinkedTopicRecord) -> Checked {

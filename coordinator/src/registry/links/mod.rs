@@ -91,7 +91,7 @@ pub(super) fn needs_complete_links(change: &LinkChange) -> bool {
 }
 
 pub(super) fn needs_standby(change: &LinkChange) -> bool {
-    let has_new_settings = |link: &LinkRecord| link.is_standby || link.is_reversing;
+    let has_new_settings = |link: &LinkRecord| link.is_standby || link.is_reversing || link.is_promoted;
     match change.content() {
         Some(Kind::Create(link)) => has_new_settings(link),
         Some(Kind::Update(update)) => update.after.as_ref().is_some_and(has_new_settings),
@@ -110,6 +110,15 @@ fn has_standby(state: &State) -> bool {
 
 fn has_complete_links(state: &State) -> bool {
     state.feature_level(super::features::VERSION) >= thalweg_proto::LEVEL_OF_COMPLETE_LINKS
+}
+
+/// Whether the link has been promoted, and copies no topic any more. A poll that began earlier must then change nothing.
+fn is_finished(state: &State, id: LinkId) -> bool {
+    let all = || state.links.topics_of(id);
+    let is_promoted = state.links.link(id).is_some_and(|link| link.is_promoted);
+    has_complete_links(state)
+        && !all().any(|topic| topic.follows_source() && topics::unpromoted_id(state, topic).is_some())
+        && (is_promoted || all().any(|topic| !topic.follows_source()))
 }
 
 fn try_decide(
@@ -134,7 +143,7 @@ fn try_decide(
     let supervisor = || sender().and_then(|_| check_running(link));
     let results = match kind {
         Kind::Create(_) | Kind::ListHeld(_) => Ok(Vec::new()),
-        Kind::FollowItems(_) | Kind::FollowGroupSettings(_) | Kind::NoteMissing(_) if change.is_finished() => {
+        Kind::FollowItems(_) | Kind::FollowGroupSettings(_) | Kind::NoteMissing(_) if is_finished(state, id) => {
             Ok(Vec::new())
         }
         Kind::Update(update) => change.update(update),
@@ -174,14 +183,6 @@ fn create(state: &State, context: &Context, id: LinkId, link: &LinkRecord) -> Re
 impl Change<'_> {
     fn push(&mut self, kind: RecordKind) {
         self.records.push(record(kind));
-    }
-
-    /// Whether the link has had topics, and copies none any more. A poll that began earlier must then change nothing.
-    fn is_finished(&self) -> bool {
-        let (state, all) = (self.state, || self.state.links.topics_of(self.id));
-        has_complete_links(state)
-            && !all().any(|topic| topic.follows_source() && topics::unpromoted_id(state, topic).is_some())
-            && all().any(|topic| !topic.follows_source())
     }
 
     fn update(&mut self, update: &LinkUpdate) -> Decided {

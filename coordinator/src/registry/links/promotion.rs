@@ -7,10 +7,11 @@ use thalweg_proto::link_kinds::ReportRef as Kind;
 use thalweg_proto::metadata::record::Kind as RecordKind;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::{
-    KafkaError, LinkPromotion, LinkedPartitionRecord, LinkedPartitionReport, LinkedTopicRecord, LinkedTopicState,
+    KafkaError, LinkPromotion, LinkRecord, LinkedPartitionRecord, LinkedPartitionReport, LinkedTopicRecord,
+    LinkedTopicState,
 };
 
-use super::topics::unpromoted_id;
+use super::topics::{removals, unpromoted_id};
 use super::{Change, Checked, Decided, check_running, has_standby, invalid, shortened};
 use crate::registry::error;
 use crate::registry::state::{id_bytes, topic_id};
@@ -19,6 +20,19 @@ type Reported = BTreeMap<(TopicId, i32), LinkedPartitionRecord>;
 
 impl<'a> Change<'a> {
     pub(super) fn promote(&mut self, promotion: &LinkPromotion) -> Decided {
+        let (state, link) = (self.state, self.link);
+        let is_gone = |topic: &LinkedTopicRecord| !topic.is_promoted() && unpromoted_id(state, topic).is_none();
+        let is_following = link.is_standby && !link.is_reversing && !link.is_promoted;
+        if promotion.names.is_empty() && is_following && state.links.topics_of(self.id).all(is_gone) {
+            if !promotion.force {
+                check_running(link)?;
+                self.check_nothing_missing(&[])?;
+            }
+            // Else the link would create the deleted copies again.
+            self.records.extend(state.links.topics_of(self.id).flat_map(|topic| removals(state, topic)));
+            self.push(RecordKind::Link(LinkRecord { is_promoted: true, ..link.clone() }));
+        }
+
         for (id, topic) in self.copied(&promotion.names)? {
             if promotion.force {
                 self.begin_clearing(id, LinkedTopicRecord { is_forced: true, ..topic.clone() });

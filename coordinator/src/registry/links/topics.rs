@@ -20,7 +20,7 @@ type Known<'a> = (usize, &'a SourceTopic, &'a LinkedTopicRecord);
 
 impl Change<'_> {
     pub(super) fn follow_topics(&mut self, request: &LinkChange, sources: &[SourceTopic]) -> Vec<Checked> {
-        let (state, is_finished) = (self.state, self.is_finished());
+        let (state, is_finished) = (self.state, super::is_finished(self.state, self.id));
         let mut results = vec![Ok(()); sources.len()];
         let (mut new, mut known, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
         for (position, source) in sources.iter().enumerate() {

@@ -129,7 +129,7 @@ impl LinkStatus {
     }
 
     pub fn is_finished(&self) -> bool {
-        !self.topics.is_empty() && self.topics.iter().all(TopicStatus::is_promoted)
+        self.link.is_promoted || (!self.topics.is_empty() && self.topics.iter().all(TopicStatus::is_promoted))
     }
 
     pub fn state(&self) -> &'static str {

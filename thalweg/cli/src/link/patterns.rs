@@ -14,6 +14,10 @@ pub struct TopicChoice {
 }
 
 impl TopicChoice {
+    pub fn is_all(&self) -> bool {
+        self.topics.is_empty()
+    }
+
     pub fn matcher(&self) -> Result<impl Fn(&str) -> bool + use<>, Failure> {
         matcher(&if self.topics.is_empty() { vec![".*".to_owned()] } else { split(&self.topics) })
     }

@@ -55,8 +55,13 @@ impl Promote {
         let (is_chosen, name) = (self.topics.matcher()?, self.name.as_str());
         let promotion = Promotion { client: self.connection.open().await?, name, is_chosen: &is_chosen };
         let mut status = with_notes(async |notes| LinkStatus::fetch(&promotion.client, name, notes).await).await?;
+        let may_be_empty =
+            self.topics.is_all() && !self.cancel && status.link.settings.is_standby && !status.link.is_reversing;
+        if may_be_empty && status.topics.is_empty() && !status.is_finished() && !self.force {
+            status = promotion.after_next_poll().await?;
+        }
         let chosen = promotion.chosen(&status);
-        if chosen.is_empty() {
+        if chosen.is_empty() && !may_be_empty {
             return Err(Failure::not_found(format!("link {name} has no such topic; see `thalweg link status {name}`")));
         }
         if self.cancel {
@@ -70,7 +75,8 @@ impl Promote {
         for repeat in promotion.repeats(&status).filter(|_| !copied.is_empty()).take(SHOWN_MAX) {
             note(&format!("so far, {}", repeat_line(repeat)));
         }
-        let mut losses = (self.force && !copied.is_empty()).then(|| Losses::of(&status, &copied));
+        let ends_copying = !copied.is_empty() || (status.topics.is_empty() && !status.is_finished());
+        let mut losses = (self.force && ends_copying).then(|| Losses::of(&status, &copied));
         if let Some(losses) = &losses {
             note(&describe(losses, &format!("Promoting {} topic(s) now loses", copied.len())));
             note(
@@ -80,7 +86,7 @@ impl Promote {
             self.confirm.ask()?;
         } else if let Some(failed) = copied.iter().find(|topic| topic.has_failed()) {
             return Err(promotion.failure_of(failed));
-        } else if !copied.is_empty() {
+        } else if ends_copying {
             promotion.check_all_linked(&status)?;
             promotion.missing(&status).iter().take(SHOWN_MAX).for_each(|line| note(&format!("missing so far: {line}")));
             self.confirm.ask_if_typed(&[format!(
@@ -109,6 +115,25 @@ impl Promote {
 impl Promotion<'_> {
     fn chosen<'s>(&self, status: &'s LinkStatus) -> Vec<&'s TopicStatus> {
         status.topics.iter().filter(|topic| (self.is_chosen)(&topic.stored.name)).collect()
+    }
+
+    /// A link without topics may only not have found them yet.
+    async fn after_next_poll(&self) -> Result<LinkStatus, Failure> {
+        let began = Instant::now();
+        loop {
+            let waited = began.elapsed();
+            let status = LinkStatus::fetch(&self.client, self.name, &mut Notes::new()).await?;
+            if status.supervisor.poll_age_ms.is_some_and(|age| u128::from(age.unsigned_abs()) < waited.as_millis()) {
+                return Ok(status);
+            }
+            if status.link.is_paused || status.supervisor.source_error.is_some() || waited > SILENCE_MAX {
+                return Err(Failure::failed(format!(
+                    "the link does not read its source; see `thalweg link status {}`. If the source is gone for good, use --force",
+                    self.name
+                )));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     async fn order(&self, topics: Vec<String>, force: bool) -> Result<(), Failure> {
@@ -236,6 +261,9 @@ impl Promotion<'_> {
         let unlinked =
             status.supervisor.missing.iter().filter(|one| !one.topic.is_empty() && status.topic(&one.topic).is_none());
         remarks.extend(unlinked.filter(|one| (self.is_chosen)(&one.topic)).map(|one| warning_line(&one.warning)));
+        if promoted.is_empty() && remarks.is_empty() {
+            remarks.push("the link has no topics; the source had none that it could see and that matched".to_owned());
+        }
         remarks.sort();
         remarks.dedup();
         let is_complete = losses.is_none() && remarks.is_empty();

@@ -81,7 +81,7 @@ impl Reverse {
             source_link: survey.source_link.clone(),
         };
         let (dry_run, creation) = (creation(true), creation(false));
-        let plan = match existing.is_some() && survey.pending.is_empty() {
+        let plan = match existing.is_some() && !survey.has_work() {
             true => LinkPlan::default(),
             false => plan(&local, &dry_run, &link).await?,
         };
@@ -89,10 +89,7 @@ impl Reverse {
             survey.check_successor()?;
         }
         survey.check_trims(&link.settings)?;
-        if survey.pending.is_empty()
-            && survey.done.is_empty()
-            && existing.as_ref().is_none_or(|link| !link.is_reversing)
-        {
+        if !survey.has_work() && survey.done.is_empty() && existing.as_ref().is_none_or(|link| !link.is_reversing) {
             return Err(Failure::not_found(
                 "no topic that both clusters have matches --topics; see `thalweg link create`",
             ));
@@ -135,7 +132,7 @@ impl Reverse {
         let dir = std::path::absolute(dir)?;
         Folder::at(dir.clone()).check_writable()?;
         link = if existing.is_some() {
-            let changes = LinkChanges { is_reversed: !survey.pending.is_empty(), ..self.settings.changes()? };
+            let changes = LinkChanges { is_reversed: survey.has_work(), ..self.settings.changes()? };
             order(&local, &LinkOrder::Update { name: name.clone(), changes, login: login.clone() }).await?
         } else {
             order::<CreatedLink>(&local, &creation).await?.link

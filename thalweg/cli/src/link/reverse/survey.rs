@@ -23,6 +23,8 @@ pub struct Survey {
     /// Those of `local_only` that the source has promoted and then deleted, and that are no subject for a deletion here.
     pub deleted: Vec<String>,
     pub source_only: Vec<String>,
+    /// The source is a promoted standby, and no topic is left on either side that could show the direction.
+    is_emptied: bool,
     /// Pending topics that are not held yet, and that the source shows no promotion of.
     unproven: Vec<String>,
     /// The source's link that has promoted all pending topics. Its `topics` match only those that the source has deleted.
@@ -117,7 +119,7 @@ impl Survey {
         let is_deleted = |name: &&String| {
             their_links.iter().filter_map(|status| status.topic(name)).any(|topic| topic.stored.partition_count == 0)
         };
-        let source_link = their_links.iter().find(has_all);
+        let source_link = their_links.iter().find(has_all).filter(|_| !survey.pending.is_empty());
         survey.deleted = survey.local_only.iter().filter(is_deleted).cloned().collect();
         let gone = survey.pending.iter().filter(|subject| subject.source.is_none()).map(|subject| &subject.local.name);
         let gone: Vec<String> = gone.chain(&survey.deleted).cloned().collect();
@@ -125,8 +127,25 @@ impl Survey {
         if let Some(status) = source_link.filter(|status| !status.link.settings.is_standby) {
             (survey.may_lack_acls, survey.may_lack_quotas) = (!status.has_acls, !status.has_quotas);
         }
+
+        // A link that was promoted without topics has followed the promotion that the source's deleted topics record.
+        let is_promoted_here = our_links.iter().any(|status| status.link.name == link.name && status.link.is_promoted);
+        let is_emptied = |status: &LinkStatus| {
+            status.link.settings.is_standby
+                && status.is_finished()
+                && !status.link.is_reversing
+                && status.topics.iter().all(|topic| topic.stored.partition_count == 0)
+                && (status.link.is_promoted || !is_promoted_here)
+        };
+        survey.is_emptied =
+            survey.done.is_empty() && survey.local_only.is_empty() && their_links.iter().any(is_emptied);
         survey.read_configs(local, source).await?;
         Ok(survey)
+    }
+
+    /// Whether this cluster has yet to follow a promotion of the source.
+    pub fn has_work(&self) -> bool {
+        !self.pending.is_empty() || self.is_emptied
     }
 
     /// The way out if the plan removes items that the source may lack only because its link could not read them.
