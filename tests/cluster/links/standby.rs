@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use serde_json::json;
 use thalweg_client::{Acknowledge, Client, ClientConfig, ShareConfig, ShareConsumer};
+use thalweg_tests::calls::metadata;
 use thalweg_tests::link::Pair;
 use thalweg_tests::transaction::Producer;
-use thalweg_tests::{Cli, until, until_value};
+use thalweg_tests::{Cli, Node, until, until_value};
 
 use super::failback::{read, reverse_line, write};
 use super::following::until_shown;
@@ -160,6 +161,26 @@ fn a_failback_deletes_the_topics_that_the_standby_deleted_once_their_records_are
     until_shown(old, "topic list", &["anew"], &["gone"]);
     pair.until_copied("anew");
     assert_eq!([read(old, "anew -e"), read(old, "namesake -e")], ["other", "other"]);
+}
+
+#[test]
+fn a_standby_auto_creates_no_topic_of_its_link_until_its_promotion() {
+    let pair = Pair::start();
+    let (old, new) = (&pair.old, &pair.new);
+    let is_created = |at: &Node, name: &str| metadata(&mut at.conn(), 9, Some(&[name]), true).topics[0].error_code != 3;
+    for topic in ["orders", "orders-gone"] {
+        old.ok(&format!("topic create {topic}"));
+    }
+    pair.link("--topics orders.* --standby");
+    assert!(!is_created(&pair.target, "orders-new") && is_created(&pair.target, "payroll"));
+    new.ok("link promote old");
+    assert!(is_created(&pair.target, "orders-new"));
+
+    new.ok("topic delete orders-gone --yes");
+    old.ok(&reverse_line(old, "back", &pair.target));
+    assert!(!is_created(&pair.source, "orders-gone"));
+    old.ok("link promote back");
+    assert!(is_created(&pair.source, "orders-gone"));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! - Topics null asks for all, empty for none; in version 0 empty asks for all.
 //! - A missing topic is created if both the request and `auto.create.topics.enable` allow it; the answer comes when it serves.
 //!   Kafka's internal topics are never created this way, but `__consumer_offsets` is created for any client that may describe it.
+//!   A standby does not create a topic that its link selects.
 //! - A new topic whose logs this broker is still creating has error 5, which clients retry.
 //! - From version 12 on topics can be asked for by id; 10 and 11 have the fields but must not use them (error 42).
 //! - The controller is a live broker of the list: any broker forwards what a controller does.
@@ -31,6 +32,7 @@ use crate::cluster::unreachable;
 use crate::config::keys;
 use crate::machine::api::offsets_topic;
 use crate::machine::image::{BrokerImage, Image, PartitionImage, TopicImage};
+use crate::machine::link::follow::remove_standby_names;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
     let access = Access::of(services, cx);
@@ -125,8 +127,9 @@ async fn create_missing(
         })
         .filter(|name| !image.is_linked_name(name))
         .collect();
-    let (allowed, denied): (BTreeSet<&str>, BTreeSet<&str>) =
+    let (mut allowed, denied): (BTreeSet<&str>, BTreeSet<&str>) =
         missing.into_iter().partition(|name| access.is_none_or(|access| access.may_create(name)));
+    remove_standby_names(&image, &mut allowed);
     if let Some(access) = access {
         audit::requested(access, &Vec::from_iter(allowed.iter().map(|name| format!("create {name}"))));
     }

@@ -17,7 +17,7 @@ pub(crate) mod takeover;
 mod tests;
 pub(crate) mod topics;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -164,6 +164,19 @@ fn compile(patterns: &[String], alphabet: Alphabet) -> Result<RegexSet, String> 
     });
     let translated: Vec<String> = translated.collect::<Result<_, _>>()?;
     RegexSetBuilder::new(translated).build().map_err(|error| format!("the link's patterns do not compile: {error}"))
+}
+
+/// Removes the topic names that a standby's link selects, until that link promotes a topic. Only the primary creates those.
+pub(crate) fn remove_standby_names(image: &Image, names: &mut BTreeSet<&str>) {
+    for link in image.links().filter(|link| link.is_standby) {
+        let copies_all = || !link.is_promoted && image.linked_topics(&link.link_id).all(|topic| topic.follows_source());
+        if !names.is_empty()
+            && (link.is_reversing || copies_all())
+            && let Ok(selection) = Selection::of(link)
+        {
+            names.retain(|name| !selection.has_topic(name));
+        }
+    }
 }
 
 /// Names a copy of a topic and the promotion that ends it. No other copy in any cluster has this name.
