@@ -43,13 +43,14 @@ impl LinkedTopicRecord {
 }
 
 impl LinkedItemRecord {
-    /// Equal for all records of one ACL, quota key, group setting or missing item.
+    /// Equal for all records of one ACL, quota key, group setting, missing item or deleted group.
     pub fn item_key(&self) -> Vec<u8> {
         let item = match self.content() {
             Some(ItemRef::Acl(acl)) => Item::Acl(AclRecord { removed: false, ..acl.clone() }),
             Some(ItemRef::Quota(quota)) => Item::Quota(QuotaRecord { value: None, ..quota.clone() }),
             Some(ItemRef::GroupSetting(setting)) => Item::GroupSetting(ConfigRecord { value: None, ..setting.clone() }),
             Some(ItemRef::Missing(missing)) => Item::Missing(missing.clone()),
+            Some(ItemRef::DeletedGroup(id)) => Item::DeletedGroup(id.clone()),
             None => return Vec::new(),
         };
         LinkedItemRecord::default().with(item).encode_to_vec()

@@ -58,7 +58,7 @@ join_oneofs! {
 join_oneofs! {
     LinkedItemRecord.item: linked_item_record::Item => Item, ItemRef;
     released: Acl(v1::AclRecord), Quota(v1::QuotaRecord);
-    more: GroupSetting(v1::ConfigRecord), Missing(v1::MissingItem);
+    more: GroupSetting(v1::ConfigRecord), Missing(v1::MissingItem), DeletedGroup(String);
 }
 
 join_oneofs! {

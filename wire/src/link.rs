@@ -297,6 +297,8 @@ pub struct LinkReport {
     /// Whether ACLs that the link has copied are still here. Release 0.4.0 does not report this, or `has_quotas`.
     pub has_acls: bool,
     pub has_quotas: bool,
+    /// The groups of a standby's link that were deleted here since its promotion. They may exist again.
+    pub deleted_groups: Vec<String>,
     /// Why this broker cannot log in to the source.
     pub login_error: Option<String>,
     /// Those that this broker leads.

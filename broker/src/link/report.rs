@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::{PartitionIndex, TopicId};
+use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::v1::linked_item_record::Item;
 use thalweg_proto::v1::{LinkRecord, LinkedTopicRecord, LinkedTopicState};
 use thalweg_wire::link::{FailedPartition, LinkReport, LinkSettings, LinkSummary, LinkedState, LinkedTopic, TopicLink};
@@ -19,7 +20,13 @@ pub(crate) async fn of_links(links: &Links, name: &str) -> Vec<LinkReport> {
         let mut topics: Vec<_> = image.linked_topics(&link.link_id).map(|record| topic(&image, record)).collect();
         topics.retain(|topic| topic.partition_count > 0 || topic.state == LinkedState::Promoted);
         let items = || image.linked_items(&link.link_id).filter_map(|record| record.item.as_ref());
+        let deleted_groups = image.linked_items(&link.link_id).filter_map(|record| {
+            let Some(ItemRef::DeletedGroup(id)) = record.content() else { return None };
+            Some(id.clone())
+        });
+        let deleted_groups = Vec::from_iter(deleted_groups);
         reports.push(LinkReport {
+            deleted_groups,
             has_acls: items().any(|item| matches!(item, Item::Acl(_))),
             has_quotas: items().any(|item| matches!(item, Item::Quota(_))),
             link: summary(link),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 use thalweg_client::{Acknowledge, Client, ClientConfig, ShareConfig, ShareConsumer};
 use thalweg_tests::calls::metadata;
-use thalweg_tests::link::Pair;
+use thalweg_tests::link::{Pair, committed_offset};
 use thalweg_tests::transaction::Producer;
 use thalweg_tests::{Cli, Node, until, until_value};
 
@@ -181,6 +181,41 @@ fn a_standby_auto_creates_no_topic_of_its_link_until_its_promotion() {
     assert!(!is_created(&pair.source, "orders-gone"));
     old.ok("link promote back");
     assert!(is_created(&pair.source, "orders-gone"));
+}
+
+/// Method: `uncopied` appears at the old primary after the promotion, and `forked` was in use at the standby before the link.
+#[test]
+fn a_failback_deletes_only_the_groups_that_the_standby_had_copied_and_deleted() {
+    let pair = Pair::start();
+    let (old, new) = (&pair.old, &pair.new);
+    for topic in ["t", "outside"] {
+        old.ok(&format!("topic create {topic}"));
+    }
+    for group in ["retired", "forked", "wider", "excluded"] {
+        old.ok(&format!("group seek {group} -t t --to earliest"));
+    }
+    old.ok("group seek wider -t outside --to earliest");
+    old.ok("group seek queue -t t --to earliest --share");
+    new.ok("topic create own");
+    new.ok("group seek forked -t own --to earliest");
+    pair.link("--topics t --standby");
+    until_shown(new, "group list", &["retired", "wider", "excluded", "queue"], &[]);
+    until_unhealthy(new, "forked");
+    new.ok("link promote old --force --yes");
+    new.ok("group seek uncopied -t t --to earliest");
+    for group in ["retired", "forked", "wider", "excluded", "queue", "uncopied"] {
+        new.ok(&format!("group delete {group} --yes"));
+    }
+    old.ok("group seek uncopied -t t --to earliest");
+
+    let back = format!("{} --groups [^e].*", reverse_line(old, "back", &pair.target));
+    let plan = old.json(&format!("{back} --dry-run"));
+    assert_eq!(plan["deleted_groups"], json!(["queue", "retired", "wider"]));
+    assert_eq!(plan["local_only_groups"], json!(["excluded", "forked", "uncopied"]));
+    old.ok(&back);
+    old.ok("link promote back");
+    until_shown(old, "group list", &["excluded", "forked", "uncopied", "wider"], &["queue", "retired"]);
+    assert_eq!(["t", "outside"].map(|topic| committed_offset(&mut pair.source.conn(), "wider", topic).0), [-1, 0]);
 }
 
 #[test]

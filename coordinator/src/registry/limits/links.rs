@@ -102,6 +102,7 @@ fn check_item(item: &LinkedItemRecord) -> Checked {
         Some(ItemRef::Quota(quota)) => check_strings(quota.user.iter().chain(&quota.client_id).chain([&quota.key])),
         Some(ItemRef::GroupSetting(one)) => check_strings(one.value.iter().chain([&one.name, &one.key])),
         Some(ItemRef::Missing(one)) => check_strings([&one.topic, &one.kind, &one.subject, &one.text]),
+        Some(ItemRef::DeletedGroup(id)) => check_strings([id]),
         None => Ok(()),
     }
 }

@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::ErrorCode;
+use thalweg_proto::link_kinds::Item;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::metadata::{Record, command};
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::{
-    CommitOffset, GroupCommit, KafkaError, LinkRecord, LinkedGroupRecord, OffsetRecord, ShareCommand, ShareGroupRecord,
-    ShareKey, ShareOffset, ShareReset, SourceGroup, SourceOffset,
+    CommitOffset, GroupCommit, KafkaError, LinkRecord, LinkedGroupRecord, LinkedItemRecord, OffsetRecord, ShareCommand,
+    ShareGroupRecord, ShareKey, ShareOffset, ShareReset, SourceGroup, SourceOffset,
 };
 
 use super::table::LinkId;
-use super::{Change, Checked, invalid, record};
+use super::{Change, Checked, invalid, is_finished, record};
 use crate::registry::context::Context;
 use crate::registry::outcome::Outcome;
 use crate::registry::state::{State, id_bytes, topic_id};
@@ -159,7 +160,8 @@ pub(super) fn consequences(state: &State, context: &Context, kind: &command::Kin
     let reset = match kind {
         _ if records.is_empty() => return Vec::new(),
         command::Kind::DeleteGroup(deletion) => {
-            return [marks(&deletion.group_id, Mark::Removed), counted_deletion(state, &deletion.group_id)].concat();
+            let id = &deletion.group_id;
+            return [marks(id, Mark::Removed), counted_deletion(state, id), noted_deletion(state, id)].concat();
         }
         command::Kind::DeleteOffsets(deletion) if state.links.holds_group(&deletion.group_id) => {
             return counted_deletion(state, &deletion.group_id);
@@ -187,6 +189,15 @@ fn counted_deletion(state: &State, group_id: &str) -> Vec<Record> {
     let links = state.links.links_of_group(group_id).filter_map(|id| state.links.link(id));
     let counted = links.map(|link| LinkRecord { deletion_count: link.deletion_count.wrapping_add(1), ..link.clone() });
     counted.map(Kind::Link).map(record).collect()
+}
+
+/// A failback cannot otherwise tell a group that the acting primary has deleted from one that it never had.
+fn noted_deletion(state: &State, group_id: &str) -> Vec<Record> {
+    let is_primary = |id: &LinkId| state.links.link(*id).is_some_and(|link| link.is_standby) && is_finished(state, *id);
+    let item = |id: LinkId| {
+        LinkedItemRecord { link_id: id_bytes(id), ..Default::default() }.with(Item::DeletedGroup(group_id.to_owned()))
+    };
+    state.links.links_of_group(group_id).filter(is_primary).map(item).map(Kind::LinkedItem).map(record).collect()
 }
 
 /// The link wrote the offsets of an idle group long ago, so they would otherwise expire at the next check.

@@ -30,6 +30,7 @@ pub struct LinkStatus {
     /// Whether the cluster is known to have ACLs that the link has copied.
     pub has_acls: bool,
     pub has_quotas: bool,
+    pub deleted_groups: Vec<String>,
     pub login_errors: Vec<String>,
 }
 
@@ -108,6 +109,7 @@ impl LinkStatus {
             stored_missing: newest.missing.clone(),
             has_acls: newest.has_acls,
             has_quotas: newest.has_quotas,
+            deleted_groups: newest.deleted_groups.clone(),
             login_errors: reports().filter_map(|report| report.login_error.clone()).collect(),
         }
     }

@@ -18,9 +18,14 @@ pub fn no_match() -> Failure {
 
 /// Whether one of the patterns matches a topic's whole name.
 pub fn matcher(patterns: &[String]) -> Result<impl Fn(&str) -> bool + use<>, Failure> {
+    matcher_in(patterns, Alphabet::Ascii)
+}
+
+/// As [`matcher`], for names of another alphabet, such as the ids of groups.
+pub fn matcher_in(patterns: &[String], alphabet: Alphabet) -> Result<impl Fn(&str) -> bool + use<>, Failure> {
     let invalid =
         |pattern: &str| Failure::usage(format!("'{pattern}' is not a regular expression; '.*' matches any text"));
-    let translated = patterns.iter().map(|pattern| translate(pattern, Alphabet::Ascii).ok_or_else(|| invalid(pattern)));
+    let translated = patterns.iter().map(|pattern| translate(pattern, alphabet).ok_or_else(|| invalid(pattern)));
     let set = RegexSet::new(translated.collect::<Result<Vec<_>, _>>()?).map_err(|_| invalid(&patterns.join(",")))?;
     Ok(move |name: &str| set.is_match(name.as_bytes()))
 }

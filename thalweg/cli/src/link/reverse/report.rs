@@ -23,6 +23,8 @@ pub struct Report {
     pub deleted_topics: Vec<String>,
     /// They have offsets in the reversed topics, and none at the source.
     pub local_only_groups: Vec<String>,
+    /// Likewise, but the source has deleted them, so the link deletes those offsets.
+    pub deleted_groups: Vec<String>,
     pub topics: Vec<TopicReport>,
     /// This and the rest are those of `link create`, and empty if no topic is left to reverse.
     pub acls: Vec<String>,
@@ -110,6 +112,10 @@ impl Report {
         print_section(
             "Topics that the source has deleted, and that return there after a move back; they may have records that it never had",
             &self.deleted_topics,
+        )?;
+        print_section(
+            "Groups that the source has deleted; the link deletes their offsets in these topics, and then each empty group",
+            &self.deleted_groups,
         )?;
         print_section(
             "Groups without offsets at the source; if it has deleted them, delete them here too",

@@ -47,10 +47,20 @@ impl Failback {
             source_link: survey.source_link.clone(),
         };
         let keeps_configs = survey.pending.iter().flat_map(|one| &one.configs.differences).any(|one| one.is_kept);
+        self.order_hold(&hold, keeps_configs).await?;
+        if survey.deleted_groups.is_empty() {
+            return Ok(());
+        }
 
+        // The link deletes the offsets that it holds once the source confirms their absence. It takes over no rights with them.
+        let (name, groups) = (self.link.clone(), survey.deleted_groups.clone());
+        self.order_hold(&LinkOrder::Hold { name, topics: Vec::new(), groups, source_link: None }, false).await
+    }
+
+    async fn order_hold(&self, hold: &LinkOrder, keeps_configs: bool) -> Result<(), Failure> {
         let (deadline, mut noted) = (Instant::now() + PATIENCE, String::new());
         loop {
-            let failure = match order::<Held>(&self.local.client, &hold).await {
+            let failure = match order::<Held>(&self.local.client, hold).await {
                 Ok(held) if held.keeps_configs || !keeps_configs => return Ok(()),
                 Ok(_) => return Err(Failure::failed("these brokers would replace local settings; upgrade them first")),
                 Err(failure) => failure,

@@ -9,9 +9,10 @@ use thalweg_client::link::catalog::topic_configs;
 use thalweg_client::link::groups::group_offsets;
 use thalweg_client::{Client, Metadata, TopicInfo};
 use thalweg_wire::link::{ConfigValue, LinkPlan, LinkSettings, LinkSummary, LinkedState, LinkedTopic};
+use thalweg_wire::re2::Alphabet;
 
 use super::configs::{self, Comparison, Values};
-use crate::shared::patterns::matcher;
+use crate::shared::patterns::{matcher, matcher_in};
 
 /// The topics that match a link's patterns.
 #[derive(Default)]
@@ -23,6 +24,10 @@ pub struct Survey {
     /// Those of `local_only` that the source has promoted and then deleted, and that are no subject for a deletion here.
     pub deleted: Vec<String>,
     pub source_only: Vec<String>,
+    /// They have offsets in reversed topics here, and none at the source, which has recorded their deletion.
+    pub deleted_groups: Vec<String>,
+    /// Likewise, without that record.
+    pub local_only_groups: Vec<String>,
     /// The source is a promoted standby, and no topic is left on either side that could show the direction.
     is_emptied: bool,
     /// Pending topics that are not held yet, and that the source shows no promotion of.
@@ -139,6 +144,12 @@ impl Survey {
         };
         survey.is_emptied =
             survey.done.is_empty() && survey.local_only.is_empty() && their_links.iter().any(is_emptied);
+
+        let is_selected = matcher_in(&link.settings.groups, Alphabet::Unicode)?;
+        let deleted_groups = source_link.map(copied_and_deleted_groups).unwrap_or_default();
+        let absent = survey.groups_absent_at_source(local, source).await?;
+        (survey.deleted_groups, survey.local_only_groups) =
+            absent.into_iter().partition(|id| deleted_groups.contains(id) && is_selected(id));
         survey.read_configs(local, source).await?;
         Ok(survey)
     }
@@ -164,7 +175,7 @@ impl Survey {
     }
 
     /// The groups that have offsets in reversed topics here, and none at the source.
-    pub async fn local_only_groups(&self, local: &Client, source: &Client) -> Result<Vec<String>, Failure> {
+    async fn groups_absent_at_source(&self, local: &Client, source: &Client) -> Result<Vec<String>, Failure> {
         if self.pending.is_empty() {
             return Ok(Vec::new());
         }
@@ -252,6 +263,15 @@ fn copied_by(status: &LinkStatus, deleted: &[String]) -> LinkSettings {
         copies_quotas: settings.copies_quotas && !lacks("quota"),
         ..settings
     }
+}
+
+/// A group whose offsets were missing at the promotion was not the copy of the one here.
+fn copied_and_deleted_groups(status: &LinkStatus) -> BTreeSet<&String> {
+    let mut groups = BTreeSet::from_iter(&status.deleted_groups);
+    for one in status.stored_missing.iter().filter(|one| one.warning.kind == "offsets") {
+        groups.remove(&one.warning.subject);
+    }
+    groups
 }
 
 async fn configs_of(client: &Client, names: &[&str]) -> Result<Vec<Values>, Failure> {
