@@ -117,7 +117,7 @@ impl Promotion<'_> {
         status.topics.iter().filter(|topic| (self.is_chosen)(&topic.stored.name)).collect()
     }
 
-    /// A link without topics may only not have found them yet.
+    /// Waits for a poll that begins after this call, because the link may not have found the source's topics yet.
     async fn after_next_poll(&self) -> Result<LinkStatus, Failure> {
         let began = Instant::now();
         loop {
