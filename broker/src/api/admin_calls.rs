@@ -12,6 +12,7 @@ use tracing::warn;
 
 use super::group_gateway::code_and_message;
 use super::services::Services;
+use crate::cluster::coordinator_client::CoordinatorError;
 
 /// Why a change is not made: the code and a sentence for people.
 pub type Refusal = (ErrorCode, String);
@@ -116,8 +117,10 @@ pub async fn raise_level(services: &Services, level: u32, validate_only: bool) -
 /// # Errors
 /// As [`alter_configs`].
 pub async fn describe_coordinators(services: &Services) -> Result<v1::DescribeCoordinatorsResponse, Refusal> {
-    let send = |mut admin: AdminClient<Channel>, request| async move { admin.describe_coordinators(request).await };
-    call(services, v1::DescribeCoordinatorsRequest {}, send).await
+    let send = |channel: Channel| async move {
+        AdminClient::new(channel).describe_coordinators(v1::DescribeCoordinatorsRequest {}).await
+    };
+    services.coordinators.call_read(PATIENCE, send).await.map_err(failed)
 }
 
 pub(super) fn refused(error: Option<&v1::KafkaError>) -> Result<(), Refusal> {
@@ -136,10 +139,12 @@ where
         request.set_timeout(CALL_MAX);
         send(AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX), request)
     };
-    services.coordinators.call(PATIENCE, attempt).await.map_err(|error| {
-        warn!(%error, "admin call failed");
-        (error.admin_code(), error.to_string())
-    })
+    services.coordinators.call_change(PATIENCE, attempt).await.map_err(failed)
+}
+
+fn failed(error: CoordinatorError) -> Refusal {
+    warn!(%error, "admin call failed");
+    (error.admin_code(), error.to_string())
 }
 
 /// How long a client's timeout lets an admin call take.

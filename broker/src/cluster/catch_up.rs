@@ -7,15 +7,13 @@
 use std::time::Duration;
 
 use thalweg_model::ErrorCode;
-use thalweg_proto::v1;
-use thalweg_proto::v1::admin_client::AdminClient;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::debug;
 
 use super::context::ClusterContext;
 use super::coordinator_client::CoordinatorError;
-use super::rpc::in_time;
+use super::rpc::{confirm_leader, in_time};
 
 #[derive(Default)]
 pub(crate) struct CatchUp(watch::Sender<Rounds>);
@@ -95,12 +93,8 @@ pub(crate) async fn run(cluster: &ClusterContext) {
     cluster.catch_up.serve(round).await;
 }
 
-/// Coordinators of every release confirm their leadership for a validation, write nothing, and answer with the index.
 async fn feed_index(cluster: &ClusterContext) -> Result<u64, CoordinatorError> {
-    let call = cluster.coordinators.call(CALL_TIMEOUT, |channel| async move {
-        let request = v1::AlterConfigsRequest { resources: Vec::new(), validate_only: true };
-        in_time(CALL_TIMEOUT, AdminClient::new(channel).alter_configs(request)).await
-    });
+    let call = cluster.coordinators.call(CALL_TIMEOUT, |channel| in_time(CALL_TIMEOUT, confirm_leader(channel)));
     Ok(call.await?.index)
 }
 

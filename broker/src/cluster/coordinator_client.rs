@@ -12,6 +12,8 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use tracing::warn;
 
+use super::rpc::{confirm_leader, in_time};
+
 /// The coordinators of this broker's cluster. One per broker; calls of any number of tasks share its connections.
 #[derive(Debug)]
 pub struct CoordinatorClient {
@@ -114,6 +116,40 @@ impl CoordinatorClient {
         Fut: Future<Output = Result<tonic::Response<T>, Status>>,
     {
         self.call_on(Lane::Cluster, patience, call).await
+    }
+
+    /// [`CoordinatorClient::call`] for an operator's change, which must not be applied twice.
+    ///
+    /// A read finds the leader first. Else: 1. the leader hangs, or its connection breaks unnoticed; 2. the change goes to it;
+    /// 3. the answer counts as lost, so the change cannot go to the successor.
+    pub(crate) async fn call_change<T, F, Fut>(&self, patience: Duration, call: F) -> Result<T, CoordinatorError>
+    where
+        F: FnMut(Channel) -> Fut,
+        Fut: Future<Output = Result<tonic::Response<T>, Status>>,
+    {
+        let began = tokio::time::Instant::now();
+        Box::pin(self.call_read(patience, confirm_leader)).await?;
+        self.call(patience.saturating_sub(began.elapsed()), call).await
+    }
+
+    /// [`CoordinatorClient::call`] for a call without an effect, which is also repeated after a lost answer.
+    pub(crate) async fn call_read<T, F, Fut>(&self, patience: Duration, mut call: F) -> Result<T, CoordinatorError>
+    where
+        F: FnMut(Channel) -> Fut,
+        Fut: Future<Output = Result<tonic::Response<T>, Status>>,
+    {
+        let began = tokio::time::Instant::now();
+        let left = || patience.saturating_sub(began.elapsed());
+        loop {
+            match self.call(left(), |channel| in_time(left().max(BACKOFF_MAX), call(channel))).await {
+                Err(CoordinatorError::Unknown { reason }) if left() <= BACKOFF_MAX => {
+                    return Err(CoordinatorError::Unavailable { reason });
+                }
+                Err(CoordinatorError::Unknown { .. }) => {}
+                result => return result,
+            }
+            tokio::time::sleep(BACKOFF_MAX).await;
+        }
     }
 
     /// [`CoordinatorClient::call`] on the connection of `lane`.

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
+use thalweg_proto::v1::admin_client::AdminClient;
+use tonic::transport::Channel;
 
 /// A call with a deadline; past it the answer counts as lost.
 pub(crate) async fn in_time<T>(
@@ -14,6 +16,15 @@ pub(crate) async fn in_time<T>(
         Ok(result) => result,
         Err(_) => Err(tonic::Status::deadline_exceeded("the coordinator did not answer in time")),
     }
+}
+
+/// Coordinators of every release confirm their leadership for a validation, write nothing, and answer with the feed's index.
+pub(super) async fn confirm_leader(
+    channel: Channel,
+) -> Result<tonic::Response<v1::AlterConfigsResponse>, tonic::Status> {
+    AdminClient::new(channel)
+        .alter_configs(v1::AlterConfigsRequest { resources: Vec::new(), validate_only: true })
+        .await
 }
 
 /// The code within a coordinator's answer; absent means success.

@@ -77,7 +77,7 @@ async fn create(
         timeout_ms,
     };
     let patience = admin_calls::patience(timeout_ms);
-    let call = services.coordinators.call(patience, |channel| {
+    let call = services.coordinators.call_change(patience, |channel| {
         let request = request.clone();
         let mut client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
         async move { crate::cluster::rpc::in_time(patience, client.create_topics(request)).await }

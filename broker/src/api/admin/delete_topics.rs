@@ -73,7 +73,7 @@ async fn delete(services: &Services, topics: &[&DeleteTopicState], patience: Dur
         topic_id: if topic.topic_id.is_zero() { Vec::new() } else { topic.topic_id.0.to_vec() }.into(),
     };
     let request = v1::DeleteTopicsRequest { topics: topics.iter().map(reference).collect() };
-    let call = services.coordinators.call(patience, |channel| {
+    let call = services.coordinators.call_change(patience, |channel| {
         let request = request.clone();
         let mut client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
         async move { crate::cluster::rpc::in_time(patience, client.delete_topics(request)).await }

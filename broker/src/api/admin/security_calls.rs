@@ -56,7 +56,7 @@ pub(super) async fn call(
     if count > SECURITY_CHANGES_MAX || request.encoded_len() > REQUEST_BYTES_MAX {
         return Err((ErrorCode::PolicyViolation, "the request is too large; split it".to_owned()));
     }
-    let call = services.coordinators.call(TIMEOUT, |channel| {
+    let call = services.coordinators.call_change(TIMEOUT, |channel| {
         let request = request.clone();
         let mut client = SecurityClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
         async move { in_time(TIMEOUT, client.alter_security(request)).await }

@@ -133,7 +133,7 @@ async fn elect(services: &Services, topic: String, partition: i32) -> Result<(),
         return results.iter().try_for_each(|result| refused(result.error.as_ref()));
     }
     let request = v1::ElectReplicaRequest { topic, partition, broker_id: node.0 };
-    let call = services.coordinators.call(CALL_TIMEOUT, |channel| {
+    let call = services.coordinators.call_change(CALL_TIMEOUT, |channel| {
         let request = request.clone();
         async move { in_time(CALL_TIMEOUT, ReplicasClient::new(channel).elect_replica(request)).await }
     });
