@@ -63,7 +63,7 @@ impl Admin {
             permission_type: acl.permission.code(),
         });
         let request = CreateAclsRequest { creations: creations.collect() };
-        let results = self.client.call_controller(&request, self.timeout()).await?.results;
+        let results = self.change(&request, |response| Some(response.results.first()?.error_code)).await?.results;
         if results.len() != acls.len() {
             return Err(missing("CreateAcls", "some ACLs"));
         }
@@ -79,7 +79,9 @@ impl Admin {
     pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<Vec<Acl>> {
         let request = DeleteAclsRequest { filters: filters.iter().map(encode).collect() };
         let mut acls = Vec::new();
-        for result in self.client.call_controller(&request, self.timeout()).await?.filter_results {
+        for result in
+            self.change(&request, |response| Some(response.filter_results.first()?.error_code)).await?.filter_results
+        {
             ClientError::check(result.error_code, || "ACLs".to_owned(), result.error_message)?;
             for entry in result.matching_acls {
                 ClientError::check(entry.error_code, || "ACLs".to_owned(), entry.error_message)?;

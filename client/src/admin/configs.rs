@@ -206,10 +206,11 @@ impl Admin {
             }],
             validate_only,
         };
-        let answer = match resource.node() {
-            Some(node) => self.client.call_node(node, Lane::Control, &request, self.timeout()).await?,
-            None => self.client.call_controller(&request, self.timeout()).await?,
-        };
+        let answer = self
+            .change_at(resource.node(), &request, self.timeout(), |response| {
+                Some(response.responses.first()?.error_code)
+            })
+            .await?;
         let result = answer.responses.into_iter().next();
         let result = result.ok_or_else(|| missing("IncrementalAlterConfigs", &resource.describe()))?;
         ClientError::check(result.error_code, || resource.describe(), result.error_message)

@@ -110,7 +110,7 @@ impl Admin {
         let subject = serde_json::to_string(order)
             .map_err(|error| ClientError::InvalidUse { what: error.to_string(), remedy: "report it".to_owned() })?;
         let request = Question::Order.about(subject);
-        let answer = self.client.call_controller(&request, self.timeout()).await?;
+        let answer = self.change(&request, |response| Some(response.error_code)).await?;
         ClientError::check(answer.error_code, || "refused".to_owned(), answer.error_message)
     }
 

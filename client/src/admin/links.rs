@@ -10,7 +10,6 @@ use thalweg_wire::{Question, typed};
 
 use super::Admin;
 use super::inspect::read;
-use crate::client::Lane;
 use crate::error::{ClientError, Result};
 
 #[doc(hidden)]
@@ -29,7 +28,7 @@ impl Admin {
         Ok(self.optional_report::<typed::TopicLink>(node, topic, Duration::ZERO).await?.flatten())
     }
 
-    /// Sends the order once, to `node` or else to the broker that takes admin requests.
+    /// Sends the order to `node` or else to the broker that takes admin requests.
     ///
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; the order is refused.
@@ -37,9 +36,10 @@ impl Admin {
         let request = Question::LinkOrder.about(json!(order).to_string());
         let reads_source = matches!(order, LinkOrder::Create { .. } | LinkOrder::Update { .. });
         let extra = if reads_source { SOURCE_TIME_MAX } else { self.timeout() };
-        let response = match node {
-            Some(node) => self.client.call_node(node, Lane::Control, &request, extra).await?,
-            None => self.client.call_controller(&request, extra).await?,
+        let response = match order {
+            // A hold is several changes, and the error of one says nothing about those before it.
+            LinkOrder::Hold { .. } => self.change_at(node, &request, extra, |_| None).await?,
+            _ => self.change_at(node, &request, extra, |response| Some(response.error_code)).await?,
         };
         ClientError::check(response.error_code, || "the link".to_owned(), response.error_message)?;
         read(node.unwrap_or(NodeId::NONE), &response.document)

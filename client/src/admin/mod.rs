@@ -21,7 +21,7 @@ mod topics;
 mod transactions;
 mod users;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub use configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 pub use group_kinds::{GroupDetails, GroupKind, MemberDetails};
@@ -31,15 +31,17 @@ pub use moves::Reassignment;
 pub use quorum::QuorumMember;
 pub use share_offsets::ShareOffset;
 pub use streams_groups::{StreamsDetails, StreamsMember};
+use thalweg_model::{ErrorCode, NodeId};
 pub use thalweg_model::{acl, quota};
 pub use thalweg_wire::access::{AccessReport, AccessRequest};
+use thalweg_wire::codec::Request;
 pub use thalweg_wire::queues::QueueReport;
 pub use thalweg_wire::{group_rebalance, inspect as report, placement};
 pub use topics::{NewTopic, TopicCreated};
 pub use transactions::{OpenTransaction, TransactionDescription, TransactionListing};
 pub use users::User;
 
-use crate::client::Client;
+use crate::client::{Client, Lane};
 use crate::error::{ClientError, Result};
 use crate::metadata::Metadata;
 
@@ -66,6 +68,54 @@ impl Admin {
     /// No broker answers.
     pub async fn cluster(&self) -> Result<Metadata> {
         self.client.fetch_all_metadata().await
+    }
+
+    /// Repeats `read`, which must change nothing, after retriable errors. No try starts after the request timeout.
+    ///
+    /// # Errors
+    /// That of the last try.
+    #[doc(hidden)]
+    pub async fn retrying<T, F>(&self, read: impl Fn() -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        self.client.retrying(read).await
+    }
+
+    /// [`Admin::change_at`] the controller, which may take the request timeout.
+    async fn change<R: Request>(
+        &self,
+        request: &R,
+        error_code: fn(&R::Response) -> Option<i16>,
+    ) -> Result<R::Response> {
+        self.change_at(None, request, self.timeout(), error_code).await
+    }
+
+    /// Sends a change to `node` or else to the controller. Sends it again while `error_code` finds `NOT_CONTROLLER`, which says
+    /// that nothing was applied, and another try of the same length would end within the request timeout.
+    async fn change_at<R: Request>(
+        &self,
+        node: Option<NodeId>,
+        request: &R,
+        extra: Duration,
+        error_code: fn(&R::Response) -> Option<i16>,
+    ) -> Result<R::Response> {
+        let (began, mut backoff) = (Instant::now(), self.client.backoff());
+        loop {
+            let (sent, pause) = (Instant::now(), backoff.next(rand::random()));
+            let response = match node {
+                Some(node) => self.client.call_node(node, Lane::Control, request, extra).await?,
+                None => self.client.call_controller(request, extra).await?,
+            };
+            let has_time = began.elapsed() + pause + sent.elapsed() < self.timeout();
+            if !has_time || error_code(&response) != Some(ErrorCode::NotController.code()) {
+                return Ok(response);
+            }
+
+            tokio::time::sleep(pause).await;
+            // Kafka's controller may have moved.
+            self.client.request_refresh();
+        }
     }
 
     fn timeout_ms(&self) -> i32 {

@@ -43,7 +43,7 @@ impl Admin {
             topics: topics.into_iter().map(topic).collect(),
             ..AlterPartitionReassignmentsRequest::default()
         };
-        let answer = self.client.call_controller(&request, self.timeout()).await?;
+        let answer = self.change(&request, |response| Some(response.error_code)).await?;
         ClientError::check(answer.error_code, || "moving partitions".to_owned(), answer.error_message)?;
         let mut told = BTreeMap::new();
         for topic in answer.responses {
@@ -86,7 +86,7 @@ impl Admin {
     /// It lives, or holds replicas.
     pub async fn unregister_broker(&self, node: NodeId) -> Result<()> {
         let request = UnregisterBrokerRequest { broker_id: node.0 };
-        let answer = self.client.call_controller(&request, self.timeout()).await?;
+        let answer = self.change(&request, |response| Some(response.error_code)).await?;
         ClientError::check(answer.error_code, || format!("broker {node}"), answer.error_message)
     }
 
@@ -105,7 +105,7 @@ impl Admin {
             topic_partitions: Some(topics.into_iter().map(topic).collect()),
             timeout_ms: self.timeout_ms(),
         };
-        let answer = self.client.call_controller(&request, self.timeout()).await?;
+        let answer = self.change(&request, |response| Some(response.error_code)).await?;
         ClientError::check(answer.error_code, || "electing leaders".to_owned(), None)?;
         for topic in answer.replica_election_results {
             for result in topic.partition_result {

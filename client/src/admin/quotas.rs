@@ -37,7 +37,7 @@ impl Admin {
         });
         let entry = QuotaAlteration { entity: entity.parts().map(EntityData::new).collect(), ops: ops.collect() };
         let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
-        let mut response = self.client.call_controller(&request, self.timeout()).await?;
+        let mut response = self.change(&request, |response| Some(response.entries.first()?.error_code)).await?;
         let result = response.entries.pop().ok_or_else(|| missing("AlterClientQuotas", &entity.to_string()))?;
         ClientError::check(result.error_code, || format!("the quota of {entity}"), result.error_message)
     }

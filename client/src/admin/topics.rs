@@ -110,7 +110,7 @@ impl Admin {
             topic_names: vec![name.to_owned()],
             timeout_ms: self.timeout_ms(),
         };
-        let answer = self.client.call_controller(&request, self.timeout()).await?;
+        let answer = self.change(&request, |response| Some(response.responses.first()?.error_code)).await?;
         let result = answer.responses.into_iter().find(|result| result.name.as_deref() == Some(name));
         let result = result.ok_or_else(|| missing("DeleteTopics", name))?;
         let deleted = self.check_topic(result.error_code, name, result.error_message);
@@ -130,7 +130,7 @@ impl Admin {
             timeout_ms: self.timeout_ms(),
             validate_only: false,
         };
-        let answer = self.client.call_controller(&request, self.timeout()).await?;
+        let answer = self.change(&request, |response| Some(response.results.first()?.error_code)).await?;
         let result = answer.results.into_iter().find(|result| result.name == topic);
         let result = result.ok_or_else(|| missing("CreatePartitions", topic))?;
         self.check_topic(result.error_code, topic, result.error_message)?;

@@ -94,7 +94,7 @@ impl Admin {
         upsertions: Vec<ScramCredentialUpsertion>,
     ) -> Result<()> {
         let request = AlterUserScramCredentialsRequest { deletions, upsertions };
-        let mut response = self.client.call_controller(&request, self.timeout()).await?;
+        let mut response = self.change(&request, |response| Some(response.results.first()?.error_code)).await?;
         let result = response.results.pop().ok_or_else(|| missing("AlterUserScramCredentials", user))?;
         ClientError::check(result.error_code, || format!("user \"{}\"", user.escape_debug()), result.error_message)
     }
