@@ -352,3 +352,24 @@ fn the_output_of_kafkas_reassignment_tool_is_applied() {
     assert_eq!(ids(&listed(&cli, "t")["replicas"]), after);
     assert!(cli.ok_with("rebalance apply -", output.as_bytes()).err.contains("moves nothing"));
 }
+
+/// Goal: a command that starts before the cluster has noticed a failure succeeds. Method: run each command once, right after the
+/// failure. The hung leader would lose the answer to a change, and an addition of partitions fails if it is applied twice.
+#[test]
+fn commands_wait_for_an_election_and_for_a_dead_broker_to_be_fenced() {
+    let mut cluster = Cluster::start_with(3, 2, &[]);
+    // Unlike `Cluster::cli`, this one does not wait for current metadata.
+    let cli = Cli::at(cluster.addrs().split(',').next().expect("an address"));
+
+    let killed = cluster.kill_leading_coordinator();
+    cli.ok(&format!("cluster token list --coordinators {}", cluster.coordinator_addrs()));
+    cluster.restart_coordinator(killed);
+    cluster.until_applied();
+
+    cluster.kill(1);
+    cli.ok("rebalance plan --out /dev/null");
+
+    cli.ok("topic create t -p 1 -r 1");
+    cluster.pause_leading_coordinator();
+    cli.ok("topic add-partitions t --to 2 --yes");
+}

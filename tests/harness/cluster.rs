@@ -211,10 +211,7 @@ impl Cluster {
     /// SIGSTOP: it answers nothing, and others notice only in time. Ended by [`Cluster::resume`] or [`Cluster::kill`].
     pub fn pause(&self, broker: usize) {
         self.following.lock().remove(&self.brokers[broker].addr);
-        let pid = Pid::from_raw(self.brokers[broker].child.id() as i32).expect("a process id is not zero");
-        kill_process(pid, Signal::STOP).expect("the node is ours to pause");
-        // Its other threads run on until the one that takes the signal gets a processor.
-        waitpid(Some(pid), WaitOptions::UNTRACED).expect("the node was started here");
+        pause(&self.brokers[broker].child);
     }
 
     /// SIGCONT.
@@ -229,17 +226,27 @@ impl Cluster {
         self.brokers[broker].stop()
     }
 
-    /// SIGKILL to whichever coordinator leads, by `thalweg coordinator list`; its position.
+    /// SIGKILL to whichever coordinator leads; its position.
     pub fn kill_leading_coordinator(&mut self) -> usize {
+        let position = self.leading_coordinator();
+        self.coordinators[position].kill();
+        position
+    }
+
+    /// SIGSTOP to whichever coordinator leads.
+    pub fn pause_leading_coordinator(&self) {
+        pause(&self.coordinators[self.leading_coordinator()].child);
+    }
+
+    /// Its position, by `thalweg coordinator list`.
+    fn leading_coordinator(&self) -> usize {
         let rpcs: Vec<&str> = self.coordinators.iter().map(|process| process.addr.as_str()).collect();
         let line = format!("coordinator list --coordinators {}", rpcs.join(","));
         let leader = until_some("a leading coordinator", || {
             let listed = Cli::nowhere().json_if_answered(&line)?;
             listed["coordinators"].as_array()?.iter().find(|node| node["leader"] == true).cloned()
         });
-        let position = rpcs.iter().position(|rpc| leader["address"] == *rpc).expect("it is one of ours");
-        self.coordinators[position].kill();
-        position
+        rpcs.iter().position(|rpc| leader["address"] == *rpc).expect("it is one of ours")
     }
 
     /// Restarts a broker so that it reaches the first coordinator through a [`Relay`].
@@ -400,6 +407,13 @@ pub fn kcat(args: &[&str]) -> Option<Command> {
     let mut kcat = tethered("kcat");
     kcat.args(args).stderr(Stdio::null());
     Some(kcat)
+}
+
+fn pause(child: &Child) {
+    let pid = Pid::from_raw(child.id() as i32).expect("a process id is not zero");
+    kill_process(pid, Signal::STOP).expect("the node is ours to pause");
+    // Its other threads run on until the one that takes the signal gets a processor.
+    waitpid(Some(pid), WaitOptions::UNTRACED).expect("the node was started here");
 }
 
 fn spawn(config: &Path) -> Child {

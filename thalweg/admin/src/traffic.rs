@@ -8,7 +8,6 @@ use thalweg_common::format::bytes;
 use thalweg_model::{ErrorCode, NodeId};
 
 use crate::Notes;
-use crate::failure::Failure;
 
 /// Of partitions that somebody uses, by topic and number.
 #[derive(Debug, Default)]
@@ -34,7 +33,7 @@ impl Traffic {
         admin: &Admin,
         brokers: impl Iterator<Item = NodeId>,
         notes: &mut Notes,
-    ) -> Result<Traffic, Failure> {
+    ) -> Result<Traffic, ClientError> {
         let mut traffic = Traffic::default();
         for broker in brokers {
             let report = match admin.traffic(broker).await {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use thalweg_client::ClientError;
 use thalweg_client::admin::placement::PlacementReport;
 use thalweg_client::admin::{Admin, LogDir};
 use thalweg_coordinator::planner::{Broker, Cluster, Flow, Partition};
@@ -39,6 +40,19 @@ struct Volume {
 impl Situation {
     /// With `awaits_traffic`, it waits some seconds for new leaders to measure their traffic, and says if that stays unknown.
     pub async fn fetch(admin: &Admin, awaits_traffic: bool, notes: &mut Notes) -> Result<Situation, Failure> {
+        // A broker that has just died counts as serving until the coordinators fence it.
+        let situation = admin.retrying(|| Situation::read(admin, awaits_traffic)).await?;
+        if awaits_traffic && !situation.knows_traffic() {
+            notes.push(
+                "the plan ignores traffic, because some of it is unknown: leaders keep changing, \
+                 or a broker is too old to measure it"
+                    .to_owned(),
+            );
+        }
+        Ok(situation)
+    }
+
+    async fn read(admin: &Admin, awaits_traffic: bool) -> Result<Situation, ClientError> {
         let deadline = Instant::now() + MEASURING_MAX;
         let (report, traffic) = loop {
             let report = admin.placement().await?;
@@ -48,13 +62,6 @@ impl Situation {
             }
             sleep(Duration::from_secs(1)).await;
         };
-        if awaits_traffic && traffic.is_none() {
-            notes.push(
-                "the plan ignores traffic, because some of it is unknown: leaders keep changing, \
-                 or a broker is too old to measure it"
-                    .to_owned(),
-            );
-        }
 
         let (mut sizes, mut tails) = (BTreeMap::new(), BTreeMap::new());
         let (mut spaces, mut dirs) = (BTreeMap::new(), BTreeMap::new());

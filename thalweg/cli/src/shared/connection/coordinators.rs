@@ -6,7 +6,7 @@ use std::future::Future;
 use std::iter::successors;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use thalweg_admin::failure::{Failure, is_denial};
@@ -42,6 +42,8 @@ pub struct Coordinators {
     addresses: Vec<String>,
     source: Source,
     tls: Option<Arc<NodeTls>>,
+    /// How long a call waits for an election.
+    patience: Duration,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -64,15 +66,17 @@ impl Connect {
         }
         suggest::install(self.connection.commands().with_grpc_flags(self.flags()));
         let tls = self.admin_tls()?;
+        // Named coordinators need no usable profile.
+        let patience = self.connection.request_timeout().unwrap_or(super::TIMEOUT);
         if !self.coordinators.is_empty() {
-            return Ok(Coordinators { addresses: self.coordinators.clone(), source: Source::Named, tls });
+            return Ok(Coordinators { addresses: self.coordinators.clone(), source: Source::Named, tls, patience });
         }
         let client = match self.connection.open().await {
             Ok(client) => client,
             // A node that is no broker serves here.
             Err(failure) if self.connection.is_default() => {
                 let source = Source::Default(failure.message().to_owned());
-                return Ok(Coordinators { addresses: vec![DEFAULT.to_owned()], source, tls });
+                return Ok(Coordinators { addresses: vec![DEFAULT.to_owned()], source, tls, patience });
             }
             Err(failure) => return Err(failure),
         };
@@ -84,7 +88,7 @@ impl Connect {
             Ok(members) if members.is_empty() => "it reports no addresses".to_owned(),
             Ok(members) => {
                 let addresses = members.into_iter().map(|member| member.address).collect();
-                return Ok(Coordinators { addresses, source: Source::Brokers(brokers), tls });
+                return Ok(Coordinators { addresses, source: Source::Brokers(brokers), tls, patience });
             }
             Err(ClientError::UnsupportedApi { .. }) => "its version is too old".to_owned(),
             Err(error) if error.code().is_some_and(is_denial) => {
@@ -123,9 +127,14 @@ impl Coordinators {
         &self.addresses
     }
 
-    /// The coordinator at `address`, with the same identity.
+    /// The coordinator at `address`, with the same identity. Its calls wait for no election.
     pub fn only(&self, address: &str) -> Coordinators {
-        Coordinators { addresses: vec![address.to_owned()], source: Source::Named, tls: self.tls.clone() }
+        Coordinators {
+            addresses: vec![address.to_owned()],
+            source: Source::Named,
+            tls: self.tls.clone(),
+            patience: Duration::ZERO,
+        }
     }
 
     /// Asks `address` first.
@@ -136,7 +145,8 @@ impl Coordinators {
         self
     }
 
-    /// Asks the coordinators in turn, and whom they name as their leader, until one has an answer.
+    /// Asks the coordinators in turn, and whom they name as their leader, until one has an answer. During an election it asks
+    /// them again until the timeout, unless one of them may have applied the call.
     ///
     /// # Errors
     /// Nobody who leads answers; says whom it tried, what each said, and what to check. The leader is of a version that does not
@@ -147,7 +157,21 @@ impl Coordinators {
     {
         let mut left: VecDeque<String> = self.addresses.iter().cloned().collect();
         let (mut asked, mut answers, mut older) = (Vec::new(), Vec::new(), None);
-        while let Some(address) = left.pop_front() {
+        let (began, mut has_follower, mut may_be_applied) = (Instant::now(), false, false);
+        loop {
+            let Some(address) = left.pop_front() else {
+                if !has_follower
+                    || may_be_applied
+                    || older.is_some()
+                    || began.elapsed() + ELECTION_PAUSE >= self.patience
+                {
+                    break;
+                }
+                tokio::time::sleep(ELECTION_PAUSE).await;
+                left.extend(self.addresses.iter().cloned());
+                (asked, answers, has_follower) = (Vec::new(), Vec::new(), false);
+                continue;
+            };
             if asked.contains(&address) {
                 continue;
             }
@@ -172,6 +196,8 @@ impl Coordinators {
                 Err(status) => status,
             };
             let leader = status.metadata().get("thalweg-leader").and_then(|leader| leader.to_str().ok());
+            has_follower |= leader.is_some();
+            may_be_applied |= leader.is_none() && !causes(&status).any(|cause| cause.is::<tonic::ConnectError>());
             if let Some((_, leader)) = leader.and_then(|leader| leader.split_once('@')) {
                 left.push_front(leader.to_owned());
             }
@@ -207,8 +233,11 @@ impl Coordinators {
 
 /// The innermost error, such as the operating system's.
 fn root_cause(status: &Status) -> String {
-    let innermost = successors(status.source(), |cause: &&(dyn Error + 'static)| (*cause).source()).last();
-    innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
+    causes(status).last().map_or_else(|| status.message().to_owned(), ToString::to_string)
+}
+
+fn causes(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
+    successors(status.source(), |cause: &&(dyn Error + 'static)| (*cause).source())
 }
 
 /// # Errors
@@ -227,6 +256,7 @@ pub fn with_timeout<T>(message: T) -> tonic::Request<T> {
 }
 
 const DEFAULT: &str = "127.0.0.1:9093";
+const ELECTION_PAUSE: Duration = Duration::from_millis(250);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A node that is to be added may have much to catch up with.
 const CALL_TIMEOUT: Duration = Duration::from_secs(45);
