@@ -85,7 +85,7 @@ questions! {
     Replicas = 40,
     /// A leader has lost the coordinators. The subject is a list of `[TOPIC_ID, PARTITION, LEADER_EPOCH]`. Returns those that the
     /// broker grants, or `null` if it reaches the coordinators.
-    FollowerLease = 45,
+    FollowerLease = 45 => Option<Vec<(String, i32, i32)>>,
     /// The subject is a topic. Covers its tiered partitions that the broker leads.
     Tiers = 50 => Vec<tiering::PartitionTier>,
     BucketHealth = 51 => tiering::BucketHealth,
@@ -103,7 +103,7 @@ questions! {
     /// The subject is a topic. Returns `null` unless a link has the topic.
     TopicLink = 62 => Option<link::TopicLink>,
     /// Between brokers. The subject is a `LoginOffer`. Returns whether the broker has the login now.
-    LoginOffer = 63,
+    LoginOffer = 63 => bool,
     /// From the link of another cluster. The schema registry defines the subject and the answer.
     LinkedSchemas = 67,
     /// The subject is a `CompactionRequest`, which names its answer.

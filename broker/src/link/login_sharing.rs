@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use serde_json::{Value, json};
+use serde_json::json;
 use thalweg_model::{BrokerEpoch, ErrorCode, NodeId};
 use thalweg_node_tls::Mode;
 use thalweg_proto::v1::LinkRecord;
-use thalweg_wire::Question;
 use thalweg_wire::link::LoginOffer;
+use thalweg_wire::{TypedQuestion, typed};
 use tracing::info;
 
 use super::Links;
@@ -52,7 +52,7 @@ async fn supply(links: &Links, peers: &PeerPool, link: &LinkRecord, broker: Node
     let Some(login) = links.logins.read(link).await else { return false };
     for login in [None, Some(login)] {
         let offer = LoginOffer { link_id: summary(link).id, login_version: link.login_version, login };
-        let request = Question::LoginOffer.about(json!(offer).to_string());
+        let request = typed::LoginOffer::about(json!(offer).to_string());
         match peers.call(&links.manager, broker, 0, &request).await {
             Ok(response) if response.document == "true" => return true,
             Ok(response) if response.error_code == 0 => {}
@@ -63,18 +63,18 @@ async fn supply(links: &Links, peers: &PeerPool, link: &LinkRecord, broker: Node
 }
 
 /// Never replaces a login.
-pub(crate) async fn take_offer(links: &Links, subject: &str) -> Result<Value, Refused> {
+pub(crate) async fn take_offer(links: &Links, subject: &str) -> Result<bool, Refused> {
     // The parser's message could quote a secret.
     let offer: LoginOffer =
         serde_json::from_str(subject).map_err(|_| (ErrorCode::InvalidRequest, "the offer is malformed".to_owned()))?;
     let link = orders::link_with_login(links, &offer.link_id, offer.login_version)?;
     if links.logins.read(&link).await.is_some() {
-        return Ok(json!(true));
+        return Ok(true);
     }
-    let Some(login) = offer.login else { return Ok(json!(false)) };
+    let Some(login) = offer.login else { return Ok(false) };
     orders::store_login(links, &link, &login).await?;
     info!(link = link.name, "another broker has passed on the login for the source");
-    Ok(json!(true))
+    Ok(true)
 }
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use serde_json::{Value, json};
+use serde_json::json;
 use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, NodeId, PartitionIndex, TopicId};
-use thalweg_wire::Question;
+use thalweg_wire::{TypedQuestion, typed};
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
@@ -71,9 +71,9 @@ async fn claim_while_cut_off(manager: &ReplicaManager) {
 
 /// An older release does not know the question, and so grants nothing.
 async fn ask(manager: &ReplicaManager, peers: &PeerPool, broker: NodeId, claims: &[Claim]) -> Option<Reply> {
-    let request = Question::FollowerLease.about(encode(claims.iter()).to_string());
+    let request = typed::FollowerLease::about(json!(encode(claims.iter())).to_string());
     let response = peers.call(manager, broker, 0, &request).await.ok().filter(|response| response.error_code == 0)?;
-    Some(match serde_json::from_str::<Option<Vec<EncodedClaim>>>(&response.document).ok()? {
+    Some(match serde_json::from_str::<<typed::FollowerLease as TypedQuestion>::Answer>(&response.document).ok()? {
         Some(granted) => Reply::Grants(granted.iter().filter_map(decode).collect()),
         None => Reply::InContact,
     })
@@ -81,13 +81,13 @@ async fn ask(manager: &ReplicaManager, peers: &PeerPool, broker: NodeId, claims:
 
 /// # Errors
 /// The subject is malformed (42), or this broker is fenced or has been cut off for too long (8).
-pub(crate) fn reply(manager: &ReplicaManager, subject: &str) -> Result<Value, ErrorCode> {
+pub(crate) fn reply(manager: &ReplicaManager, subject: &str) -> Result<Option<Vec<EncodedClaim>>, ErrorCode> {
     let claims: Vec<EncodedClaim> = serde_json::from_str(subject).map_err(|_| ErrorCode::InvalidRequest)?;
     let claims = Vec::from_iter(claims.iter().filter_map(decode));
     let reply = manager.lease.followers().reply(manager.clock.mono(), &manager.next_image(), &claims);
     Ok(match reply.ok_or(ErrorCode::BrokerNotAvailable)? {
-        Reply::Grants(granted) => encode(granted.iter()),
-        Reply::InContact => Value::Null,
+        Reply::Grants(granted) => Some(encode(granted.iter())),
+        Reply::InContact => None,
     })
 }
 
@@ -118,8 +118,8 @@ pub(crate) fn confirm<'a>(
     }
 }
 
-fn encode<'a>(claims: impl Iterator<Item = &'a Claim>) -> Value {
-    claims.map(|claim| json!([claim.topic_id.to_string(), claim.partition.0, claim.leader_epoch.0])).collect()
+fn encode<'a>(claims: impl Iterator<Item = &'a Claim>) -> Vec<EncodedClaim> {
+    claims.map(|claim| (claim.topic_id.to_string(), claim.partition.0, claim.leader_epoch.0)).collect()
 }
 
 fn decode((id, index, epoch): &EncodedClaim) -> Option<Claim> {

@@ -113,16 +113,16 @@ async fn answer(
             ReadsBucket => Box::pin(reach::reads_steadily(services)).await,
             Links => link::report::of_links(&services.links, &subject).await,
             TopicLink => link::report::of_topic(&services.image(), &subject),
+            FollowerLease => follower_lease::reply(services, &subject).map_err(|code| (code, None))?,
+            LoginOffer => Box::pin(link::login_sharing::take_offer(&services.links, &subject)).await.map_err(explained)?,
         }
         untyped {
             WantedSpace => Box::pin(holds::make_space(services, &subject)).await,
             Order => placement::carry_out(services, &subject).await.map(|()| json!({})).map_err(explained),
             Replicas => replicas::handle(services, &subject).await.map_err(explained),
             Compaction => compaction::handle(services, &subject).await.map_err(explained),
-            FollowerLease => follower_lease::reply(services, &subject).map_err(|code| (code, None)),
             WantedUploads => tier::want_uploads(services, &subject),
             LostOffsets => tier::note_loss(services, &subject),
-            LoginOffer => Box::pin(link::login_sharing::take_offer(&services.links, &subject)).await.map_err(explained),
             LinkOrder => Box::pin(link::orders::carry_out(&services.links, &subject)).await.map_err(explained),
             LinkedSchemas => Box::pin(schemas::answer(services, cx, subject)).await.map_err(explained),
             DeleteStray => health::delete_stray(services, subject).await.map(|()| json!({})).map_err(explained),
