@@ -61,12 +61,30 @@ pub fn in_variables(variables: &Variables, are_used: bool, applied: &Settings) -
     let groups = groups.into_iter().filter(|(names, _)| !names.is_empty());
     let mut findings: Vec<_> = groups.map(|(names, remedy)| DroppedSetting::new(&names.join(", "), remedy)).collect();
 
+    for one in variables.all.iter().filter(|one| variables.unknown.contains(&one.name)) {
+        if embedded_settings(&one.value).any(|(key, value)| is_dropped(key, value, applied)) {
+            let remedy = "give each property a KAFKA_* variable of its own, or remove it";
+            findings.push(DroppedSetting::new(&format!("those inside {}", one.name), remedy));
+        }
+    }
+
     let has_bitnami_tls = variables.names.iter().any(|name| matches_any("KAFKA_CFG_*SSL_KEYSTORE_LOCATION", name));
     if are_used && has_bitnami_tls && !applied.0.keys().any(|key| key.ends_with("ssl.client.auth")) {
         let what = "client certificates, which Bitnami's image requires by default";
         findings.push(DroppedSetting::new(what, "set KAFKA_CFG_SSL_CLIENT_AUTH to required or none"));
     }
     findings
+}
+
+/// The properties in a variable's value. Confluent's image copies every line of a value to its file, and Bitnami's passes
+/// `KAFKA_EXTRA_FLAGS` to Kafka.
+fn embedded_settings(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let pairs = text.lines().flat_map(|line| line.split("--override")).filter_map(|part| {
+        let (key, value) = part.trim_start_matches('=').split_once('=')?;
+        Some((key.trim(), value.trim()))
+    });
+    // Neither JVM options nor comments are properties.
+    pairs.filter(|(key, _)| !key.starts_with(['-', '#']))
 }
 
 /// `--listen` replaces all of Kafka's listeners, and a protocol belongs to a listener's name.

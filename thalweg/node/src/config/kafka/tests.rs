@@ -242,6 +242,7 @@ fn a_security_setting_that_is_not_applied_stops_a_new_node_and_is_reported_by_an
         (&[], "KAFKA_NODE_ID=1 KAFKA_TLS_CLIENT_AUTH=required", "KAFKA_TLS_CLIENT_AUTH"),
         (&[], "KAFKA_NODE_ID=1 KAFKA_AUTHORISER_CLASS_NAME=secret", "KAFKA_AUTHORISER_CLASS_NAME"),
         (&[], "KAFKA_NODE_ID=1 KAFKA_LISTENER_PROTOCOL_MAP=A:SSL", "KAFKA_LISTENER_PROTOCOL_MAP"),
+        (&[], "KAFKA_NODE_ID=1 KAFKA_EXTRA_FLAGS=--override=super.users=User:secret", "inside KAFKA_EXTRA_FLAGS"),
         (&[], "KAFKA_CFG_LISTENERS=SSL://:1 KAFKA_LISTENERS=A://:1", "KAFKA_CFG_LISTENERS"),
         (&[], "KAFKA_CFG_SSL_KEYSTORE_LOCATION=/a.pem", "KAFKA_CFG_SSL_CLIENT_AUTH"),
         (
@@ -262,6 +263,19 @@ fn a_security_setting_that_is_not_applied_stops_a_new_node_and_is_reported_by_an
             let (config, warnings) = container.start(variables).unwrap();
             assert!(warnings.contains(named) && !config.from_kafka.dropped_security.is_empty(), "{warnings}");
         }
+    }
+}
+
+#[test]
+fn security_settings_are_found_inside_the_value_of_an_unknown_variable() {
+    for (value, finding_count) in [
+        ("num.partitions=2\nauthorizer.class.name = a.B", 1),
+        ("--override num.partitions=2 --override listeners=SASL_SSL://:1", 1),
+        ("listeners=PLAINTEXT://:1\n# ssl.client.auth=required\nssl.client.auth=none", 0),
+        ("-Djava.security.egd=file:/dev/urandom", 0),
+    ] {
+        let variables = Variables::of(&BTreeMap::from([("KAFKA_CFG".to_owned(), value.to_owned())]));
+        assert_eq!(security::in_variables(&variables, true, &Settings::default()).len(), finding_count, "{value}");
     }
 }
 
