@@ -127,6 +127,12 @@ impl Sources {
         };
         if self.choices.uses_variables {
             settings.0.extend(self.variables.settings.0.clone());
+
+            // Files for Bitnami's image 3.4 rely on this default.
+            let is_bitnami = self.variables.names.iter().any(|name| name == "KAFKA_CFG_LISTENERS");
+            if is_bitnami && settings.list("listeners").any(|one| one.starts_with("CONTROLLER://")) {
+                settings.0.entry("controller.listener.names".to_owned()).or_insert_with(|| "CONTROLLER".to_owned());
+            }
         }
         Ok(settings)
     }

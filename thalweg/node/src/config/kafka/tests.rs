@@ -418,6 +418,18 @@ fn the_default_port_of_the_coordinator_gives_way_only_to_a_listener() {
 }
 
 #[test]
+fn bitnamis_controller_listener_needs_no_name() {
+    let listeners = "LISTENERS=A://:9092,CONTROLLER://:9094";
+    let (config, _) = Container::new(&[]).start(&format!("KAFKA_CFG_{listeners}")).unwrap();
+    assert_eq!((config.coordinator.listen.port(), config.broker.listen.len()), (9094, 1));
+
+    for other in [format!("KAFKA_{listeners}"), format!("KAFKA_CFG_{listeners} KAFKA_CFG_CONTROLLER_LISTENER_NAMES=A")]
+    {
+        assert!(Container::new(&[]).refusal(&other).contains("controller.listener.names=CONTROLLER"), "{other}");
+    }
+}
+
+#[test]
 fn a_new_container_advertises_localhost_to_its_host_only() {
     let told = |variables, has_data| {
         let container = Container::new(&[]);
