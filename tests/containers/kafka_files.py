@@ -42,6 +42,14 @@ def swapped_compose() -> None:
         compose(*UP)
         compose("exec", "init", "cub", "kafka-ready", "-b", "kafka3:9093", "3", "60")
         check(consume("127.0.0.1:19093") == "kept\n", "with the printed line, the brokers form one cluster")
+        compose("down", "--volumes")
+
+        for number in (1, 2, 3):
+            services[f"kafka{number}"] = zookeeper_broker(number)
+            services[f"kafka{number}"]["environment"]["KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR"] = 3
+        use_file(services)
+        compose(*UP)
+        compose("exec", "init", "cub", "kafka-ready", "-b", "kafka3:9093", "3", "60")
         compose("down")
 
 

@@ -79,7 +79,7 @@ pub fn import(
 
     let has_coordinators =
         overrides.join.join.is_some() || !overrides.coordinators.is_empty() || !overrides.coordinator_peers.is_empty();
-    let zookeeper = zookeeper::replace_connect(&mut settings, has_coordinators)?;
+    let zookeeper = zookeeper::replace_connect(&mut settings, has_coordinators, sources.image.is_some())?;
     import.warnings.extend(zookeeper.map(|cluster| cluster.warning(&settings)));
     zookeeper::replace_host_and_port(&mut settings);
 

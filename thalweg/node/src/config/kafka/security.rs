@@ -122,12 +122,17 @@ pub fn in_jaas_files(environment: &BTreeMap<String, String>, mut files: Vec<Path
     files.into_iter().filter_map(finding).collect()
 }
 
+pub fn is_wanted(settings: &Settings) -> bool {
+    settings.0.iter().any(|(key, value)| asks_for_security(key, value))
+}
+
 fn is_dropped(key: &str, value: &str, applied: &Settings) -> bool {
-    applied.value(key) != Some(value) && asks_for_security(key, &value.to_ascii_lowercase().replace(' ', ""))
+    applied.value(key) != Some(value) && asks_for_security(key, value)
 }
 
 /// `key` may be unknown, or mistyped.
 fn asks_for_security(key: &str, value: &str) -> bool {
+    let value = &*value.to_ascii_lowercase().replace(' ', "");
     let mut items = value.split(',');
     if key.starts_with("zookeeper.") || ["", "none", "false", "no", "plaintext"].contains(&value) {
         false

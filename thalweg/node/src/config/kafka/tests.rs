@@ -411,6 +411,37 @@ fn a_lone_zookeeper_broker_starts_and_one_of_several_is_told_what_to_add() {
 }
 
 #[test]
+fn three_numbered_zookeeper_brokers_find_each_other() {
+    let broker = |id: u8, host: &str, more: &str| {
+        format!(
+            "KAFKA_ZOOKEEPER_CONNECT=z:2181 KAFKA_BROKER_ID={id} KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3 \
+             KAFKA_ADVERTISED_LISTENERS=OUT://127.0.0.1:1,IN://{host}:2 KAFKA_LISTENERS=OUT://:1,IN://:2 \
+             KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=OUT:PLAINTEXT,IN:PLAINTEXT KAFKA_INTER_BROKER_LISTENER_NAME=IN {more}"
+        )
+    };
+    for (id, pattern) in [(1, "kafka#"), (2, "kafka-0#"), (3, "b#.example")] {
+        let host = |id: u8| pattern.replace('#', &id.to_string());
+        let (config, warnings) = Container::new(&[]).start(&broker(id, &host(id), "")).unwrap();
+        assert_eq!(config.coordinator.peers, [1, 2, 3].map(|id| format!("{}@{}:9190", id + 1, host(id))));
+        assert_eq!(config.coordinator.listen.to_string(), "0.0.0.0:9190");
+        assert!(warnings.contains(&format!("KAFKA_CONTROLLER_QUORUM_VOTERS: 1@{}:9190,", host(1))), "{warnings}");
+    }
+
+    for variables in [
+        broker(4, "kafka4", ""),
+        broker(1, "kafka", ""),
+        broker(1, "kafka11", ""),
+        broker(1, "dc2-kafka1", ""),
+        broker(2, "kafka1", ""),
+        broker(2, "kafka2", "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=2"),
+        broker(2, "kafka2", "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=OUT:SASL_PLAINTEXT,IN:PLAINTEXT"),
+        broker(2, "kafka2", "KAFKA_AUTHORIZER_CLASS_NAME=kafka.security.authorizer.AclAuthorizer"),
+    ] {
+        assert!(Container::new(&[]).refusal(&variables).contains("add this line to all of them"), "{variables}");
+    }
+}
+
+#[test]
 fn the_default_port_of_the_coordinator_gives_way_only_to_a_listener() {
     let address = |variables| Container::new(&[]).start(variables).unwrap().0.coordinator.listen.to_string();
     assert_eq!(address("KAFKA_LISTENERS=A://:9093,B://:9094"), "127.0.0.1:0");

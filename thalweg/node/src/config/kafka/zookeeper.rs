@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 
-use super::Settings;
+use super::{Settings, security};
 
 /// The nodes with which a broker that had `zookeeper.connect` forms its cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -10,13 +10,15 @@ pub enum Cluster {
     Alone,
     /// Those that the settings or flags name.
     Named,
+    /// Brokers 1 to 3, at the host names that this broker's own name suggests.
+    Inferred,
 }
 
 /// Replaces `zookeeper.connect` with roles, and returns `None` without it. `has_coordinators`: flags name the cluster.
 ///
 /// # Errors
 /// The broker seems to be one of several, and nothing names the others.
-pub fn replace_connect(settings: &mut Settings, has_coordinators: bool) -> Result<Option<Cluster>> {
+pub fn replace_connect(settings: &mut Settings, has_coordinators: bool, is_in_image: bool) -> Result<Option<Cluster>> {
     if settings.0.remove("zookeeper.connect").is_none_or(|address| address.is_empty()) {
         return Ok(None);
     }
@@ -29,11 +31,16 @@ pub fn replace_connect(settings: &mut Settings, has_coordinators: bool) -> Resul
         return Ok(Some(Cluster::Named));
     }
 
+    if let Some(voters) = inferred_voters(settings).filter(|_| is_in_image) {
+        settings.0.insert("controller.quorum.voters".to_owned(), voters);
+        settings.0.entry("process.roles".to_owned()).or_insert_with(|| "broker,controller".to_owned());
+        return Ok(Some(Cluster::Inferred));
+    }
+
     // Among numbered brokers at most one has the id 1, so at least one container of a cluster stops with this message.
     let id =
         ["broker.id", "node.id"].into_iter().find(|key| settings.value(key).is_some_and(|id| id != "1" && id != "-1"));
-    let is_above_one = |key: &&str| settings.value(key).and_then(|count| count.parse::<i32>().ok()) > Some(1);
-    if let Some(key) = id.or(REPLICA_COUNTS.into_iter().find(is_above_one)) {
+    if let Some(key) = id.or(replica_count_above(1, settings)) {
         bail!(
             "Thalweg does not use ZooKeeper, so this broker would form its own cluster, but {key}={} suggests that there \
              are others. If it is the only broker, remove zookeeper.connect (KAFKA_ZOOKEEPER_CONNECT). {}",
@@ -42,6 +49,34 @@ pub fn replace_connect(settings: &mut Settings, has_coordinators: bool) -> Resul
         );
     }
     Ok(Some(Cluster::Alone))
+}
+
+/// The voters of broker 1, 2 or 3, if it needs three replicas and advertises a host that is numbered like itself.
+///
+/// A wrong guess forms no cluster, because all voters must found it together. A higher id might belong to a second cluster.
+/// The coordinators' port has no login, so it opens unasked only where the brokers' ports have none either.
+fn inferred_voters(settings: &Settings) -> Option<String> {
+    let id = ["broker.id", "node.id"].into_iter().find_map(|key| settings.value(key))?;
+    if !["1", "2", "3"].contains(&id) || replica_count_above(2, settings).is_none() || security::is_wanted(settings) {
+        return None;
+    }
+
+    let listed =
+        settings.list("advertised.listeners").filter_map(|one| Some(one.split_once("://")?.1.rsplit_once(':')?.0));
+    let (prefix, suffix) = listed.chain(settings.value("advertised.host.name")).find_map(|host| {
+        let (prefix, suffix) = host.split_once(id)?;
+        let is_numbered = prefix.starts_with(|first: char| first.is_ascii_alphabetic())
+            && !prefix.contains(|one| ('1'..='9').contains(&one))
+            && !suffix.contains(|one: char| one.is_ascii_digit());
+        is_numbered.then_some((prefix, suffix))
+    })?;
+    let port = settings.controller_port().unwrap_or(UNUSUAL_PORT);
+    Some([1, 2, 3].map(|id| format!("{id}@{prefix}{id}{suffix}:{port}")).join(","))
+}
+
+/// The first setting that asks for more than `count` replicas.
+fn replica_count_above(count: i32, settings: &Settings) -> Option<&'static str> {
+    REPLICA_COUNTS.into_iter().find(|key| settings.value(key).and_then(|text| text.parse::<i32>().ok()) > Some(count))
 }
 
 /// Replaces `host.name`, `port`, `advertised.host.name` and `advertised.port`. As in Kafka 2.8, listeners override them.
@@ -73,6 +108,12 @@ impl Cluster {
             Cluster::Alone => format!(
                 "Thalweg does not use ZooKeeper, and this broker is a cluster of its own. {}",
                 advice_for_several(settings)
+            ),
+            Cluster::Inferred => format!(
+                "Thalweg does not use ZooKeeper. This broker's name suggests KAFKA_CONTROLLER_QUORUM_VOTERS: {}, and a new \
+                 cluster waits for all three. If the brokers have other names, add that line to each, with their names. If \
+                 this is the only broker, remove zookeeper.connect (KAFKA_ZOOKEEPER_CONNECT)",
+                settings.value("controller.quorum.voters").unwrap_or_default()
             ),
             Cluster::Named => "Thalweg does not use ZooKeeper; zookeeper.connect has no effect".to_owned(),
         }
