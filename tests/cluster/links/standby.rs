@@ -183,7 +183,8 @@ fn a_standby_auto_creates_no_topic_of_its_link_until_its_promotion() {
     assert!(is_created(&pair.source, "orders-gone"));
 }
 
-/// Method: `uncopied` appears at the old primary after the promotion, and `forked` was in use at the standby before the link.
+/// Method: `uncopied` appears at the old primary after the promotion, `forked` was in use at the standby before the link, and
+/// the link stops copying `narrowed`.
 #[test]
 fn a_failback_deletes_only_the_groups_that_the_standby_had_copied_and_deleted() {
     let pair = Pair::start();
@@ -191,7 +192,7 @@ fn a_failback_deletes_only_the_groups_that_the_standby_had_copied_and_deleted() 
     for topic in ["t", "outside"] {
         old.ok(&format!("topic create {topic}"));
     }
-    for group in ["retired", "forked", "wider", "excluded"] {
+    for group in ["retired", "forked", "wider", "excluded", "narrowed"] {
         old.ok(&format!("group seek {group} -t t --to earliest"));
     }
     old.ok("group seek wider -t outside --to earliest");
@@ -199,11 +200,12 @@ fn a_failback_deletes_only_the_groups_that_the_standby_had_copied_and_deleted() 
     new.ok("topic create own");
     new.ok("group seek forked -t own --to earliest");
     pair.link("--topics t --standby");
-    until_shown(new, "group list", &["retired", "wider", "excluded", "queue"], &[]);
+    until_shown(new, "group list", &["retired", "wider", "excluded", "queue", "narrowed"], &[]);
+    new.ok("link update old --groups [^n].*");
     until_unhealthy(new, "forked");
     new.ok("link promote old --force --yes");
     new.ok("group seek uncopied -t t --to earliest");
-    for group in ["retired", "forked", "wider", "excluded", "queue", "uncopied"] {
+    for group in ["retired", "forked", "wider", "excluded", "queue", "uncopied", "narrowed"] {
         new.ok(&format!("group delete {group} --yes"));
     }
     old.ok("group seek uncopied -t t --to earliest");
@@ -211,10 +213,10 @@ fn a_failback_deletes_only_the_groups_that_the_standby_had_copied_and_deleted() 
     let back = format!("{} --groups [^e].*", reverse_line(old, "back", &pair.target));
     let plan = old.json(&format!("{back} --dry-run"));
     assert_eq!(plan["deleted_groups"], json!(["queue", "retired", "wider"]));
-    assert_eq!(plan["local_only_groups"], json!(["excluded", "forked", "uncopied"]));
+    assert_eq!(plan["local_only_groups"], json!(["excluded", "forked", "narrowed", "uncopied"]));
     old.ok(&back);
     old.ok("link promote back");
-    until_shown(old, "group list", &["excluded", "forked", "uncopied", "wider"], &["queue", "retired"]);
+    until_shown(old, "group list", &["excluded", "forked", "narrowed", "uncopied", "wider"], &["queue", "retired"]);
     assert_eq!(["t", "outside"].map(|topic| committed_offset(&mut pair.source.conn(), "wider", topic).0), [-1, 0]);
 }
 

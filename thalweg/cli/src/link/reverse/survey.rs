@@ -146,7 +146,7 @@ impl Survey {
             survey.done.is_empty() && survey.local_only.is_empty() && their_links.iter().any(is_emptied);
 
         let is_selected = matcher_in(&link.settings.groups, Alphabet::Unicode)?;
-        let deleted_groups = source_link.map(copied_and_deleted_groups).unwrap_or_default();
+        let deleted_groups = source_link.map(copied_and_deleted_groups).transpose()?.unwrap_or_default();
         let absent = survey.groups_absent_at_source(local, source).await?;
         (survey.deleted_groups, survey.local_only_groups) =
             absent.into_iter().partition(|id| deleted_groups.contains(id) && is_selected(id));
@@ -265,13 +265,14 @@ fn copied_by(status: &LinkStatus, deleted: &[String]) -> LinkSettings {
     }
 }
 
-/// A group whose offsets were missing at the promotion was not the copy of the one here.
-fn copied_and_deleted_groups(status: &LinkStatus) -> BTreeSet<&String> {
-    let mut groups = BTreeSet::from_iter(&status.deleted_groups);
+/// A group that the link no longer selected at the promotion, or whose offsets were missing, was not the copy of the one here.
+fn copied_and_deleted_groups(status: &LinkStatus) -> Result<BTreeSet<&String>, Failure> {
+    let was_selected = matcher_in(&status.link.settings.groups, Alphabet::Unicode)?;
+    let mut groups: BTreeSet<&String> = status.deleted_groups.iter().filter(|id| was_selected(id.as_str())).collect();
     for one in status.stored_missing.iter().filter(|one| one.warning.kind == "offsets") {
         groups.remove(&one.warning.subject);
     }
-    groups
+    Ok(groups)
 }
 
 async fn configs_of(client: &Client, names: &[&str]) -> Result<Vec<Values>, Failure> {
