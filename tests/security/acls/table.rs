@@ -20,6 +20,28 @@ thread_local! {
 
 type Need = (Operation, ResourceType, &'static str);
 
+/// Goal: ACLs that protect a topic from deletion also hold in a failback.
+#[test]
+fn a_link_order_that_deletes_a_topic_needs_delete_on_it() {
+    let server = Server::start(&[]);
+    server.cli.ok("topic create t");
+    let id = calls::topic_id(&mut server.admin(), "t");
+    let order = format!(r#"{{"order":"discard","name":"none","topic_id":{:?},"partitions":[]}}"#, id.as_bytes());
+    // The kind, and the varint 201 for a subject of 200 bytes.
+    let body = [&[61, 0xC9, 1][..], format!("{order:200}").as_bytes(), &[0]].concat();
+
+    // 29 is TOPIC_AUTHORIZATION_FAILED, and 91 says that the link does not exist.
+    for (topic, code) in [("other", 29), ("t", 91)] {
+        server.grant(&[
+            (Operation::Alter, ResourceType::Cluster, CLUSTER_NAME),
+            (Operation::Delete, ResourceType::Topic, topic),
+        ]);
+        let mut alice = server.alice();
+        let sent = alice.send_parts(1_000, 0, 2, &body);
+        assert_eq!(alice.receive_body(1, sent)[5], code);
+    }
+}
+
 /// Goal: each row is necessary and sufficient. Method: send its request without a login, without ACLs, with every permission
 /// but one that it needs, and with only those that it needs.
 #[test]

@@ -2,8 +2,8 @@
 
 use std::ops::ControlFlow::{Break, Continue};
 
-use thalweg_model::ErrorCode;
 use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
+use thalweg_model::{ErrorCode, TopicId};
 use thalweg_wire::compaction::CompactionRequest;
 use thalweg_wire::holds::GroupHold;
 use thalweg_wire::inspect::GroupReport;
@@ -32,8 +32,27 @@ impl Guarded for InspectRequest {
         if access.operation(ResourceType::Cluster).is_some() {
             whole(access.cluster_denial(), |code| refuse(code, access.message(ResourceType::Cluster)))?;
         }
-        whole(access.denial(resource_type, &name), |code| refuse(code, access.message(resource_type)))
+        whole(access.denial(resource_type, &name), |code| refuse(code, access.message(resource_type)))?;
+
+        let Some(id) = discarded_topic(self) else { return Continue(InspectResponse::default()) };
+        let deletion = access.to(Action::Api(Api::DeleteTopics));
+        // An id that only the coordinator knows yet cannot be authorized, so it is not forwarded.
+        let Some(topic) = deletion.image.topic_by_id(id) else {
+            return Break(refuse(ErrorCode::UnknownTopicId.code(), None));
+        };
+        let denial = deletion.denial(ResourceType::Topic, topic.name.as_str());
+        whole(denial, |code| refuse(code, deletion.message(ResourceType::Topic)))
     }
+}
+
+/// The topic that the request deletes for a failback.
+fn discarded_topic(request: &InspectRequest) -> Option<TopicId> {
+    if Question::from_code(request.kind)? != Question::LinkOrder {
+        return None;
+    }
+    let order: link::LinkOrder = serde_json::from_str(&request.subject).ok()?;
+    let link::LinkOrder::Discard { topic_id, .. } = order else { return None };
+    Some(TopicId(topic_id))
 }
 
 impl Access<'_> {

@@ -185,6 +185,7 @@ impl Failback {
                     continue;
                 }
                 Some(ErrorCode::PolicyViolation) => TIERED_REMEDY,
+                Some(ErrorCode::TopicAuthorizationFailed) => "run this command again as a user who may delete it",
                 _ => "run this command again",
             };
             return Err(Failure::failed(format!("{}; {remedy}", failure.message())));
