@@ -427,6 +427,9 @@ fn three_numbered_zookeeper_brokers_find_each_other() {
         assert!(warnings.contains(&format!("KAFKA_CONTROLLER_QUORUM_VOTERS: 1@{}:9190,", host(1))), "{warnings}");
     }
 
+    let outside_first = broker(2, "", "KAFKA_ADVERTISED_LISTENERS=OUT://kafka2.example:1,IN://kafka2:2");
+    assert_eq!(Container::new(&[]).start(&outside_first).unwrap().0.coordinator.peers[0], "1@kafka1:9190");
+
     for variables in [
         broker(4, "kafka4", ""),
         broker(1, "kafka", ""),

@@ -61,8 +61,11 @@ fn inferred_voters(settings: &Settings) -> Option<String> {
         return None;
     }
 
-    let listed =
-        settings.list("advertised.listeners").filter_map(|one| Some(one.split_once("://")?.1.rsplit_once(':')?.0));
+    // The name for outside clients may lead only to the published ports.
+    let inter_broker = settings.value("inter.broker.listener.name").unwrap_or("PLAINTEXT");
+    let mut listeners: Vec<_> = settings.list("advertised.listeners").filter_map(|one| one.split_once("://")).collect();
+    listeners.sort_by_key(|(name, _)| !name.eq_ignore_ascii_case(inter_broker));
+    let listed = listeners.into_iter().filter_map(|(_, address)| Some(address.rsplit_once(':')?.0));
     let (prefix, suffix) = listed.chain(settings.value("advertised.host.name")).find_map(|host| {
         let (prefix, suffix) = host.split_once(id)?;
         let is_numbered = prefix.starts_with(|first: char| first.is_ascii_alphabetic())
