@@ -79,7 +79,13 @@ pub fn import(
 
     let has_coordinators =
         overrides.join.join.is_some() || !overrides.coordinators.is_empty() || !overrides.coordinator_peers.is_empty();
-    let zookeeper = zookeeper::replace_connect(&mut settings, has_coordinators, sources.image.is_some())?;
+    // The coordinators' port has no login, so it opens unasked only where the brokers' ports have none either.
+    let set_by_flags = Settings(super::properties::pairs(&overrides.set)?.into_iter().collect());
+    let may_be_secured = matches!(sources.file, ConfigFile::Toml)
+        || security::is_wanted(&settings)
+        || security::is_wanted(&set_by_flags);
+    let may_infer = sources.image.is_some() && !may_be_secured;
+    let zookeeper = zookeeper::replace_connect(&mut settings, has_coordinators, may_infer)?;
     import.warnings.extend(zookeeper.map(|cluster| cluster.warning(&settings)));
     zookeeper::replace_host_and_port(&mut settings);
 

@@ -174,7 +174,7 @@ impl Container {
             "THALWEG_IMAGE_ROOT=@ROOT THALWEG_DATA_DIR=@ROOT/var/lib/thalweg THALWEG_LISTEN=0.0.0.0:9092 \
              THALWEG_COORDINATOR_LISTEN=0.0.0.0:9093 {variables}"
         );
-        let overrides = Overrides { rack: flags.rack, kafka_env: flags.kafka_env, ..self.defaults() };
+        let overrides = Overrides { rack: flags.rack, set: flags.set, kafka_env: flags.kafka_env, ..self.defaults() };
         load(ConfigFile::None, &environment.replace("@ROOT", &self.0.path().to_string_lossy()), overrides)
     }
 
@@ -442,6 +442,14 @@ fn three_numbered_zookeeper_brokers_find_each_other() {
     ] {
         assert!(Container::new(&[]).refusal(&variables).contains("add this line to all of them"), "{variables}");
     }
+
+    let with_flag = |pair: &str| {
+        let flags = Overrides { set: vec![pair.to_owned()], kafka_env: Some(true), ..Overrides::default() };
+        Container::new(&[]).load_with(&broker(2, "kafka2", ""), flags).map(drop)
+    };
+    with_flag("num.partitions=2").unwrap();
+    let refusal = with_flag("listener.security.protocol.map=OUT:SASL_PLAINTEXT,IN:PLAINTEXT").unwrap_err();
+    assert!(refusal.to_string().contains("add this line to all of them"), "{refusal}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 
-use super::{Settings, security};
+use super::Settings;
 
 /// The nodes with which a broker that had `zookeeper.connect` forms its cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum Cluster {
 ///
 /// # Errors
 /// The broker seems to be one of several, and nothing names the others.
-pub fn replace_connect(settings: &mut Settings, has_coordinators: bool, is_in_image: bool) -> Result<Option<Cluster>> {
+pub fn replace_connect(settings: &mut Settings, has_coordinators: bool, may_infer: bool) -> Result<Option<Cluster>> {
     if settings.0.remove("zookeeper.connect").is_none_or(|address| address.is_empty()) {
         return Ok(None);
     }
@@ -31,7 +31,7 @@ pub fn replace_connect(settings: &mut Settings, has_coordinators: bool, is_in_im
         return Ok(Some(Cluster::Named));
     }
 
-    if let Some(voters) = inferred_voters(settings).filter(|_| is_in_image) {
+    if let Some(voters) = inferred_voters(settings).filter(|_| may_infer) {
         settings.0.insert("controller.quorum.voters".to_owned(), voters);
         settings.0.entry("process.roles".to_owned()).or_insert_with(|| "broker,controller".to_owned());
         return Ok(Some(Cluster::Inferred));
@@ -54,10 +54,9 @@ pub fn replace_connect(settings: &mut Settings, has_coordinators: bool, is_in_im
 /// The voters of broker 1, 2 or 3, if it needs three replicas and advertises a host that is numbered like itself.
 ///
 /// A wrong guess forms no cluster, because all voters must found it together. A higher id might belong to a second cluster.
-/// The coordinators' port has no login, so it opens unasked only where the brokers' ports have none either.
 fn inferred_voters(settings: &Settings) -> Option<String> {
     let id = ["broker.id", "node.id"].into_iter().find_map(|key| settings.value(key))?;
-    if !["1", "2", "3"].contains(&id) || replica_count_above(2, settings).is_none() || security::is_wanted(settings) {
+    if !["1", "2", "3"].contains(&id) || replica_count_above(2, settings).is_none() {
         return None;
     }
 
