@@ -422,7 +422,7 @@ fn three_numbered_zookeeper_brokers_find_each_other() {
     for (id, pattern) in [(1, "kafka#"), (2, "kafka-0#"), (3, "b#.example")] {
         let host = |id: u8| pattern.replace('#', &id.to_string());
         let (config, warnings) = Container::new(&[]).start(&broker(id, &host(id), "")).unwrap();
-        assert_eq!(config.coordinator.peers, [1, 2, 3].map(|id| format!("{}@{}:9190", id + 1, host(id))));
+        assert_eq!(config.coordinator.peers, [1, 2, 3].map(|id| format!("{id}@{}:9190", host(id))));
         assert_eq!(config.coordinator.listen.to_string(), "0.0.0.0:9190");
         assert!(warnings.contains(&format!("KAFKA_CONTROLLER_QUORUM_VOTERS: 1@{}:9190,", host(1))), "{warnings}");
     }
