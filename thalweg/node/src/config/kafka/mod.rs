@@ -87,6 +87,7 @@ pub fn import(
     let may_infer = sources.image.is_some() && !may_be_secured;
     let zookeeper = zookeeper::replace_connect(&mut settings, has_coordinators, may_infer)?;
     import.warnings.extend(zookeeper.map(|cluster| cluster.warning(&settings)));
+    let missing_voters = zookeeper::missing_voters(&settings).filter(|_| zookeeper.is_none() && !has_coordinators);
     zookeeper::replace_host_and_port(&mut settings);
 
     let default_coordinator = config.coordinator.listen;
@@ -107,12 +108,19 @@ pub fn import(
         let is_taken = config.broker.listen.iter().any(|one| one.address.port() == default_coordinator.port());
         let must_move = is_taken || zookeeper.is_some() || sources.choices.mounted_file.is_some();
         config.coordinator.listen = match own_voter_port {
-            Some(port) if zookeeper.is_some() => SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)),
+            Some(port) if zookeeper.is_some() || port == zookeeper::UNUSUAL_PORT => {
+                SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))
+            }
             None if must_move && defaults::is_alone(config) => SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             Some(_) | None => default_coordinator,
         };
     }
     if let Some(image) = sources.image.as_ref().filter(|_| defaults::is_alone(config)) {
+        // New brokers can still join the cluster of broker 1, but two clusters cannot become one.
+        let must_stop = sources.choices.is_first_start && config.broker.id != Some(1);
+        let messages = if must_stop { &mut import.refusals } else { &mut import.warnings };
+        messages.extend(missing_voters);
+
         config.from_kafka.is_isolated = defaults::has_local_quorum(config) && image::own_addresses().len() == 1;
         if sources.choices.advertises_localhost {
             defaults::advertise_localhost(config, &image.host_addresses());

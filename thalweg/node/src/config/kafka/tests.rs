@@ -453,6 +453,27 @@ fn three_numbered_zookeeper_brokers_find_each_other() {
 }
 
 #[test]
+fn numbered_brokers_without_zookeeper_connect_are_told_what_to_add() {
+    let voters = "1@kafka1:9190,2@kafka2:9190,3@kafka3:9190";
+    let broker = |id: u8, more: &str| {
+        format!(
+            "KAFKA_BROKER_ID={id} KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3 \
+             KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka{id}:9092 {more}"
+        )
+    };
+    assert!(Container::new(&[]).start(&broker(1, "")).unwrap().1.contains(voters));
+    assert!(Container::new(&[]).refusal(&broker(2, "")).contains(voters));
+    Container::new(&[]).start(&broker(2, "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1")).unwrap();
+
+    let member = Container::new(&[]);
+    member.start(&broker(2, "KAFKA_ZOOKEEPER_CONNECT=z:2181")).unwrap();
+    assert!(member.start(&broker(2, "")).unwrap().1.contains(voters));
+    let (config, warnings) = member.start(&broker(2, &format!("KAFKA_CONTROLLER_QUORUM_VOTERS={voters}"))).unwrap();
+    assert_eq!(config.coordinator.listen.to_string(), "0.0.0.0:9190");
+    assert!(!warnings.contains(voters), "{warnings}");
+}
+
+#[test]
 fn the_default_port_of_the_coordinator_gives_way_only_to_a_listener() {
     let address = |variables| Container::new(&[]).start(variables).unwrap().0.coordinator.listen.to_string();
     assert_eq!(address("KAFKA_LISTENERS=A://:9093,B://:9094"), "127.0.0.1:0");

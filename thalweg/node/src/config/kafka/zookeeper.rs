@@ -51,6 +51,18 @@ pub fn replace_connect(settings: &mut Settings, has_coordinators: bool, may_infe
     Ok(Some(Cluster::Alone))
 }
 
+/// What to tell a broker that looks like one of three, but has neither a quorum nor `zookeeper.connect`. Users remove that
+/// together with ZooKeeper's service.
+pub fn missing_voters(settings: &Settings) -> Option<String> {
+    let has_quorum = settings.0.keys().any(|key| QUORUM.contains(&key.as_str()));
+    let voters = inferred_voters(settings).filter(|_| !has_quorum)?;
+    Some(format!(
+        "this broker's name and replication factor suggest three brokers, but no setting names the others. If it is the \
+         only broker, lower its replication factors to 1. Otherwise add this line to all of them: \
+         KAFKA_CONTROLLER_QUORUM_VOTERS: {voters}"
+    ))
+}
+
 /// The voters of broker 1, 2 or 3, if it needs three replicas and advertises a host that is numbered like itself.
 ///
 /// A wrong guess forms no cluster, because all voters must found it together. A higher id might belong to a second cluster.
@@ -134,7 +146,9 @@ fn advice_for_several(settings: &Settings) -> String {
 }
 
 /// Brokers often serve clients on the ports from 9092 up.
-const UNUSUAL_PORT: u16 = 9190;
+pub const UNUSUAL_PORT: u16 = 9190;
+
+const QUORUM: [&str; 2] = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
 
 const HOST_AND_PORT: [&str; 4] = ["host.name", "port", "advertised.host.name", "advertised.port"];
 
