@@ -102,6 +102,8 @@ class Groups(unittest.TestCase):
         commit(self.node, rewound, rewound, [1_999])
         consumer = self.consumer(rewound)
         until(lambda: consumer.poll(0.2))
+        # An automatic commit of the end must not follow the rewind, because librdkafka would commit no lower offset after it.
+        until(lambda: consumer.committed([TopicPartition(rewound, 0)])[0].offset == 2_000)
         consumer.seek(TopicPartition(rewound, 0, 0))
         consumer.commit(offsets=[TopicPartition(rewound, 0, 0)], asynchronous=False)
         self.keep_polling(consumer, pause=0.5)
