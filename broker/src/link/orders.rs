@@ -152,7 +152,8 @@ async fn update(
         follows_trims: changes.follows_trims.unwrap_or(kept.follows_trims),
         skips_schemas: changes.skips_schemas.unwrap_or(kept.skips_schemas),
         schema_registry_url: changes.schema_registry_url.unwrap_or(kept.schema_registry_url),
-        is_paused: changes.is_paused.unwrap_or(kept.is_paused),
+        // A pause from before the promotion would keep the new standby from copying.
+        is_paused: changes.is_paused.unwrap_or(kept.is_paused && !(is_reversed && is_finished)),
         is_standby: changes.is_standby.unwrap_or(kept.is_standby || is_reversed),
         is_reversing: kept.is_reversing || (is_reversed && is_finished),
         ..kept
