@@ -58,8 +58,8 @@ class Test(Scenario):
         for name, site in self.sites.items():
             self.execute([site.binary, "profile", "create", name, "-b", site.brokers, "--admin-dir", site.secrets])
             self.until_done(name, "topic create ready --if-not-exists -r 3")
-            for user in ("link", "shop"):
-                self.tool(name, f"user create {user} --password-file", site.password_file)
+            self.documented("user create link", "--password-file", site.password_file, "--profile", name)
+            self.tool(name, "user create shop --password-file", site.password_file)
             for resource in ("--topic", "--group"):
                 self.documented(f"acl add .* {resource}", "--profile", name)
         for topic in TOPICS:
