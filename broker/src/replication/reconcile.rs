@@ -57,7 +57,7 @@ struct Wanted {
     is_spare: bool,
     /// This process has seen the partition being created, so no directory can hold a log of it.
     is_new: bool,
-    /// What is said of the topic is no older than this life.
+    /// The image's entry for the topic is no older than this broker's registration.
     is_current: bool,
 }
 
@@ -106,10 +106,12 @@ impl Reconciler {
         if is_first {
             self.clear_unclaimed().await;
         }
+
         for (topic, index) in &changes.partitions {
             self.request_log(topic, *index, &before);
         }
         self.start_file_work();
+
         if self.has_begun {
             let configurations = self.configurations(changes);
             let changed = changes.partitions.iter();
@@ -128,6 +130,7 @@ impl Reconciler {
                 self.begin().await;
             }
         }
+
         if is_first {
             self.forget_missing().await;
         }
@@ -137,7 +140,7 @@ impl Reconciler {
 
     /// The image has reached this broker's registration, so its replicas may take their roles.
     async fn begin(&mut self) {
-        // What could not be opened while nobody knew whether it is counted on.
+        // Repeats the openings that had to wait for the current ISR and ELR.
         let (image, node) = (self.image.clone(), self.manager.node_id());
         for topic in image.topics() {
             for (index, _) in topic.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&node)) {
@@ -248,7 +251,7 @@ impl Reconciler {
         registration.partition_epoch == PartitionEpoch(0) && self.image.index >= self.registered_at
     }
 
-    /// Tells owners of logs what the coordinator says of their partitions.
+    /// Gives each partition's worker the registration from the image.
     async fn register(&mut self, partitions: Vec<Arc<Partition>>, configurations: &BTreeMap<TopicName, Configuration>) {
         let (image, node) = (&self.image, self.manager.node_id());
         let mut told = Vec::new();
@@ -264,8 +267,10 @@ impl Reconciler {
             let groups = image.retention_groups(partition.topic.as_str());
             let is_linked = image.is_linked(partition.topic_id);
             let rewind = image.linked_partition(partition.topic_id, partition.index).and_then(|linked| linked.rewind);
+
             partition.set_schema_validation(image.schema_validation(partition.topic.as_str()));
             partition.set_codecs(image.codec_config(partition.topic.as_str(), node, &manager.config.properties));
+
             told.push(async move {
                 let order = move |writer: &mut PartitionWriter| {
                     writer.set_tier(tier);
@@ -306,8 +311,8 @@ impl Reconciler {
         Configuration { topic, settings, log }
     }
 
-    /// Tells those that were not told with their registration. Returns when what was changed is in force: whoever changed it
-    /// is answered then.
+    /// Configures the partitions that [`Reconciler::register`] has not. Returns when the configurations are in force, because the
+    /// request that changed them is answered then.
     async fn configure(
         &self,
         configurations: &BTreeMap<TopicName, Configuration>,
@@ -319,12 +324,14 @@ impl Reconciler {
             let validation = self.image.schema_validation(name.as_str());
             let codecs =
                 self.image.codec_config(name.as_str(), self.manager.node_id(), &self.manager.config.properties);
+
             for partition in topic.partitions().filter(|partition| !is_registered(partition)) {
                 partition.set_codecs(codecs);
                 partition.set_schema_validation(validation);
                 let (manager, partition) = (Arc::clone(&self.manager), Arc::clone(partition));
                 let (configuration, tier) = (configuration.clone(), tier_metadata(&self.image, &partition));
                 let groups = self.image.retention_groups(name.as_str());
+
                 told.push(async move {
                     let order = move |writer: &mut PartitionWriter| {
                         writer.set_tier(tier);

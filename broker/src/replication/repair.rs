@@ -72,6 +72,7 @@ impl ReplicaRepair {
         if failed.is_empty() {
             return;
         }
+
         let (mut closing, mut released) = (Vec::new(), Vec::new());
         for writer in self.manager.workers().release_all(&failed).await {
             let partition = Arc::clone(writer.partition());
@@ -90,6 +91,7 @@ impl ReplicaRepair {
             released.push(partition);
         }
         partitions.remove(&released);
+
         let integrity = Arc::clone(&partitions.integrity);
         self.jobs.spawn_blocking(move || {
             for (dir, tp, cause, log) in closing {
@@ -189,11 +191,13 @@ impl ReplicaRepair {
                 }
             }
         }
+
         for ((path, disposal), partitions) in batches {
             let (dirs, names) = (Arc::clone(&self.dirs), partitions.clone());
             let job = move || dirs.dispose(dirs.at(&path).ok_or(OpenError::LogDirOffline)?, &partitions, disposal);
             self.jobs.spawn(run_job(Arc::clone(integrity), names, None, job));
         }
+
         state.damaged.retain(|_, replica| !matches!(replica.job, Job::Done));
         manager.metrics.replicas_repaired.inc_by(done.len() as u64);
         manager.metrics.replicas_damaged.set((state.damaged.len() + state.ahead.len()) as i64);
@@ -235,6 +239,7 @@ impl ReplicaRepair {
             if copying.any(|partition| !is_full || partition.isr.len() < 2) {
                 return true;
             }
+
             let replicas = topics().filter_map(|topic| manager.partitions.partition(topic.name.as_str(), tp.partition));
             let Some(is_whole) = self.bucket_checks.is_whole(manager, path, replicas.collect()) else { return true };
             if !is_whole || topics().any(|topic| matches!(image.accepted_loss(topic.id, tp.partition), AcceptedLoss::At(_))) {
@@ -245,6 +250,7 @@ impl ReplicaRepair {
                 }
                 return false;
             }
+
             info!(%tp, path = %path.display(), "deleting the damaged copy");
             dirs.remove_retired(vec![path.clone()], if is_full { Duration::ZERO } else { DELETE_DELAY });
             false

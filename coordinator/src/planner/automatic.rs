@@ -65,7 +65,7 @@ impl Settings {
     }
 }
 
-/// What one leadership has observed.
+/// The observations of the current leader of the coordinators.
 #[derive(Debug, Default)]
 pub(crate) struct Automatic {
     /// Whether each broker is eligible, its epoch while it is, and since when both hold.

@@ -42,7 +42,7 @@ pub struct Partition {
     pub factor: usize,
     /// Of one replica.
     pub bytes: u64,
-    /// What a new replica copies. Less than `bytes` if the partition is tiered.
+    /// The bytes that a new replica copies. Less than `bytes` if the partition is tiered.
     pub copied_bytes: u64,
     pub traffic: Flow,
     /// Counts towards the load of its brokers, but does not move.
@@ -73,7 +73,7 @@ impl Broker {
 }
 
 impl Flow {
-    /// What this client traffic costs the replica at `place` of `count`. Every replica receives the writes, and the leader
+    /// The load of this client traffic on the replica at `place` of `count`. Every replica receives the writes, and the leader
     /// sends them to its followers and serves the reads.
     pub fn on_replica(self, place: usize, count: usize) -> Flow {
         let to_followers = self.bytes_in.saturating_mul(count.saturating_sub(1) as u64);

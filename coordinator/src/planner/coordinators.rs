@@ -1,7 +1,7 @@
-//! Who should coordinate: which change of the voters, if any, the leader should make next.
+//! Chooses the leader's next change of the voters. It does no I/O.
 //!
-//! Pure. From one set of voters to the next in one joint change, which a majority of either set must carry: never through an
-//! even number, which survives no more than one less, and where one grows to three, through two, survives nothing.
+//! Each change is one joint consensus, which needs a majority of both sets. It skips even numbers of voters, because they survive no
+//! more failures than the next lower odd number. Two voters survive none.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,16 +12,16 @@ use thalweg_model::mutant;
 #[doc(hidden)]
 pub type Racks = BTreeMap<u64, String>;
 
-/// What the leader sees.
+/// The leader's view of the coordinators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Situation {
-    /// `coordinators` of the cluster's configuration; `None`: three, and whatever more were put there by hand.
+    /// `coordinators` of the cluster's configuration; `None` means three, or more if an operator has added them.
     pub wanted: Option<usize>,
     /// The leader, one of the voters.
     pub leader: u64,
     /// Sorted by id.
     pub voters: Vec<Voter>,
-    /// Who offers itself and answers, without a vote; sorted.
+    /// The coordinators that answer and have no vote; sorted.
     pub spares: Vec<u64>,
 }
 
@@ -32,7 +32,7 @@ pub struct Voter {
     pub silent_ms: u64,
 }
 
-/// From the voters that there are to the next ones, at once.
+/// One atomic change of the voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
     /// Spare ones that become voters; sorted.
@@ -49,9 +49,9 @@ impl std::fmt::Display for Change {
 }
 
 impl Situation {
-    /// The next change. `gone_after_ms`: a voter that is silent for so long is gone for good, as far as anybody knows.
+    /// The next change. A voter that is silent for `gone_after_ms` is replaced.
     ///
-    /// `None` too where a majority of those who vote now, or of those who would afterwards, does not answer.
+    /// Also `None` unless a majority of the present voters answers, and a majority of the next ones.
     pub fn next(&self, gone_after_ms: u64) -> Option<Change> {
         self.next_in_racks(gone_after_ms, &Racks::new())
     }
@@ -62,6 +62,7 @@ impl Situation {
         let no_racks = Racks::new();
         let racks = if mutant!("voters-by-rack") { &no_racks } else { racks };
         let change = self.wish(gone_after_ms, racks).or_else(|| self.exchange(racks))?;
+
         let dropped_answering = self.voters.iter().filter(|voter| change.drop.contains(&voter.id) && self.hears(voter));
         let (count, answering) = (self.voters.len(), self.answering());
         let answering_then = answering + change.add.len() - dropped_answering.count();
@@ -82,10 +83,12 @@ impl Situation {
             add.sort_unstable();
             return Some(Change { add, drop: gone });
         }
+
         if self.wanted.is_some_and(|wanted| count > wanted) {
             return Some(Change { add: Vec::new(), drop: self.surplus(count - target, racks) });
         }
-        // Of an even number one that is gone is worth nothing; of an odd one it may still come back.
+
+        // Among an even number of voters, a silent one only raises the majority. Among an odd number it keeps its vote.
         let useless = gone.first().filter(|_| count.is_multiple_of(2))?;
         Some(Change { add: Vec::new(), drop: vec![*useless] })
     }
@@ -182,10 +185,10 @@ fn odd_below(number: usize) -> usize {
     if number.is_multiple_of(2) { number.saturating_sub(1).max(1) } else { number }
 }
 
-/// Longer than the pause between two heartbeats by far, shorter than anybody's patience.
+/// Several heartbeat intervals.
 const SILENT_MS: u64 = 2_000;
 const UNLESS_SAID: usize = 3;
-/// Spares beyond this make no difference to what is wanted at most.
+/// Enough spares for the largest allowed number of voters.
 const MORE_THAN_ENOUGH: u64 = 8;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A cluster on the way to its plan: where replicas lie now, and what each broker would bear.
+//! The placement while a plan is computed, with each broker's load.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -95,7 +95,7 @@ impl<'a> Draft<'a> {
         draft
     }
 
-    /// Centres the bands on what each open broker would bear of the load of these brokers.
+    /// Centres the bands on an open broker's equal share of the counted brokers' load.
     pub fn set_bands(&mut self, is_counted: impl Fn(&Draft<'a>, usize) -> bool) {
         self.bands = Measure::ALL.map(|measure| {
             let counted = (0..self.brokers.len()).filter(|at| is_counted(self, *at));
@@ -210,7 +210,7 @@ impl<'a> Draft<'a> {
         self.in_rack(index, Some(from), to) <= self.in_rack(index, Some(from), from)
     }
 
-    /// What a replica on that broker adds to the bytes that the plan copies.
+    /// The bytes that the plan copies for a replica on that broker.
     pub fn copied_bytes(&self, index: usize, at: usize) -> i128 {
         let partition = self.partition(index);
         if partition.replicas.contains(&self.id(at)) { 0 } else { i128::from(partition.copied_bytes) }

@@ -17,7 +17,7 @@ use crate::registry::election::Partition;
 use crate::registry::plans::wanted;
 use crate::registry::state::State;
 
-/// What one leadership has observed.
+/// The observations of the current leader of the coordinators.
 #[derive(Debug, Default)]
 pub(crate) struct Drains {
     leaving: BTreeSet<NodeId>,

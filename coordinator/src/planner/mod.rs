@@ -38,7 +38,7 @@ use draft::Draft;
 pub use plan::{Move, Plan, Reason, Stuck};
 use weights::{Balancer, Means};
 
-/// What is asked for beside empty brokers and full sets of replicas.
+/// The optional goals. Every plan also empties leaving brokers and restores the replication factor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Goals {
     pub racks: bool,
@@ -52,7 +52,7 @@ pub struct Goals {
 
 impl Goals {
     pub const ALL: Goals = Goals { racks: true, replicas: true, bytes: true, traffic: true, leaders: true };
-    /// Only what must be.
+    /// Only the required moves.
     pub const NONE: Goals = Goals { racks: false, replicas: false, bytes: false, traffic: false, leaders: false };
 }
 

@@ -1,8 +1,8 @@
-//! What the planner comes to.
+//! The planner's result.
 
 use thalweg_model::NodeId;
 
-/// Moves, and what cannot be moved.
+/// The moves, and the replicas that have no place to go.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
     /// In the order of the cluster's partitions; each at most once.
@@ -20,7 +20,7 @@ pub struct Move {
     pub reason: Reason,
 }
 
-/// Why a partition is moved: the first of the reasons.
+/// The first reason for moving a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
     /// A broker is to be empty.
@@ -35,7 +35,7 @@ pub enum Reason {
     Leaders,
 }
 
-/// A partition for whose replica there is no other place.
+/// A partition with a replica that no broker can take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stuck {
     pub partition: usize,
@@ -51,7 +51,7 @@ impl Move {
 }
 
 impl Reason {
-    /// For people.
+    /// The reason as `rebalance plan` prints it.
     pub fn text(self) -> &'static str {
         match self {
             Reason::Drain => "a broker is to be empty",

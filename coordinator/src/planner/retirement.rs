@@ -1,4 +1,4 @@
-//! What to do next about a fenced broker whose address a new broker has (REPLICATION R10). Pure.
+//! Chooses the next step for a fenced broker whose address a new broker has (REPLICATION R10). Pure.
 //!
 //! The old broker is marked as cordoned and draining, each of its replicas is moved to the new one, and it is removed once it
 //! holds none. These are ordinary moves: one ends only when the new replica is in sync. So a broker with the last copy of a

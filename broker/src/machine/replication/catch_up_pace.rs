@@ -29,7 +29,7 @@ pub(crate) enum BacklogReader {
     Consumer(ClientId),
 }
 
-/// What a reader lacks of one partition.
+/// The records of one partition that a reader has yet to fetch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Backlog {
     pub partition: (TopicId, PartitionIndex),

@@ -71,7 +71,7 @@ impl FollowerLease {
         self.grant_time(now).map(|time| time / ROUNDS_PER_GRANT)
     }
 
-    /// What `node` sends to each other live broker. One that follows it nowhere gets no claims, but may be in contact.
+    /// The claims that `node` sends to each other live broker. One that follows it nowhere gets no claims, but may be in contact.
     pub fn claims(node: NodeId, image: &Image, led: impl Iterator<Item = Claim>) -> BTreeMap<NodeId, Vec<Claim>> {
         let mut claims = BTreeMap::from_iter(image.live_brokers().map(|(id, _)| (id, Vec::new())));
         for claim in led {

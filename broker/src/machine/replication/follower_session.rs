@@ -21,7 +21,7 @@ use thalweg_model::{ErrorCode, Offset, PartitionIndex, TopicId};
 use super::follower::FetchPosition;
 use super::leader::FollowerId;
 
-/// What one follower asks, partition by partition.
+/// One follower's fetch session: its position in each partition.
 #[derive(Debug, Default)]
 pub struct FollowerSession {
     /// `None` before the first request.
@@ -62,19 +62,19 @@ pub struct FollowerRequest {
     pub forgotten: Vec<(TopicId, PartitionIndex)>,
 }
 
-/// What a request changed.
+/// The slots that a request has changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Begun {
     /// To be checked and noted by their leaders, in the order of the request.
     pub named: Vec<Slot>,
-    /// Slots that are no more.
+    /// Removed from the session.
     pub gone: Vec<Slot>,
 }
 
-/// What became of a look at a partition.
+/// The result of checking a partition for the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Looked {
-    /// Nothing to say.
+    /// The response leaves the partition out.
     Quiet,
     /// No records, but the follower hears of a higher watermark or log start.
     Marks { high_watermark: Offset, log_start_offset: Offset },
@@ -101,6 +101,7 @@ impl FollowerSession {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
         self.epoch = request.session_epoch.checked_add(1).unwrap_or(1);
+
         for key in request.forgotten {
             if let Some(slot) = self.slot_of.remove(&key) {
                 self.slots.remove(&slot);
@@ -108,6 +109,7 @@ impl FollowerSession {
                 begun.gone.push(slot);
             }
         }
+
         for (topic_id, partition, position, bytes_max) in request.asked {
             let slot = *self.slot_of.entry((topic_id, partition)).or_insert_with(|| {
                 self.next_slot += 1;
@@ -131,7 +133,7 @@ impl FollowerSession {
         }
     }
 
-    /// Whose session it is.
+    /// The follower that owns the session.
     pub fn follower(&self) -> Option<FollowerId> {
         self.follower
     }
@@ -140,21 +142,21 @@ impl FollowerSession {
         self.slots.get(&slot)
     }
 
-    /// Something happened at a partition.
+    /// Marks a changed partition for the next check.
     pub fn told(&mut self, slot: Slot) {
         if self.slots.get(&slot).is_some_and(|asked| !asked.is_answered) {
             self.look.insert(slot);
         }
     }
 
-    /// What there is to look at, in the order in which it is answered.
+    /// The slots to check, in the order of the response.
     pub fn to_look_at(&self) -> Vec<Slot> {
         let mut slots = Vec::from_iter(self.look.iter().copied());
         slots.sort_by_cached_key(|slot| self.slots.get(slot).map(|asked| asked.turn));
         slots
     }
 
-    /// Takes note of a look; whoever is not looked at stays on the list.
+    /// Records the result of a check. Unchecked slots stay on the list.
     pub fn looked(&mut self, slot: Slot, outcome: Looked) {
         self.look.remove(&slot);
         let Some(asked) = self.slots.get_mut(&slot) else { return };

@@ -31,7 +31,7 @@ struct Request {
     is_renewed: bool,
 }
 
-/// What the feed item that asks for a log says about it.
+/// The details of the feed item that asks for a log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Assignment {
     pub index: u64,

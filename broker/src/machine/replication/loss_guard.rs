@@ -7,7 +7,7 @@ use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset};
 
 use super::follower::{FetchPosition, FollowerAction};
 
-/// What the coordinator knows of a partition's unclean elections.
+/// The coordinator's record of a partition's unclean elections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AcceptedLoss {
     /// Below level 8 they are not recorded.
@@ -60,7 +60,7 @@ pub(crate) struct LeaderCheck {
     deadline: Option<MonoTime>,
 }
 
-/// What a follower's fetch shows.
+/// The result of comparing a follower's fetch with the leader's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Finding {
     Nothing,

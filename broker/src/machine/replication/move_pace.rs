@@ -40,7 +40,7 @@ pub struct AnswerTimes {
     least: Option<Duration>,
 }
 
-/// What a pace is held to.
+/// The limits on a move's rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
     /// Bytes per second, not exceeded over time but by [`MovePace::give_way`].

@@ -125,6 +125,7 @@ impl Reconciler {
         if files.is_deleting {
             return;
         }
+
         let is_large = files.gone.len() * LARGE_BATCH_DIVISOR >= self.dirs.partition_count();
         let is_due = files.queue.take_deletion_awaited() || is_large || !files.is_pausing;
         let (logs, mut batch) = (take(&mut files.closing), if is_due { take(&mut files.gone) } else { Vec::new() });
@@ -135,6 +136,7 @@ impl Reconciler {
         if logs.is_empty() && batch.is_empty() {
             return;
         }
+
         files.is_deleting = true;
         files.deleting_after = files.gone_after.take_if(|_| is_due);
         files.is_pausing |= !batch.is_empty();
@@ -182,11 +184,13 @@ impl Reconciler {
                 }
             }
         }
+
         if !opened.is_empty() {
             self.manager.partitions.add(opened.clone());
             self.repeat_deferred();
         }
         self.start_file_work();
+
         if self.has_begun {
             // A topic's configuration may have changed since its log began to open.
             let mut configurations = BTreeMap::new();

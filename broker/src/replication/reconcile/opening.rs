@@ -42,6 +42,7 @@ pub(super) fn open_one(
         None => open_or_create(dirs, &wanted, log_config),
     };
     manager.resources.set_deferred(&wanted.tp, matches!(opened, Err(Unopened::Deferred)));
+
     // The coordinator hears of a failure with the next heartbeat.
     let (dir, log) = match opened.and_then(|(dir, log)| check_segments(dirs, dir, log)) {
         Ok(opened) => opened,
@@ -59,6 +60,7 @@ pub(super) fn open_one(
             return None;
         }
     };
+
     let stored = dir.high_watermark(&wanted.tp);
     let partition = Partition::new(NewPartition {
         worker: manager.workers().owner_of(wanted.topic_id, wanted.tp.partition),
@@ -70,6 +72,7 @@ pub(super) fn open_one(
         topic: wanted.tp.topic,
         config: wanted.config,
     });
+
     let settings = replica_settings(manager, &partition.config());
     let replica = replica_of(manager.node_id(), settings, &partition);
     // After a clean shutdown the recovery point has proved that the log is complete.
@@ -101,7 +104,8 @@ fn open_or_create(dirs: &LogDirs, wanted: &Wanted, config: LogConfig) -> Result<
     if dirs.is_undeleted(&wanted.tp) {
         return Err(Unopened::Deferred);
     }
-    // One that could not be opened at start, or was half made, is where it was.
+
+    // A log that could not be opened at start, or was half created, is still in its directory.
     for dir in dirs.all() {
         match dir.open_partition(&wanted.tp, wanted.topic_id, config.clone()) {
             Ok(log) => {
@@ -113,7 +117,7 @@ fn open_or_create(dirs: &LogDirs, wanted: &Wanted, config: LogConfig) -> Result<
             Err(error @ OpenError::Corrupt { .. }) => {
                 return Err(Unopened::Damaged(dir.path().to_owned(), error.to_string()));
             }
-            // Of a deleted topic: only its damage has kept it so long.
+            // The log belongs to a deleted topic, and was kept only because it is damaged.
             Err(error @ OpenError::OtherTopicId { .. }) if wanted.is_current => {
                 match dir.set_aside_partition(&wanted.tp) {
                     Ok(name) => warn!(tp = %wanted.tp, %error, %name, "a log is set aside, and another one begun"),
@@ -130,6 +134,7 @@ fn open_or_create(dirs: &LogDirs, wanted: &Wanted, config: LogConfig) -> Result<
             }
         }
     }
+
     let had_records = |dir: &&Arc<LogDir>| !dir.is_offline() && dir.flushed_offset(&wanted.tp) > Offset::ZERO;
     if let Some(dir) = dirs.all().iter().find(had_records).filter(|_| !wanted.is_new) {
         let (path, end) = (dir.path().join(wanted.tp.to_string()), dir.flushed_offset(&wanted.tp));
@@ -137,10 +142,11 @@ fn open_or_create(dirs: &LogDirs, wanted: &Wanted, config: LogConfig) -> Result<
         return Err(Unopened::Damaged(dir.path().to_owned(), reason));
     }
     if !dirs.is_whole() && !wanted.is_spare && !wanted.is_new {
-        // An empty log in its place would pass for the one that is counted on.
+        // A new, empty log would be taken for the replica that the ISR or the ELR names.
         error!(tp = %wanted.tp, "a partition is not served: its log may be in a log directory that does not work");
         return Err(Unopened::Other);
     }
+
     if open_files::too_many_for_partition(dirs.partition_count()).is_some() {
         return Err(Unopened::Deferred);
     }
@@ -164,7 +170,7 @@ fn open_or_create(dirs: &LogDirs, wanted: &Wanted, config: LogConfig) -> Result<
     }
 }
 
-/// Of a partition's logs the one of this life of the topic; sets the others aside.
+/// Returns the log with this topic id, and sets the partition's other logs aside.
 fn choose(mut found: Vec<FoundLog>, topic_id: TopicId) -> Option<FoundLog> {
     let at = found.iter().position(|one| one.log.topic_id() == topic_id);
     let chosen = at.map(|at| found.swap_remove(at));

@@ -1,4 +1,4 @@
-//! What one leadership knows of the traffic: the present rates, their daily peaks, and since when a broker is overloaded.
+//! The traffic that the current leader has seen: the present rates, their daily peaks, and since when a broker is overloaded.
 //!
 //! The present rates say when to plan, and the peaks where partitions go. Peaks hardly change under a load that repeats every
 //! day, so the night does not undo the plan of the day.
