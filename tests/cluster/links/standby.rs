@@ -153,9 +153,11 @@ fn a_failback_deletes_the_topics_that_the_standby_deleted_once_their_records_are
     assert_eq!(read(old, "gone -e"), "copied late");
 
     std::fs::remove_file(folder.join("gone")).unwrap();
-    old.ok(&back);
+    let report = old.ok(&back).out;
     for (file, value) in [("0-0-0-1.unverified.ndjson", "copied"), ("0-1-1-1.lost.ndjson", "late")] {
-        assert!(std::fs::read_to_string(folder.join("gone").join(file)).unwrap().contains(value));
+        let path = folder.join("gone").join(file);
+        assert!(std::fs::read_to_string(&path).unwrap().contains(value));
+        assert!(report.contains(&format!("\n  {}\n", path.display())), "{report}");
     }
     assert!(std::fs::read_to_string(folder.join("anew/1-0-0-1.lost.ndjson")).unwrap().contains("added"));
     until_shown(old, "topic list", &["anew"], &["gone"]);

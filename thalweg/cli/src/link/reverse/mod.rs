@@ -146,7 +146,7 @@ impl Reverse {
         failback.wait_for_supervisor(&survey).await;
         wait_for_topics(&local, name, &plan).await;
         report.print(self.output.format)?;
-        note(&format!("what was set aside is in {}", dir.display()));
+        note(&format!("the saved records and reports are in {}", dir.display()));
         report.check_refusals()?;
         note(&format!(
             "link {name} copies from the source; to move back, stop the applications there and run `thalweg link promote {name}`"

@@ -98,6 +98,8 @@ impl Report {
                 self.unverified_count
             ))?;
         }
+        let files = partitions().flat_map(|(_, one)| one.file.iter().chain(&one.unverified_file));
+        print_section("Saved records", &Vec::from_iter(files.map(|path| path.display().to_string())))?;
         if !self.local_only_topics.is_empty() {
             print_line(&format!(
                 "The source lacks these topics, which stay as they are: {}",
