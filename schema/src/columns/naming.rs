@@ -31,7 +31,10 @@ pub(super) fn owners(slots: &[Slot], histories: &[History<'_>], target: Target) 
     let placed: BTreeSet<usize> = traced.iter().flatten().copied().collect();
     let spellings: BTreeMap<String, &str> =
         slots.iter().map(|slot| (slot.name.to_lowercase(), slot.name.as_str())).collect();
+    let renamed = if target == Target::Files { renamed_since_stored(slots, histories) } else { BTreeMap::new() };
+
     let owners = slots.iter().zip(traced).map(|(slot, earlier)| {
+        let earlier = earlier.or(renamed.get(slot.name.as_str()).copied());
         let field = slot.origin.as_ref().map_or(slot.name.as_str(), |origin| origin.field.as_str());
         let named = by_name.get(field).copied();
         let once_named = by_any_name.get(field).copied();
@@ -48,6 +51,18 @@ pub(super) fn owners(slots: &[Slot], histories: &[History<'_>], target: Target) 
         Owner { next, earlier }
     });
     owners.collect()
+}
+
+/// Files of release 0.3.0 do not record a column's field. They name it after the field's newest name at that time, so it is
+/// the last of the field's names that such a column has. Returns those columns whose field has another name now.
+fn renamed_since_stored<'a>(slots: &[Slot], histories: &[History<'a>]) -> BTreeMap<&'a str, usize> {
+    let untraced: BTreeSet<&str> =
+        slots.iter().filter(|slot| slot.origin.is_none()).map(|slot| slot.name.as_str()).collect();
+    let renamed = histories.iter().enumerate().filter_map(|(index, history)| {
+        let stored = history.0.iter().map(|member| member.name).rfind(|name| untraced.contains(name))?;
+        (stored != history.newest().name).then_some((stored, index))
+    });
+    renamed.collect()
 }
 
 /// The field's name, if [`Names::unique`] made `column` from another.
