@@ -6,6 +6,7 @@ Nothing of a run is left behind: with its first process all others end, and its 
 import ctypes
 import os
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -37,6 +38,9 @@ def enter():
         inside = {**os.environ, "CHAOS_SANDBOX": "1"}
         os.execvpe("unshare", [
             "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", sys.executable, *sys.argv], inside)
+    if os.getpid() == 1:
+        # The first process of a namespace gets only the signals that it handles, and `unshare` ignores this one.
+        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
 
 
 def separate() -> None:
