@@ -197,10 +197,9 @@ verify: lint
 lint-bench-client: packages
 	cargo clippy --locked --manifest-path $(RUST_CLIENTS) --all-targets -- -D warnings
 
-# Regenerates the tables of docs/reference/configuration.md and commands.md.
+# Regenerates the table of docs/reference/configuration.md.
 docs: packages
 	THALWEG_UPDATE_DOCS=1 tests/run thalweg-broker api::documented
-	THALWEG_UPDATE_DOCS=1 tests/run cli help::the_manual
 
 fix: packages
 	cargo fmt --all

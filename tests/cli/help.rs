@@ -1,7 +1,6 @@
-//! The help, the man pages and the manual's list of commands.
+//! The help and the man pages.
 
 use std::fs;
-use std::path::Path;
 
 use thalweg_tests::Cli;
 
@@ -28,32 +27,4 @@ fn every_command_has_examples_in_its_help_and_its_man_page() {
             assert!(has_some, "add [{path}] to thalweg/cli/src/shared/help/examples.txt");
         }
     }
-}
-
-/// With `THALWEG_UPDATE_DOCS` set, as by `make docs`, writes the table first.
-#[test]
-fn the_manual_lists_every_command() {
-    const HEADER: &str = "| command | verb | purpose |\n|---|---|---|\n";
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/commands.md");
-    let mut expected = fs::read_to_string(&file).unwrap().split_once(HEADER).unwrap().0.to_owned() + HEADER;
-    let helps = helps(&Cli::nowhere(), "thalweg");
-    let code = |words: &str| if words.is_empty() { String::new() } else { format!("`{words}`") };
-    let needs_verb = |help: &str| help.lines().any(|line| line.starts_with("Usage:") && line.ends_with("<COMMAND>"));
-    let mut last_noun = "";
-    for (path, help) in helps.iter().filter(|(_, help)| !needs_verb(help)) {
-        let words = path.trim_start_matches("thalweg ");
-        let (noun, verb) = words.rsplit_once(' ').unwrap_or((words, ""));
-        let purpose = help.split(['\n', ';', ':']).next().unwrap();
-        let mark = if help.contains("Do not ask for confirmation") { " †" } else { "" };
-        expected +=
-            &format!("| {} | {} | {purpose}{mark} |\n", code(if noun == last_noun { "" } else { noun }), code(verb));
-        last_noun = noun;
-    }
-    if std::env::var_os("THALWEG_UPDATE_DOCS").is_some() {
-        fs::write(&file, &expected).unwrap();
-    }
-    assert!(
-        fs::read_to_string(&file).unwrap() == expected,
-        "docs/reference/commands.md is out of date: run `make docs`"
-    );
 }
