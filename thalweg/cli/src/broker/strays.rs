@@ -14,8 +14,8 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_value};
 
 #[derive(Debug, Args)]
-#[command(after_help = "A broker sets a log aside when the coordinators do not know its topic, usually because the\n\
-                        topic was deleted while the broker was down. It never deletes such a log by itself.")]
+#[command(after_help = "A broker sets a log aside when the coordinators do not know its topic, as after a restore,\n\
+                        or when another copy replaces it. It never deletes such a log by itself.")]
 pub struct Strays {
     #[arg(value_name = "BROKER")]
     id: i32,
