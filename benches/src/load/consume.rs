@@ -1,16 +1,15 @@
 //! Fetch requests that read a partition from its start to its end.
 
 use std::io::Read;
-use std::sync::Barrier;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use thalweg_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 
 use super::connection::Frame;
 use super::input::Input;
+use super::threads::{Share, measure};
 use super::{Connection, Outcome, Target, Topic};
-use crate::process::thread_cpu;
 
 /// Reads partition 0 over and over.
 #[derive(Clone, Copy, Debug)]
@@ -29,43 +28,7 @@ pub struct ConsumeLoad {
 ///
 /// Every frame's length, every error code and every batch header is looked at; offsets must go up without a hole.
 pub fn consume(target: &Target, topic: &Topic, load: &ConsumeLoad) -> Result<Outcome> {
-    let barrier = Barrier::new(load.connection_count + 1);
-    std::thread::scope(|scope| {
-        let consumers: Vec<_> = (0..load.connection_count)
-            .map(|_| {
-                let barrier = &barrier;
-                scope.spawn(move || {
-                    let connection = topic.connect(0);
-                    barrier.wait();
-                    run(connection?, topic, load)
-                })
-            })
-            .collect();
-        let cpu = target.processes.cpu();
-        let began = Instant::now();
-        barrier.wait();
-        let shares: Vec<Result<Share>> =
-            consumers.into_iter().map(|thread| thread.join().map_err(|_| anyhow!("a consumer panicked"))?).collect();
-        let elapsed = began.elapsed();
-        let server_cpu = target.processes.cpu()?.since(cpu?);
-        let mut outcome = Outcome {
-            request_count: 0,
-            record_count: 0,
-            bytes: 0,
-            elapsed,
-            server_cpu,
-            client_cpu: Duration::ZERO,
-            latencies_us: Vec::new(),
-        };
-        for share in shares {
-            let share = share?;
-            outcome.request_count += share.request_count;
-            outcome.record_count += share.record_count;
-            outcome.client_cpu += share.cpu;
-        }
-        outcome.bytes = outcome.record_count * load.value_bytes_per_record;
-        Ok(outcome)
-    })
+    measure(target, 0..load.connection_count, |_| topic.connect(0), |connection| run(connection, topic, load))
 }
 
 /// Reads partition 0 from its start, 1 MiB a request, until `end_offset` or `deadline`.
@@ -78,16 +41,9 @@ pub fn read_once(topic: &Topic, end_offset: i64, deadline: Instant) -> Result<()
     Ok(())
 }
 
-struct Share {
-    request_count: u64,
-    record_count: u64,
-    cpu: Duration,
-}
-
 fn run(mut connection: Connection, topic: &Topic, load: &ConsumeLoad) -> Result<Share> {
-    let cpu = thread_cpu();
     let began = Instant::now();
-    let mut share = Share { request_count: 0, record_count: 0, cpu: Duration::ZERO };
+    let mut share = Share::default();
     let mut offset = 0;
     while began.elapsed() < load.duration {
         let mut frame = Frame::encode(&request(topic, offset, load.max_bytes), VERSION)?;
@@ -98,7 +54,7 @@ fn run(mut connection: Connection, topic: &Topic, load: &ConsumeLoad) -> Result<
         share.record_count += u64::try_from(next - offset)?;
         offset = if next >= load.end_offset { 0 } else { next };
     }
-    share.cpu = thread_cpu() - cpu;
+    share.bytes = share.record_count * load.value_bytes_per_record;
     Ok(share)
 }
 

@@ -14,6 +14,7 @@ mod login;
 pub mod members;
 mod produce;
 mod stock;
+mod threads;
 mod topic;
 
 pub use batch::Batch;
@@ -52,7 +53,7 @@ pub struct Limits {
 }
 
 /// What one run of a load came to.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Outcome {
     pub request_count: u64,
     pub record_count: u64,

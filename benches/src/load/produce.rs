@@ -1,16 +1,15 @@
 //! Produce requests, pipelined over one or several connections.
 
 use std::collections::VecDeque;
-use std::sync::Barrier;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use thalweg_wire::Message;
 use thalweg_wire::messages::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
 
 use super::connection::Frame;
+use super::threads::{Share, measure};
 use super::{Batch, Connection, Limits, Outcome, Target, Topic};
-use crate::process::thread_cpu;
 
 /// One batch, sent again and again.
 #[derive(Clone, Debug)]
@@ -55,51 +54,8 @@ impl ProduceLoad {
 
 /// Runs the load; every request must be acknowledged at the next offset.
 pub fn produce(target: &Target, topic: &Topic, load: &ProduceLoad) -> Result<Outcome> {
-    let barrier = Barrier::new(usize::try_from(load.connection_count())? + 1);
-    std::thread::scope(|scope| {
-        let producers: Vec<_> = (0..load.connection_count())
-            .map(|connection| {
-                let barrier = &barrier;
-                scope.spawn(move || {
-                    let producer = Producer::new(topic, connection * load.partitions_per_request, load);
-                    barrier.wait();
-                    producer?.run(load)
-                })
-            })
-            .collect();
-        let cpu = target.processes.cpu();
-        let began = Instant::now();
-        barrier.wait();
-        let shares: Vec<Result<Share>> =
-            producers.into_iter().map(|thread| thread.join().map_err(|_| anyhow!("a producer panicked"))?).collect();
-        let elapsed = began.elapsed();
-        let server_cpu = target.processes.cpu()?.since(cpu?);
-        let mut outcome = Outcome {
-            request_count: 0,
-            record_count: 0,
-            bytes: 0,
-            elapsed,
-            server_cpu,
-            client_cpu: Duration::ZERO,
-            latencies_us: Vec::new(),
-        };
-        for share in shares {
-            let share = share?;
-            outcome.request_count += share.request_count;
-            outcome.client_cpu += share.cpu;
-            outcome.latencies_us.extend(share.latencies_us);
-        }
-        outcome.record_count = outcome.request_count * load.batches_per_request() * load.batch.record_count;
-        outcome.bytes = outcome.request_count * load.batches_per_request() * load.batch.value_bytes;
-        Ok(outcome)
-    })
-}
-
-/// What one connection did.
-struct Share {
-    request_count: u64,
-    cpu: Duration,
-    latencies_us: Vec<f64>,
+    let connect = |connection| Producer::new(topic, connection * load.partitions_per_request, load);
+    measure(target, 0..load.connection_count(), connect, |producer| producer.run(load))
 }
 
 struct Producer {
@@ -124,7 +80,6 @@ impl Producer {
     }
 
     fn run(mut self, load: &ProduceLoad) -> Result<Share> {
-        let cpu = thread_cpu();
         let began = Instant::now();
         let share_of_bytes = load.limits.bytes / u64::from(load.connection_count().unsigned_abs());
         let request_count_max = (share_of_bytes / load.batch.value_bytes / load.batches_per_request()).max(1);
@@ -145,7 +100,10 @@ impl Producer {
                 latencies_us.push(sent_at.elapsed().as_secs_f64() * 1e6);
             }
         }
-        Ok(Share { request_count, cpu: thread_cpu() - cpu, latencies_us })
+
+        let batch_count = request_count * load.batches_per_request();
+        let (record_count, bytes) = (batch_count * load.batch.record_count, batch_count * load.batch.value_bytes);
+        Ok(Share { request_count, record_count, bytes, latencies_us })
     }
 
     fn take_answer(&mut self, correlation_id: i32, record_count: u64) -> Result<()> {
