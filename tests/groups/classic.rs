@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     SyncGroupRequest,
 };
 use thalweg_tests::calls::{group_id, text};
-use thalweg_tests::group::{Join, Member, joined_by, stable_group};
+use thalweg_tests::group::{Join, Member, joined_by, joined_without_sync, stable_group};
 use thalweg_tests::{Conn, ErrorCode, Node, target, unique, until};
 
 /// Every version finds this broker for a group; errors carry node -1, an empty host and port -1.
@@ -151,19 +151,9 @@ fn a_second_member_brings_both_to_the_next_generation() {
 /// Case 59: a join repeated while the group waits for its assignment gets the same generation again.
 #[test]
 fn a_join_repeated_before_the_sync_keeps_the_generation() {
-    let target = target();
     let group = unique("g");
     let mut first = stable_group(&group);
-    let mut conn = target.conn();
-    let join = Join::new(&group).with_id(&mut conn);
-    let waiting = join.send(&mut conn);
-    first.await_rebalance();
-    let again = first.rejoin();
-    first.rejoined(again);
-    let mut second = {
-        let answer = join.receive(&mut conn, waiting);
-        Member::joined(conn, join, &answer)
-    };
+    let mut second = joined_without_sync(&mut first, Join::new(&group));
     assert_eq!((first.generation, second.generation), (2, 2));
     // Its answer was lost, say; the client asks again.
     for member in [&mut second, &mut first] {
@@ -217,16 +207,7 @@ fn a_member_that_never_syncs_is_dropped() {
     let mut leader = Member::join(target.conn(), short.clone());
     let id = leader.id().to_owned();
     leader.sync(&[(&id, b"all")]);
-    let mut conn = target.conn();
-    let join = short.with_id(&mut conn);
-    let waiting = join.send(&mut conn);
-    leader.await_rebalance();
-    let again = leader.rejoin();
-    leader.rejoined(again);
-    let mut mute = {
-        let answer = join.receive(&mut conn, waiting);
-        Member::joined(conn, join, &answer)
-    };
+    let mut mute = joined_without_sync(&mut leader, short);
     let (first, second) = (leader.id().to_owned(), mute.id().to_owned());
     assert_eq!(leader.sync(&[(&first, b"1"), (&second, b"2")]).0, 0);
     // The mute member beats, so only its missing sync can be the reason.
@@ -308,19 +289,9 @@ fn beats_and_syncs_tell_preparing_from_completing() {
 /// the leader's.
 #[test]
 fn assignments_are_opaque_and_absent_ones_empty() {
-    let target = target();
     let group = unique("g");
     let mut leader = stable_group(&group);
-    let mut conn = target.conn();
-    let join = Join::new(&group).with_id(&mut conn);
-    let waiting = join.send(&mut conn);
-    leader.await_rebalance();
-    let again = leader.rejoin();
-    leader.rejoined(again);
-    let mut follower = {
-        let answer = join.receive(&mut conn, waiting);
-        Member::joined(conn, join, &answer)
-    };
+    let mut follower = joined_without_sync(&mut leader, Join::new(&group));
     let early = follower.conn.send(3, &follower.sync_request(&[]));
     let id = leader.id().to_owned();
     let odd: &'static [u8] = &[0xff, 0, 1, 2, 0xfe];

@@ -174,8 +174,8 @@ pub fn stable_group_on(conn: Conn, group: &str) -> Member {
     member
 }
 
-/// Adds a member to a stable group of one; both end in the same generation, synced.
-pub fn joined_by(leader: &mut Member, join: Join) -> Member {
+/// Adds a member to a stable group of one. The group then waits for the leader's assignment.
+pub fn joined_without_sync(leader: &mut Member, join: Join) -> Member {
     let mut conn = target().conn();
     let join = if join.instance_id.is_none() { join.with_id(&mut conn) } else { join };
     let waiting = join.send(&mut conn);
@@ -183,7 +183,12 @@ pub fn joined_by(leader: &mut Member, join: Join) -> Member {
     let again = leader.rejoin();
     leader.rejoined(again);
     let answer = join.receive(&mut conn, waiting);
-    let mut follower = Member::joined(conn, join, &answer);
+    Member::joined(conn, join, &answer)
+}
+
+/// Adds a member to a stable group of one; both end in the same generation, synced.
+pub fn joined_by(leader: &mut Member, join: Join) -> Member {
+    let mut follower = joined_without_sync(leader, join);
     assert_eq!(follower.generation, leader.generation);
     let (first, second) = (leader.id().to_owned(), follower.id().to_owned());
     assert!(leader.leads && leader.members == 2);
