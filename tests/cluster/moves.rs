@@ -373,3 +373,20 @@ fn commands_wait_for_an_election_and_for_a_dead_broker_to_be_fenced() {
     cluster.pause_leading_coordinator();
     cli.ok("topic add-partitions t --to 2 --yes");
 }
+
+/// Goal: a change reaches the next leader, once. Method: name only a follower, which still redirects to the frozen leader.
+#[test]
+fn a_command_that_is_redirected_to_a_frozen_leader_waits_for_the_next() {
+    let cluster = Cluster::start_with(3, 1, &[]);
+    cluster.until_applied();
+    let addresses = cluster.coordinator_addrs();
+
+    let frozen = cluster.pause_leading_coordinator();
+    let follower = addresses.split(',').cycle().nth(frozen + 1).expect("an address");
+    let flags = format!("--coordinators {follower} --timeout 4m");
+    let token = Cli::nowhere().json(&format!("cluster token create {flags}"));
+
+    let listed = Cli::nowhere().json(&format!("cluster token list {flags}"));
+    let listed_ids: Vec<_> = listed.as_array().expect("a list").iter().map(|token| &token["id"]).collect();
+    assert_eq!(listed_ids, [&token["id"]]);
+}

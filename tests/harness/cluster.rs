@@ -233,9 +233,11 @@ impl Cluster {
         position
     }
 
-    /// SIGSTOP to whichever coordinator leads.
-    pub fn pause_leading_coordinator(&self) {
-        pause(&self.coordinators[self.leading_coordinator()].child);
+    /// SIGSTOP to whichever coordinator leads; its position.
+    pub fn pause_leading_coordinator(&self) -> usize {
+        let position = self.leading_coordinator();
+        pause(&self.coordinators[position].child);
+        position
     }
 
     /// Its position, by `thalweg coordinator list`.

@@ -15,7 +15,8 @@ use thalweg_common::redact::messages::password_in_address;
 use thalweg_common::text::shell_word;
 use thalweg_node::identity;
 use thalweg_node_tls::NodeTls;
-use thalweg_proto::v1::KafkaError;
+use thalweg_proto::v1::admin_client::AdminClient;
+use thalweg_proto::v1::{DescribeCoordinatorsRequest, KafkaError};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
@@ -51,12 +52,12 @@ enum Source {
     Named,
     /// The brokers, asked at these addresses.
     Brokers(String),
-    /// No broker answers where one is unless somebody says otherwise: this is what was tried.
+    /// The default address, because no broker answered at its own default. Holds that error message.
     Default(String),
 }
 
 impl Connect {
-    /// Those that are named, or else those that a broker names; the one that leads first.
+    /// The coordinators of `--coordinators`, or else those that a broker reports, with the leader first.
     ///
     /// # Errors
     /// No broker answers, or it knows of no coordinators.
@@ -145,22 +146,21 @@ impl Coordinators {
         self
     }
 
-    /// Asks the coordinators in turn, and whom they name as their leader, until one has an answer. During an election it asks
-    /// them again until the timeout, unless one of them may have applied the call.
+    /// Asks the coordinators in turn, following their redirects, until one has an answer. During an election, or while one is
+    /// silent, it asks them again until the timeout, unless one of them may have applied the call.
     ///
     /// # Errors
-    /// Nobody who leads answers; says whom it tried, what each said, and what to check. The leader is of a version that does not
-    /// know the call.
+    /// No leader answers; the message has each coordinator's error. The leader's version does not know the call.
     pub async fn call<T, Fut>(&self, call: impl Fn(Channel) -> Fut) -> Result<T, Failure>
     where
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
         let mut left: VecDeque<String> = self.addresses.iter().cloned().collect();
         let (mut asked, mut answers, mut older) = (Vec::new(), Vec::new(), None);
-        let (began, mut has_follower, mut may_be_applied) = (Instant::now(), false, false);
+        let (began, mut may_recover, mut may_be_applied) = (Instant::now(), false, false);
         loop {
             let Some(address) = left.pop_front() else {
-                if !has_follower
+                if !may_recover
                     || may_be_applied
                     || older.is_some()
                     || began.elapsed() + ELECTION_PAUSE >= self.patience
@@ -169,19 +169,24 @@ impl Coordinators {
                 }
                 tokio::time::sleep(ELECTION_PAUSE).await;
                 left.extend(self.addresses.iter().cloned());
-                (asked, answers, has_follower) = (Vec::new(), Vec::new(), false);
+                (asked, answers, may_recover) = (Vec::new(), Vec::new(), false);
                 continue;
             };
             if asked.contains(&address) {
                 continue;
             }
             asked.push(address.clone());
+
             let endpoint = Endpoint::from_shared(format!("http://{address}"))
                 .map_err(|_| Failure::usage(format!("'{address}' is not host:port")))?;
             let channel = thalweg_node_tls::channel(endpoint.connect_timeout(CONNECT_TIMEOUT), self.tls());
-            let status = match call(channel).await {
+            let (is_sent, result) = match probe(channel.clone()).await {
+                Ok(()) => (true, call(channel).await),
+                Err(status) => (false, Err(status)),
+            };
+            let status = match result {
                 Ok(answer) => return Ok(answer.into_inner()),
-                // It may not lead: only whoever knows the call says who does.
+                // It may be a follower, which cannot redirect a call that it does not know.
                 Err(status) if status.code() == Code::Unimplemented => {
                     older = Some(address);
                     continue;
@@ -195,14 +200,16 @@ impl Coordinators {
                 }
                 Err(status) => status,
             };
+
             let leader = status.metadata().get("thalweg-leader").and_then(|leader| leader.to_str().ok());
-            has_follower |= leader.is_some();
-            may_be_applied |= leader.is_none() && !causes(&status).any(|cause| cause.is::<tonic::ConnectError>());
+            may_recover |= leader.is_some() || status.code() == Code::DeadlineExceeded;
+            may_be_applied |= is_sent && leader.is_none();
             if let Some((_, leader)) = leader.and_then(|leader| leader.split_once('@')) {
                 left.push_front(leader.to_owned());
             }
             answers.push(format!("{address}: {}", root_cause(&status)));
         }
+
         if let Some(older) = older {
             let message = format!(
                 "the coordinator at {older} runs an earlier version without this request; upgrade it, or change the \
@@ -231,13 +238,22 @@ impl Coordinators {
     }
 }
 
-/// The innermost error, such as the operating system's.
-fn root_cause(status: &Status) -> String {
-    causes(status).last().map_or_else(|| status.message().to_owned(), ToString::to_string)
+/// Checks that a coordinator answers, if only with a refusal. The kernel accepts connections for a frozen process, and a change
+/// that was sent there has an unknown outcome.
+async fn probe(channel: Channel) -> Result<(), Status> {
+    let mut client = AdminClient::new(channel);
+    match tokio::time::timeout(PROBE_TIMEOUT, client.describe_coordinators(DescribeCoordinatorsRequest {})).await {
+        Err(_) => Err(Status::deadline_exceeded(format!("no answer in {} s", PROBE_TIMEOUT.as_secs()))),
+        // Only an error of the transport has a source.
+        Ok(Err(status)) if status.source().is_some() => Err(status),
+        Ok(_) => Ok(()),
+    }
 }
 
-fn causes(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
-    successors(status.source(), |cause: &&(dyn Error + 'static)| (*cause).source())
+/// The innermost error, such as the operating system's.
+fn root_cause(status: &Status) -> String {
+    let causes = successors(status.source(), |cause: &&(dyn Error + 'static)| (*cause).source());
+    causes.last().map_or_else(|| status.message().to_owned(), ToString::to_string)
 }
 
 /// # Errors
@@ -258,5 +274,7 @@ pub fn with_timeout<T>(message: T) -> tonic::Request<T> {
 const DEFAULT: &str = "127.0.0.1:9093";
 const ELECTION_PAUSE: Duration = Duration::from_millis(250);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Includes the time to connect.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A node that is to be added may have much to catch up with.
 const CALL_TIMEOUT: Duration = Duration::from_secs(45);
