@@ -146,8 +146,8 @@ impl Coordinators {
         self
     }
 
-    /// Asks the coordinators in turn, following their redirects, until one has an answer. During an election, or while one is
-    /// silent, it asks them again until the timeout, unless one of them may have applied the call.
+    /// Asks the coordinators in turn, following their redirects, until one has an answer. During an election, or while a
+    /// connected one is silent, it asks them again until the timeout, unless one of them may have applied the call.
     ///
     /// # Errors
     /// No leader answers; the message has each coordinator's error. The leader's version does not know the call.
