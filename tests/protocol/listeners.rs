@@ -102,6 +102,13 @@ fn each_listener_tells_the_addresses_of_its_own_of_every_broker() {
             |ran| ran.code == 1 && ran.err.contains(part),
         );
     }
+    let health = Cli::at(&out1).run("cluster health --format json");
+    let report: Value = serde_json::from_str(&health.out).expect("JSON");
+    let warnings = report["warnings"].to_string();
+    assert!(
+        warnings.contains("broker 3 has no listener host") && !warnings.contains("broker 2 has no listener"),
+        "{report}"
+    );
 }
 
 /// Goal: without any setting a client hears addresses of the network that it came in on, and rules go before that. Method:

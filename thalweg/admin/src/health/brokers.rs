@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thalweg_client::admin::report::BrokerReport;
+use thalweg_client::admin::report::{ArrivalReport, BrokerReport};
 use thalweg_client::admin::{Admin, LogDir};
 use thalweg_client::{ClientError, Metadata};
 use thalweg_common::format::bytes;
@@ -44,6 +44,21 @@ pub fn registered(brokers: &[BrokerReport], cluster: &Metadata, commands: &Comma
         .failing(format!("{} of {count} broker(s) are down or fenced: {ids}", fenced.len()), remedies.join(". "))
         .symptom_of(&fenced)
         .tolerated_if(true)
+}
+
+/// Only a warning, because the applications may use another listener than this command.
+pub(super) fn without_listener(asker: &ArrivalReport, commands: &Commands) -> Vec<Fault> {
+    let warning = |id| Fault {
+        problem: format!(
+            "broker {id} has no listener {}, so clients of that listener cannot reach its partitions, and it was not checked",
+            asker.listener
+        ),
+        remedy: format!(
+            "restart it with that listener; {} shows those of each broker",
+            commands.line("doctor listeners")
+        ),
+    };
+    asker.told.iter().filter(|told| told.address.is_none()).map(|told| warning(told.node_id)).collect()
 }
 
 /// A broker with a higher id at the address of broker `id`. It answers in place of that broker, which is not fenced yet.

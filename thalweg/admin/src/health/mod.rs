@@ -186,7 +186,11 @@ pub async fn examine(admin: &Admin, commands: &Commands) -> Result<Examination, 
     let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await.unwrap_or_default();
     let registered = match admin.explain_any_broker().await {
         Err(ClientError::UnsupportedApi { .. }) => None,
-        report => Some(report?.brokers),
+        report => {
+            let report = report?;
+            found.warnings.extend(brokers::without_listener(&report.asker, commands));
+            Some(report.brokers)
+        }
     };
     let mut of_brokers = vec![brokers::controller(&cluster, commands)];
     of_brokers.extend(registered.as_ref().map(|registered| brokers::registered(registered, &cluster, commands)));
