@@ -101,7 +101,7 @@ fn children(path: &Path, folder: &str, after: Option<&str>) -> io::Result<Childr
         };
         let Some(target) = unless_absent(fs::metadata(entry.path()))? else { continue };
         if target.is_file() && is_wanted {
-            found.objects.push(Listed { key, bytes: target.len() });
+            found.objects.push(Listed { key, bytes: target.len(), written_at: target.modified()? });
         } else if target.is_dir() && !(kind.is_symlink() && leads_back(&entry.path())?) {
             found.folders.push(key);
         }

@@ -1,5 +1,7 @@
 //! Decides which cluster may change the bucket: the one named by the highest owner object (REPLICATION S9).
 
+use std::time::SystemTime;
+
 use prost::Message;
 use thalweg_proto::v1::BucketOwner;
 
@@ -8,11 +10,17 @@ use crate::{Bucket, BucketError, backups};
 
 /// The highest owner object and its number.
 pub async fn current(bucket: &Bucket) -> Result<Option<(u64, BucketOwner)>, BucketError> {
+    Ok(current_with_time(bucket).await?.map(|(number, owner, _)| (number, owner)))
+}
+
+/// As [`current`], with the time at which the store wrote the object.
+#[doc(hidden)]
+pub async fn current_with_time(bucket: &Bucket) -> Result<Option<(u64, BucketOwner, SystemTime)>, BucketError> {
     let listed = bucket.list(OWNERS, None).await?;
     let parse = |found: &str| found.rsplit('/').next()?.parse().ok().filter(|number| key(*number) == found);
-    let numbers = listed.iter().filter_map(|object| parse(&object.key));
-    let Some(number) = numbers.max() else { return Ok(None) };
-    Ok(Some((number, decode(number, &bucket.get_at_most(&key(number), BYTES_MAX).await?)?)))
+    let numbers = listed.iter().filter_map(|object| Some((parse(&object.key)?, object.written_at)));
+    let Some((number, written_at)) = numbers.max() else { return Ok(None) };
+    Ok(Some((number, decode(number, &bucket.get_at_most(&key(number), BYTES_MAX).await?)?, written_at)))
 }
 
 /// Makes `claimant` the owner, and returns its number. Repeating a claim changes nothing.

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use std::{fmt, io};
 
 use bytes::Bytes;
@@ -27,11 +27,19 @@ pub struct Bucket {
     timeout: Duration,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 #[non_exhaustive]
 pub struct Listed {
     pub key: String,
     pub bytes: u64,
+    pub(crate) written_at: SystemTime,
+}
+
+/// An object equals its copy in another bucket.
+impl PartialEq for Listed {
+    fn eq(&self, other: &Listed) -> bool {
+        (&self.key, self.bytes) == (&other.key, other.bytes)
+    }
 }
 
 struct Client {
@@ -178,7 +186,8 @@ impl Bucket {
                 }
                 // Some stores ignore `after`, and some list a marker object for the folder itself.
                 if object.location != prefix && after.as_ref().is_none_or(|after| object.location > *after) {
-                    all.push(Listed { key: object.location.into(), bytes: object.size });
+                    let written_at = object.last_modified.into();
+                    all.push(Listed { key: object.location.into(), bytes: object.size, written_at });
                 }
             }
             all.sort_unstable_by(|a, b| a.key.cmp(&b.key));

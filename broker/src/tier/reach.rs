@@ -1,6 +1,6 @@
 //! Checks that this broker can read the bucket, and asks the others when it cannot. [`crate::machine::tier::reach`] decides.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, info};
 
 use crate::cluster::peers::PeerPool;
+use crate::cluster::tier::bucket::Ownership;
 use crate::machine::tier::reach::{BucketReach, Outcome, Standing};
 use crate::partition::manager::ReplicaManager;
 
@@ -63,17 +64,31 @@ async fn check(manager: &ReplicaManager, others: &mut Others<'_>) {
 
 /// Lists and reads, as a leader must. Who owns the bucket does not matter.
 async fn read(manager: &ReplicaManager, patience: Duration) -> Result<(), BucketError> {
-    let is_claimed = manager.next_image().bucket.owner > 0;
+    let own = Ownership::of(&manager.next_image()).filter(|own| own.number > 0);
     let request = async {
-        match owner::current(&manager.bucket()?).await? {
+        match (own, owner::current_with_time(&manager.bucket()?).await?) {
             // An empty mount point looks like this.
-            None if is_claimed => Err(BucketError::Missing { key: format!("{OWNERS}/") }),
-            None | Some(_) => Ok(()),
+            (Some(_), None) => return Err(BucketError::Missing { key: format!("{OWNERS}/") }),
+            (Some(own), Some((number, _, written_at))) if number == own.number => {
+                detect_replacement(manager, own, written_at)
+            }
+            _ => {}
         }
+        Ok(())
     };
     let silence = |_| Err(BucketError::Unavailable(format!("no response in {} s", patience.as_secs())));
     let result = timeout(patience, request).await.unwrap_or_else(silence);
     result.inspect_err(|_| manager.resources.reach().failed(manager.clock.mono()))
+}
+
+/// Brokers write an owner object once. With another time, it is in a new bucket or a copy, which may lack any other object.
+fn detect_replacement(manager: &ReplicaManager, own: Ownership, written_at: SystemTime) {
+    let before = manager.bucket_status().owner_written_at.replace((own.clone(), written_at));
+    if before.is_some_and(|(known, at)| known == own && at != written_at) {
+        info!("the bucket's owner object was written again; checking for missing objects");
+        manager.bucket_status().may_lack_backup = true;
+        super::upload::suspect_all(manager);
+    }
 }
 
 fn error_count() -> u64 {

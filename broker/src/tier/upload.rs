@@ -82,7 +82,7 @@ fn visit(
     led
 }
 
-fn suspect_all(manager: &ReplicaManager) {
+pub(super) fn suspect_all(manager: &ReplicaManager) {
     manager.partitions.all().iter().for_each(|partition| partition.tier.suspect());
 }
 

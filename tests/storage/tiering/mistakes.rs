@@ -19,7 +19,7 @@ struct Site {
 impl Site {
     fn start(settings: &[&str]) -> Site {
         let dir = tempfile::tempdir().unwrap();
-        let node = Node::try_start_in(&dir.path().join("data"), &[settings, QUICK].concat()).unwrap();
+        let node = Node::try_start_in(&dir.path().join("data"), &[QUICK, settings].concat()).unwrap();
         let site = Site { cli: Cli::at(node.addr()), node, dir };
         site.cli.ok(&format!("{} {TIERED}", site.set_url("bucket")));
         site.cli.ok("topic create t");
@@ -133,6 +133,32 @@ fn an_incomplete_copy_replaces_only_a_bucket_that_is_lost() {
     await_restorable(&site.cli, &site.url("empty"), &[("t", 0)]);
     site.cli.ok("topic alter t --set remote.storage.enable=true");
     await_restorable(&site.cli, &site.url("empty"), &[("t", 2)]);
+}
+
+/// Method: periodic checks are a day apart. A new leader also checks once, so the bucket is replaced twice.
+#[test]
+fn a_bucket_that_is_replaced_at_the_same_url_gets_the_records_and_the_metadata_again() {
+    let mut site = Site::start(&[
+        "remote.backup.interval.ms=86400000",
+        "remote.delete.delay.ms=86400000",
+        "log.retention.check.interval.ms=86400000",
+    ]);
+    // A broker reads the owner object as it starts.
+    site.node.stop();
+    site.node.restart();
+
+    let has_objects = |folder: &str| !objects_below(&site.path("bucket").join(folder)).is_empty();
+    for lost in ["first", "second"] {
+        site.cli.ok(&format!("cluster claim-bucket {} --yes", site.url("empty")));
+        fs::rename(site.path("bucket"), site.path(lost)).unwrap();
+        fs::rename(site.path("empty"), site.path("bucket")).unwrap();
+        until("the records in the new bucket", || has_objects("topics"));
+    }
+    until("the metadata in the new bucket", || has_objects("metadata"));
+
+    await_restorable(&site.cli, &site.url("bucket"), &[("t", 2)]);
+    let (_node, cli) = site.restore();
+    assert_eq!(cli.ok("topic consume t -e").out, "a\nb\n");
 }
 
 /// Method: a trim during the pause makes the newest object one without records.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+use std::time::SystemTime;
 
 use thalweg_bucket::layout::PartitionFolder;
 use thalweg_bucket::probe::{Endpoints, Purpose, check_copy, probe};
@@ -42,6 +43,10 @@ pub(crate) struct BucketStatus {
     pub problems: BTreeMap<Duty, BucketError>,
     /// When this broker last stored the metadata or found the stored copy current. `None` if another broker does that.
     pub backed_up_at: Option<Timestamp>,
+    /// The store's time of this cluster's owner object, as last listed.
+    pub owner_written_at: Option<(Ownership, SystemTime)>,
+    /// Asks for a check of the metadata backups before their interval ends.
+    pub may_lack_backup: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

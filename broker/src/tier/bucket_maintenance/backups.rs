@@ -48,6 +48,10 @@ impl<'a> Backups<'a> {
     /// Runs a check if one is due. Returns the index up to which the bucket holds the metadata.
     pub async fn step(&mut self) -> u64 {
         let Maintenance { cluster, own } = self.task;
+        if std::mem::take(&mut cluster.bucket_status().may_lack_backup) {
+            *self = Backups::new(self.task);
+        }
+
         let before = std::mem::replace(&mut self.image, cluster.next_image().clone());
         if needs_backup(&before, &self.image) {
             self.schedule.changed(self.image.index);
