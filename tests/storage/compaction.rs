@@ -114,7 +114,7 @@ fn readers_pass_gaps_and_empty_batches_also_after_the_policy_is_delete_again() {
         append(&mut conn, "t", Batch::of(vec![record]).encode());
     }
     produce(&cli, "b=");
-    cli.ok("topic compact t");
+    compact_until(&cli, "a=2");
     cli.ok("topic alter t --set cleanup.policy=delete");
     node.kill();
     node.restart();
