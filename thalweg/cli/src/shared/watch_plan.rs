@@ -67,7 +67,8 @@ pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
         was_seen |= report.plan.is_some();
         // Another broker may not have heard of the plan yet.
         looks_without = if report.plan.is_some() { 0 } else { looks_without + 1 };
-        let has_ended = looks_without > 0 && (was_seen || looks_without > 3);
+        let may_be_outdated = ended(&progress).is_err() && started.elapsed() < METADATA_LAG_MAX;
+        let has_ended = looks_without > 0 && (was_seen || looks_without > 3 && !may_be_outdated);
         let now = Instant::now();
         if let Some((then, copied)) = last {
             let speed = (progress.copied.saturating_sub(copied) as f64 / (now - then).as_secs_f64()) as u64;
@@ -117,6 +118,8 @@ pub fn duration(seconds: u64) -> String {
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// How long a broker may show neither the plan nor its result before the plan counts as cancelled.
+const METADATA_LAG_MAX: Duration = Duration::from_secs(60);
 const TOLD_EVERY_S: u64 = 10;
 const BAR_WIDTH: usize = 24;
 
