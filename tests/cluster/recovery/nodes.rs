@@ -187,9 +187,10 @@ impl Nodes {
     /// A node that can take the lead is a voter and has every entry.
     pub fn start_and_await_rebuild(&mut self, ids: &[usize]) {
         // A node with fixed peers asks for its vote; one that joined by token is given it.
+        // A failed attempt counts too: after an election, the next leader finishes the change without a log line.
         let promotions = |nodes: &Nodes| {
             let logs: String = (1..=3).map(|id| nodes.log(id)).collect();
-            logs.matches("has become a voter").count() + logs.matches("changed who coordinates").count()
+            logs.matches("has become a voter").count() + logs.matches("who coordinates").count()
         };
         let before = promotions(self);
         ids.iter().for_each(|id| self.start(*id));
