@@ -1,16 +1,19 @@
 //! The listings and the upkeep of a `file://` bucket.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use object_store::local::LocalFileSystem;
 use object_store::path::PathPart;
+use tracing::warn;
 
 use crate::Listed;
+use crate::layout::METADATA;
 
 pub(crate) struct Directory {
     root: PathBuf,
@@ -74,6 +77,16 @@ impl Directory {
         Ok(all)
     }
 
+    /// Metadata backups hold password hashes, and a root that the operator made may be open to all users.
+    pub async fn prepare_write(&self, key: &str) -> io::Result<()> {
+        self.note_change();
+        if !Path::new(key).starts_with(METADATA) {
+            return Ok(());
+        }
+        let folder = self.root.join(METADATA);
+        tokio::task::spawn_blocking(move || create_private(&folder)).await?
+    }
+
     pub fn note_change(&self) {
         self.was_changed.store(true, Relaxed);
     }
@@ -129,6 +142,30 @@ fn create_durably(path: &Path, mode: u32) -> io::Result<()> {
         Err(error) if !path.is_dir() => Err(if path.exists() { not_a_directory(path) } else { error }),
         _ => File::open(parent)?.sync_all(),
     }
+}
+
+/// Leaves access to the owner and the group, also if the folder exists. Where that is not possible, a backup is still written.
+fn create_private(folder: &Path) -> io::Result<()> {
+    static WARNING: Once = Once::new();
+
+    create_durably(folder, 0o777)?;
+    let mode = fs::metadata(folder)?.permissions().mode();
+    // Brokers without a common group depend on a folder that all users can write to.
+    if mode & 0o007 != 0 && mode & 0o002 == 0 {
+        // Only the owner may do this, and some file systems ignore it, so the mode is read again.
+        let _ = fs::set_permissions(folder, Permissions::from_mode(mode & 0o7770));
+    }
+
+    if fs::metadata(folder)?.permissions().mode() & 0o007 != 0 {
+        WARNING.call_once(|| {
+            warn!(
+                path = %folder.display(),
+                "the folder of the metadata backups, which hold password hashes, is open to all users; \
+                 give it a group that all brokers are in, and chmod o= it"
+            );
+        });
+    }
+    Ok(())
 }
 
 fn not_a_directory(path: &Path) -> io::Error {

@@ -264,7 +264,10 @@ impl Bucket {
         let (path, bytes) = (path(key)?, payload.content_length());
         self.request(&PUT, key, |bucket| async move {
             let client = &bucket.client;
-            client.directory.iter().for_each(Directory::note_change);
+            if let Some(directory) = &client.directory {
+                timeout(bucket.timeout, directory.prepare_write(path.as_ref())).await??;
+            }
+
             // A concurrent deletion can remove the empty folder that a write to a directory has just created.
             let mut retries = if client.directory.is_some() { 3 } else { 0 };
             loop {

@@ -108,6 +108,22 @@ async fn a_directory_keeps_the_contract_and_is_left_empty() {
 }
 
 #[tokio::test]
+async fn backups_in_a_directory_are_closed_to_users_that_cannot_write_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let bucket = Bucket::open_new(&format!("file://{}", dir.path().display())).unwrap();
+    let folder = dir.path().join("metadata");
+    let mode = || fs::metadata(&folder).unwrap().permissions().mode() & 0o7777;
+    put(&bucket, "metadata/1", "hashes").await.unwrap();
+    assert!(matches!(mode() & 0o007, 0 | 0o007), "{:o}", mode());
+
+    for (before, after) in [(0o755, 0o750), (0o2775, 0o2770), (0o700, 0o700), (0o777, 0o777)] {
+        fs::set_permissions(&folder, fs::Permissions::from_mode(before)).unwrap();
+        put(&bucket, "metadata/2", "hashes").await.unwrap();
+        assert_eq!(mode(), after, "{before:o}");
+    }
+}
+
+#[tokio::test]
 async fn the_s3_mock_keeps_the_contract() {
     let s3 = S3::start();
     contract(&open(&s3)).await;
