@@ -26,7 +26,7 @@ pub async fn progress_of(admin: &Admin, report: &PlacementReport, steps: &[PlanS
     let mut arriving: BTreeMap<i32, Vec<&PlanStep>> = BTreeMap::new();
     for step in steps {
         progress.bytes += step.bytes;
-        match step.progress.unwrap_or_else(|| seen(report, step)) {
+        match seen(report, step) {
             StepProgress::Done => {
                 progress.done += 1;
                 progress.copied += step.bytes;
@@ -58,7 +58,7 @@ pub async fn progress_of(admin: &Admin, report: &PlacementReport, steps: &[PlanS
     progress
 }
 
-/// Infers a step's state from the placement.
+/// Infers a step's state from the placement. Its own `progress` may come from an earlier report.
 fn seen(report: &PlacementReport, step: &PlanStep) -> StepProgress {
     let topic = report.topics.iter().find(|topic| topic.name == step.topic && topic.id == step.topic_id);
     let index = usize::try_from(step.partition).ok();
