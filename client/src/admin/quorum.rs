@@ -25,7 +25,7 @@ impl Admin {
         let partitions = vec![DescribeQuorumPartition { partition_index: 0 }];
         let topic = DescribeQuorumTopic { topic_name: METADATA_TOPIC.to_owned(), partitions };
         let answer = self.client.call_any(&DescribeQuorumRequest { topics: vec![topic] }).await?;
-        let subject = || "who decides in the cluster".to_owned();
+        let subject = || "the quorum of coordinators".to_owned();
         ClientError::check(answer.error_code, subject, answer.error_message)?;
         let partition = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
         let partition = partition.ok_or_else(|| missing("DescribeQuorum", METADATA_TOPIC))?;

@@ -54,7 +54,7 @@ pub(super) fn without_listener(asker: &ArrivalReport, commands: &Commands) -> Ve
             asker.listener
         ),
         remedy: format!(
-            "restart it with that listener; {} shows those of each broker",
+            "restart it with that listener, or use one that every broker has; {} shows those of each broker",
             commands.line("doctor listeners")
         ),
     };
