@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use thalweg_bucket::layout::PartitionFolder;
 use thalweg_bucket::probe::{Endpoints, Purpose, check_copy, probe};
