@@ -1,9 +1,14 @@
 //! Partitions are moved between brokers as processes, while an unmodified client writes and nodes are killed.
 
+use std::io::{BufRead, BufReader, read_to_string};
+use std::time::Duration;
+
 use serde_json::{Value, json};
+use thalweg_client::{Client, ClientConfig};
 use thalweg_tests::batch::Batch;
 use thalweg_tests::calls::{create_replicated_topic, produce_at, produce_request};
 use thalweg_tests::cli::Cli;
+use thalweg_tests::relay::Relay;
 use thalweg_tests::{Cluster, Conn, Numbers, unique, until, until_value};
 
 /// Partition 0 as `thalweg partition list` shows it.
@@ -351,6 +356,80 @@ fn the_output_of_kafkas_reassignment_tool_is_applied() {
     cli.ok_with("rebalance apply -", output.as_bytes());
     assert_eq!(ids(&listed(&cli, "t")["replicas"]), after);
     assert!(cli.ok_with("rebalance apply -", output.as_bytes()).err.contains("moves nothing"));
+}
+
+/// Topic `t` lies on broker 1. A move to broker 2 is accepted, and waits until the relay's hold ends.
+fn cluster_with_late_target() -> (Cluster, Relay, Cli) {
+    let mut cluster = Cluster::start(2, &["broker.session.timeout.ms = 600000"]);
+    let relay = cluster.relay_coordinator(1);
+    let cli = Cli::at(cluster.addrs().split(',').next().unwrap());
+    cli.ok("topic create t -p 1 -r 1");
+    cli.ok("partition move t:0 --to 2");
+    cli.ok("partition move t:0 --to 1");
+    until("the end of the second log", || !cluster.has_log(1, "t"));
+    (cluster, relay, cli)
+}
+
+#[test]
+fn a_watch_of_a_running_plan_ends_with_its_moves_done() {
+    let (_cluster, relay, cli) = cluster_with_late_target();
+    let held = relay.hold();
+    let plan = json!({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [2]}]});
+    cli.ok_with("rebalance apply - --no-wait", plan.to_string().as_bytes());
+    until("the plan", || cli.json("rebalance status")["plan"] != Value::Null);
+
+    let mut watch = cli.command("rebalance status --watch").spawn().unwrap();
+    let (mut said, mut first) = (BufReader::new(watch.stderr.take().unwrap()), String::new());
+    said.read_line(&mut first).unwrap();
+    drop(held);
+
+    let (rest, status) = (read_to_string(said).unwrap(), watch.wait().unwrap());
+    assert!(first.contains("0 of 1 moves done"), "{first}");
+    assert!(status.success() && rest.contains("1 of 1 moves done"), "{rest}");
+}
+
+#[test]
+fn a_wait_for_a_move_fails_if_the_move_is_cancelled() {
+    let (_cluster, relay, cli) = cluster_with_late_target();
+    let _held = relay.hold();
+    let waiting = cli.start("partition move t:0 --to 2");
+    until("the move", || ids(&listed(&cli, "t")["adding"]) == [2]);
+    cli.ok("partition move t:0 --cancel");
+
+    let ran = waiting.end();
+    assert!(ran.code == 1 && ran.err.contains("not made") && !ran.err.contains("finished"), "{ran:?}");
+}
+
+#[test]
+fn a_drain_succeeds_if_its_last_topic_is_deleted() {
+    let (_cluster, relay, cli) = cluster_with_late_target();
+    let _held = relay.hold();
+    let draining = cli.start("broker drain 1");
+    until("the move", || ids(&listed(&cli, "t")["adding"]) == [2]);
+    let cancelled = cli.ok("partition move t:0 --cancel --no-wait");
+    cli.ok("topic delete t --yes");
+
+    let ran = draining.end();
+    assert!(ran.code == 0 && ran.err.contains("holds no replicas"), "{ran:?}");
+    assert!(cancelled.err.contains("thalweg rebalance cancel"), "{cancelled:?}");
+}
+
+/// Method: broker 2 hears of the change later than a plain read would wait.
+#[test]
+fn a_late_broker_confirms_a_placement_only_with_the_latest_changes() {
+    let (cluster, relay, cli) = cluster_with_late_target();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let config = ClientConfig::new(cluster.addrs().split(',').nth(1).unwrap());
+    let late = runtime.block_on(Client::connect(config)).unwrap().admin();
+
+    let held = relay.hold();
+    cli.ok("broker cordon 1");
+    assert!(!runtime.block_on(late.placement()).unwrap().brokers[0].is_cordoned);
+    let confirmed = runtime.spawn(async move { late.confirmed_placement(|_| true).await });
+    std::thread::sleep(Duration::from_millis(1500));
+    drop(held);
+
+    assert!(runtime.block_on(confirmed).unwrap().unwrap().brokers[0].is_cordoned);
 }
 
 /// Goal: a command that starts before the cluster has noticed a failure succeeds. Method: run each command once, right after the

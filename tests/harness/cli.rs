@@ -164,7 +164,7 @@ impl Cli {
         Running { child, out, err: Some(err) }
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub fn command(&self, line: &str) -> Command {
         let mut command = tethered(binary());
         command.env_clear().env("HOME", self.home.path()).args(line.split(' '));
         command.envs(self.variables.iter().cloned());

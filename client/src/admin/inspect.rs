@@ -102,6 +102,17 @@ impl Admin {
         self.inspect_any::<typed::Placement>("", "a broker").await
     }
 
+    /// As [`Admin::placement`], for a caller that waits for a state. A report that `is_final` is read again, with all changes that
+    /// were committed before this call. Brokers before 0.5.0 do not confirm that.
+    #[doc(hidden)]
+    pub async fn confirmed_placement(&self, is_final: impl Fn(&PlacementReport) -> bool) -> Result<PlacementReport> {
+        let report = self.placement().await?;
+        if !is_final(&report) {
+            return Ok(report);
+        }
+        self.client.retrying(|| self.inspect_any::<typed::Placement>("current", "a broker")).await
+    }
+
     /// Has the coordinators carry out an order.
     ///
     /// # Errors

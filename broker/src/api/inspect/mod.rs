@@ -84,7 +84,7 @@ async fn answer(
             Group => group(services, cx, subject).await?,
             Topic => topic(services, &subject).await?,
             Holds => Box::pin(holds::report(services, cx, &subject)).await,
-            Placement => placement::report(services),
+            Placement => placement::answer(services, &subject).await.map_err(explained)?,
             Access => access::explain(services, cx, &subject).ok_or(INVALID)?,
             Exposure => services.exposure.get().ok_or(INVALID)?.report(services.clock.wall()),
             Queues => reports::visible(services, cx, &subject).await.map_err(explained)?,

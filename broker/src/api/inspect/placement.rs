@@ -13,7 +13,19 @@ use crate::api::services::Services;
 use crate::config::keys;
 use crate::machine::image::{Image, PartitionImage, TopicImage};
 
-pub fn report(services: &Services) -> PlacementReport {
+/// The subject `current` asks for a report with all changes that were committed before the request.
+///
+/// # Errors
+/// That cannot be confirmed (7).
+pub async fn answer(services: &Services, subject: &str) -> Result<PlacementReport, Refusal> {
+    if subject == "current" {
+        let message = "it cannot confirm that its metadata is current; see `thalweg cluster health`";
+        services.catch_up.require().await.map_err(|(code, _)| (code, message.to_owned()))?;
+    }
+    Ok(report(services))
+}
+
+fn report(services: &Services) -> PlacementReport {
     let image = services.image();
     let brokers = image.brokers.iter().map(|(id, broker)| PlacedBroker {
         id: id.0,

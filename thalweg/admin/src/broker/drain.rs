@@ -1,7 +1,7 @@
 //! Moves all replicas off a broker.
 
 use thalweg_client::admin::Admin;
-use thalweg_client::admin::placement::{Order, PlanStep};
+use thalweg_client::admin::placement::{Order, PlacementReport, PlanStep};
 use thalweg_coordinator::planner::Goals;
 use thalweg_model::ErrorCode;
 
@@ -50,7 +50,7 @@ pub async fn stop(admin: &Admin, id: i32, notes: &mut Notes) -> Result<(), Failu
     check_registered(&admin.placement().await?, id)?;
     // First, or the coordinator could start the next plan in between.
     admin.order(&Order::Mark { broker: id, cordoned: None, draining: Some(false) }).await?;
-    let report = admin.placement().await?;
+    let report = admin.confirmed_placement(|_| true).await?;
     let is_leaving = |from: &[i32], to: &[i32]| from.contains(&id) && !to.contains(&id);
     if let Some(plan) = report.plan.filter(|plan| plan.steps.iter().any(|step| is_leaving(&step.from, &step.to))) {
         admin.order(&Order::End { id: plan.id, cancel: true }).await?;
@@ -62,13 +62,15 @@ pub async fn stop(admin: &Admin, id: i32, notes: &mut Notes) -> Result<(), Failu
 
 /// Whether the drain is complete. Adds the next step to `notes` if so.
 pub async fn is_empty(admin: &Admin, id: i32, notes: &mut Notes) -> Result<bool, Failure> {
-    let report = admin.placement().await?;
+    let is_undrained = |report: &PlacementReport| report.brokers.iter().any(|one| one.id == id && !one.is_draining);
+    let report = admin.confirmed_placement(|report| is_undrained(report) || held_by(report, &[id]).is_empty()).await?;
+
     let left = held_by(&report, &[id]);
     if left.is_empty() {
         notes.push(format!(
             "broker {id} holds no replicas; `thalweg node remove {id}` takes its node out of the cluster"
         ));
-    } else if report.brokers.iter().any(|broker| broker.id == id && !broker.is_draining) {
+    } else if is_undrained(&report) {
         return Err(Failure::failed(format!("broker {id} has been undrained, and holds {}", first_names(&left))));
     }
     Ok(left.is_empty())
@@ -76,7 +78,7 @@ pub async fn is_empty(admin: &Admin, id: i32, notes: &mut Notes) -> Result<bool,
 
 /// Whether one of the steps leads to a broker that has since been drained or removed.
 pub async fn has_lost_target(admin: &Admin, steps: &[PlanStep]) -> Result<bool, Failure> {
-    let brokers = admin.placement().await?.brokers;
+    let brokers = admin.confirmed_placement(|_| true).await?.brokers;
     let stays = |id: i32| brokers.iter().any(|broker| broker.id == id && !broker.is_draining);
     Ok(!steps.iter().all(|step| step.newcomers().all(stays)))
 }

@@ -33,9 +33,12 @@ impl Drain {
             if let Err(failure) = watch(&admin, &moves.steps).await
                 && !drain::has_lost_target(&admin, &moves.steps).await?
             {
-                return Err(failure);
+                // The moves of a deleted topic are not needed.
+                let is_empty = with_notes(async |notes| drain::is_empty(&admin, self.id, notes).await).await?;
+                return if is_empty { Ok(()) } else { Err(failure) };
             }
         }
+
         let (mut progressed_at, mut told_at) = (Instant::now(), Instant::now());
         while !with_notes(async |notes| drain::is_empty(&admin, self.id, notes).await).await? && !self.no_wait {
             let started = Instant::now();

@@ -1,11 +1,13 @@
 //! `thalweg partition move`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::selection::{Selection, existing};
+use thalweg_client::ClientError;
 use thalweg_client::admin::Admin;
+use thalweg_client::admin::placement::PlacementReport;
 use thalweg_model::{NodeId, TopicPartition};
 
 use super::POLL_INTERVAL;
@@ -44,6 +46,10 @@ impl Move {
         if wanted.is_empty() {
             return Err(Failure::failed("none of these partitions is being moved"));
         }
+        if self.cancel && admin.placement().await.is_ok_and(|report| report.plan.is_some()) {
+            note("a plan is running, and starts its own moves again; `thalweg rebalance cancel` ends it");
+        }
+
         let mut refused = None;
         let mut begun = Vec::new();
         for (tp, result) in admin.reassign(&wanted).await? {
@@ -54,7 +60,7 @@ impl Move {
             }
         }
         if !self.no_wait {
-            until_settled(&admin, &begun).await?;
+            until_settled(&admin, begun, &self.to).await?;
         }
         match refused {
             Some(error) => Err(error.into()),
@@ -64,18 +70,51 @@ impl Move {
 }
 
 /// Returns once none of these is being moved. Stopped, it changes nothing: moves go on by themselves.
-async fn until_settled(admin: &Admin, begun: &[TopicPartition]) -> Result<(), Failure> {
-    let mut left: Vec<&TopicPartition> = begun.iter().collect();
+///
+/// # Errors
+/// A partition has ended up on other brokers than `to`, which is empty for a cancellation.
+async fn until_settled(admin: &Admin, mut left: Vec<TopicPartition>, to: &[i32]) -> Result<(), Failure> {
+    let mut missed = Vec::new();
     while !left.is_empty() {
         let moving = admin.reassignments().await?;
-        let (still, done): (Vec<_>, Vec<_>) = left.into_iter().partition(|tp| moving.contains_key(*tp));
-        for tp in done {
-            note(&format!("{tp} has finished moving"));
+        let ended: Vec<_> = left.extract_if(.., |tp| !moving.contains_key(tp)).collect();
+
+        // A lagging broker does not list a new move either. Kafka lists them at its controller.
+        let report = if ended.is_empty() { None } else { current_placement(admin).await? };
+        let topics = report.as_ref().map(|report| {
+            BTreeMap::from_iter(report.topics.iter().map(|topic| (topic.name.as_str(), &topic.partitions)))
+        });
+        for tp in ended {
+            let placed = topics.as_ref().and_then(|topics| topics.get(tp.topic.as_str())?.get(tp.partition.0 as usize));
+            let has_arrived = placed.is_some_and(|one| BTreeSet::from_iter(&one.replicas) == BTreeSet::from_iter(to));
+            if placed.is_some_and(|one| !one.adding.is_empty() || !one.removing.is_empty()) {
+                left.push(tp);
+            } else if to.is_empty() {
+                note(&format!("{tp} is no longer being moved"));
+            } else if has_arrived || report.is_none() {
+                note(&format!("{tp} has finished moving"));
+            } else {
+                missed.push(tp);
+            }
         }
-        left = still;
+
         if !left.is_empty() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-    Ok(())
+
+    let Some(first) = missed.first() else { return Ok(()) };
+    Err(Failure::failed(format!(
+        "{} move(s) were not made, such as that of {first}: it was cancelled or replaced, or the topic was deleted; \
+         see `thalweg partition list`",
+        missed.len()
+    )))
+}
+
+/// `None` from Kafka.
+async fn current_placement(admin: &Admin) -> Result<Option<PlacementReport>, Failure> {
+    match admin.confirmed_placement(|_| true).await {
+        Err(ClientError::UnsupportedApi { .. }) => Ok(None),
+        result => Ok(Some(result?)),
+    }
 }

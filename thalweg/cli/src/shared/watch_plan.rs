@@ -51,24 +51,25 @@ pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
     let (mut looks_without, mut was_seen, mut silent_since) = (0, false, None::<Instant>);
     let (mut last, mut rate, mut told) = (None::<(Instant, u64)>, None::<u64>, 0);
     loop {
-        let report = match admin.placement().await {
+        let report = match admin.confirmed_placement(|report| report.plan.is_none()).await {
             Ok(report) => report,
             Err(error) => {
                 // A broker may be restarting; the plan goes on meanwhile.
                 if silent_since.get_or_insert_with(Instant::now).elapsed() > SILENCE_MAX {
-                    return Err(error.into());
+                    return Err(Failure::from(error).at("the plan continues without this command"));
                 }
                 tokio::time::sleep(LOOK_INTERVAL).await;
                 continue;
             }
         };
         silent_since = None;
+
         let progress = progress_of(admin, &report, steps).await;
         was_seen |= report.plan.is_some();
-        // Another broker may not have heard of the plan yet.
+        // A broker of an earlier release may not have heard of the plan yet.
         looks_without = if report.plan.is_some() { 0 } else { looks_without + 1 };
-        let may_be_outdated = ended(&progress).is_err() && started.elapsed() < METADATA_LAG_MAX;
-        let has_ended = looks_without > 0 && (was_seen || looks_without > 3 && !may_be_outdated);
+        let has_ended = looks_without > 0 && (was_seen || looks_without > 3);
+
         let now = Instant::now();
         if let Some((then, copied)) = last {
             let speed = (progress.copied.saturating_sub(copied) as f64 / (now - then).as_secs_f64()) as u64;
@@ -83,6 +84,7 @@ pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
             told = now.duration_since(started).as_secs() / TOLD_EVERY_S + 1;
             note(&line(&progress, show));
         }
+
         if has_ended {
             if is_terminal {
                 note("");
@@ -118,8 +120,6 @@ pub fn duration(seconds: u64) -> String {
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// How long a broker may show neither the plan nor its result before the plan counts as cancelled.
-const METADATA_LAG_MAX: Duration = Duration::from_secs(60);
 const TOLD_EVERY_S: u64 = 10;
 const BAR_WIDTH: usize = 24;
 
