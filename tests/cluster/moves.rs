@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader, read_to_string};
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use thalweg_client::{Client, ClientConfig};
 use thalweg_tests::batch::Batch;
@@ -412,6 +413,31 @@ fn a_drain_succeeds_if_its_last_topic_is_deleted() {
     let ran = draining.end();
     assert!(ran.code == 0 && ran.err.contains("holds no replicas"), "{ran:?}");
     assert!(cancelled.err.contains("thalweg rebalance cancel"), "{cancelled:?}");
+}
+
+/// Method: both commands are stopped while the move ends and the coordinator dies. The drain finds the move already running.
+#[test]
+fn waits_for_a_move_outlast_an_outage_of_the_coordinators_at_its_end() {
+    let (mut cluster, relay, cli) = cluster_with_late_target();
+    let held = relay.hold();
+    let mut moving = cli.command("partition move t:0 --to 2").spawn().unwrap();
+    until("the move", || ids(&listed(&cli, "t")["adding"]) == [2]);
+    let mut draining = cli.command("broker drain 1").spawn().unwrap();
+    let mut said = [&mut moving, &mut draining].map(|child| BufReader::new(child.stderr.take().unwrap()).lines());
+    assert!(said[1].any(|line| line.unwrap().contains("is draining")));
+
+    let pids = [&moving, &draining].map(Pid::from_child);
+    let signal = |signal| pids.iter().for_each(|pid| kill_process(*pid, signal).unwrap());
+    signal(Signal::STOP);
+    drop(held);
+    until("the move's end", || ids(&listed(&cli, "t")["replicas"]) == [2]);
+    cluster.kill_coordinator(0);
+    signal(Signal::CONT);
+
+    let has_told = said.each_mut().map(|lines| lines.any(|line| line.unwrap().contains("cannot confirm")));
+    cluster.restart_coordinator(0);
+    assert_eq!([moving.wait().unwrap().code(), draining.wait().unwrap().code()], [Some(0); 2]);
+    assert_eq!(has_told, [true; 2]);
 }
 
 /// Method: broker 2 hears of the change later than a plain read would wait.

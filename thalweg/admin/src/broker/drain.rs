@@ -60,10 +60,17 @@ pub async fn stop(admin: &Admin, id: i32, notes: &mut Notes) -> Result<(), Failu
     Ok(())
 }
 
-/// Whether the drain is complete. Adds the next step to `notes` if so.
+/// Whether the coordinators confirm that the drain is complete. Adds the next step to `notes` if so.
 pub async fn is_empty(admin: &Admin, id: i32, notes: &mut Notes) -> Result<bool, Failure> {
     let is_undrained = |report: &PlacementReport| report.brokers.iter().any(|one| one.id == id && !one.is_draining);
-    let report = admin.confirmed_placement(|report| is_undrained(report) || held_by(report, &[id]).is_empty()).await?;
+    let is_final = |report: &PlacementReport| is_undrained(report) || held_by(report, &[id]).is_empty();
+    let report = match admin.confirmed_placement(is_final).await {
+        Err(error) if error.code() == Some(ErrorCode::RequestTimedOut) => {
+            notes.push(error.to_string());
+            return Ok(false);
+        }
+        report => report?,
+    };
 
     let left = held_by(&report, &[id]);
     if left.is_empty() {

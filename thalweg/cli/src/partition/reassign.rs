@@ -8,7 +8,7 @@ use thalweg_admin::selection::{Selection, existing};
 use thalweg_client::ClientError;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::PlacementReport;
-use thalweg_model::{NodeId, TopicPartition};
+use thalweg_model::{ErrorCode, NodeId, TopicPartition};
 
 use super::POLL_INTERVAL;
 use crate::shared::connection::Connection;
@@ -111,10 +111,13 @@ async fn until_settled(admin: &Admin, mut left: Vec<TopicPartition>, to: &[i32])
     )))
 }
 
-/// `None` from Kafka.
+/// Waits while the coordinators are away. `None` from Kafka.
 async fn current_placement(admin: &Admin) -> Result<Option<PlacementReport>, Failure> {
-    match admin.confirmed_placement(|_| true).await {
-        Err(ClientError::UnsupportedApi { .. }) => Ok(None),
-        result => Ok(Some(result?)),
+    loop {
+        match admin.confirmed_placement(|_| true).await {
+            Err(ClientError::UnsupportedApi { .. }) => return Ok(None),
+            Err(error) if error.code() == Some(ErrorCode::RequestTimedOut) => note(&error.to_string()),
+            result => return Ok(Some(result?)),
+        }
     }
 }
