@@ -44,7 +44,9 @@ def write(brokers, topic, partitions, notes, values_from=0, rate=1000, idempoten
             notes.line(f"info {micros()} {value}")
             print(f"{micros()} {error}", file=sys.stderr)
         else:
-            notes.line(f"ok {micros()} {value} {message.partition()} {message.offset()}")
+            # librdkafka reports no offset if only the success of a later batch acknowledged the record.
+            offset = "-" if message.offset() is None else message.offset()
+            notes.line(f"ok {micros()} {value} {message.partition()} {offset}")
 
     value, owed, before = values_from, 0.0, time.monotonic()
     while running:

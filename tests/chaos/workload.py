@@ -200,13 +200,14 @@ class Workload:
             self.errors.append(f"client error: {error.__cause__ or error}")
 
     def _delivered(self, tp: Partition, record: Record, error: KafkaError | None, offset: int | None) -> None:
+        """librdkafka reports no offset if only the success of a later batch acknowledged the record. The reads still check its place."""
         log = self.logs[tp]
         if error:
             self.errors.append(f"client error: producing to {name(tp)}: {error}")
-        elif offset != log.end:
+        elif offset not in (log.end, None):
             self.errors.append(f"lost or duplicated data: {name(tp)} acknowledged offset {offset} after offset {log.end - 1}")
         else:
-            log.records[offset] = record
+            log.records[log.end] = record
             log.end += 1
             self.acknowledged_count += 1
 

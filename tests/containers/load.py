@@ -83,7 +83,10 @@ class Load:
         if error:
             self._errors.append(str(error))
             return
-        position, value = (message.partition(), message.offset()), int(message.value())
+
+        value = int(message.value())
+        # librdkafka reports no offset if only the success of a later batch acknowledged the record.
+        position = message.partition(), value // self.partitions if message.offset() is None else message.offset()
         if self.acknowledged.setdefault(position, value) != value:
             self._errors.append(f"two records were acknowledged at {position}")
         self._newest[message.partition()] = value

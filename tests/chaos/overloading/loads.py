@@ -168,7 +168,9 @@ class Quiet:
     def delivered(self, number: int, error: KafkaError | None, message: Message) -> None:
         if error is None:
             self.waits_s[number] = time.monotonic() - self.sent_at[number]
-            self.acknowledged.add(identity(message))
+            # librdkafka reports no offset if only the success of a later batch acknowledged the record.
+            offset = number // PARTITIONS if message.offset() is None else message.offset()
+            self.acknowledged.add((QUIET, message.partition(), offset, message.key()))
 
     def committed(self, error: KafkaError | None, partitions: list[TopicPartition]) -> None:
         self.committed_offsets |= {part.partition: part.offset for part in partitions if not error and not part.error and part.offset > 0}

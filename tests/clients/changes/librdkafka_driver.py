@@ -6,13 +6,15 @@ import threading
 import time
 from collections.abc import Iterable
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, OFFSET_INVALID, Consumer, KafkaError, Message, Producer, TopicPartition
 
 
 def produce(config: dict, topic: str, acks: str) -> None:
     def report(error: KafkaError | None, record: Message) -> None:
         value = record.value().decode()
-        print(f"failed {value} {error}" if error else f"acknowledged {topic}:{record.partition()} {record.offset() or 0} {value}")
+        # librdkafka reports no offset if only the success of a later batch acknowledged the record.
+        offset = OFFSET_INVALID if record.offset() is None else record.offset()
+        print(f"failed {value} {error}" if error else f"acknowledged {topic}:{record.partition()} {offset} {value}")
 
     producer = Producer(config | {"acks": acks, "enable.idempotence": acks == "all", "partitioner": "murmur2"})
     for line in sys.stdin:

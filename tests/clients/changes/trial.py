@@ -9,7 +9,7 @@ from pathlib import Path
 from applications import Application, Group, Record, Writer
 from cluster import NODES, Cluster
 from commits import Commits
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition, murmur2
+from confluent_kafka import OFFSET_BEGINNING, OFFSET_INVALID, Consumer, KafkaError, KafkaException, Producer, TopicPartition, murmur2
 from confluent_kafka.admin import AdminClient, NewTopic, PartitionMetadata
 from harness.nodes import DEADLINE_S, until
 from kafka_cluster import KafkaCluster
@@ -115,8 +115,9 @@ class Trial:
     def settle(self) -> None:
         """Waits until every application works normally, and compares its reports with the log."""
         log = self.settle_writers()
+        without_offsets = [record._replace(offset=OFFSET_INVALID) for record in log]
         for writer in self.writers:
-            lost = sorted(writer.acknowledged.difference(log))
+            lost = sorted(writer.acknowledged.difference(log, without_offsets))
             writer.require(not lost, f"{len(lost)} acknowledged records are not in the log: {lost[:1]}")
             keys = [record.key for record in log if record.key.startswith(writer.name)]
             writer.require(writer.acks != "all" or len(keys) == len(set(keys)), "wrote a record twice")
