@@ -401,6 +401,26 @@ fn a_wait_for_a_move_fails_if_the_move_is_cancelled() {
     assert!(ran.code == 1 && ran.err.contains("not made") && !ran.err.contains("finished"), "{ran:?}");
 }
 
+/// Method: topic `u` is in place already, so its line shows that the wait has begun.
+#[test]
+fn a_wait_for_a_move_outlasts_a_restart_of_all_brokers() {
+    let (mut cluster, relay, cli) = cluster_with_late_target();
+    cli.ok("topic create u -p 1 -r 1");
+    cli.ok("partition move u --to 2");
+    let held = relay.hold();
+    let mut moving = cli.command("partition move t u --to 2").spawn().unwrap();
+    let mut said = BufReader::new(moving.stderr.take().unwrap()).lines();
+    assert!(said.any(|line| line.unwrap().contains("u-0 has finished")));
+
+    (0..2).for_each(|broker| cluster.kill(broker));
+    let has_told = said.any(|line| line.unwrap().contains("still waiting"));
+    drop(held);
+    (0..2).for_each(|broker| cluster.restart(broker));
+
+    assert_eq!((moving.wait().unwrap().code(), has_told), (Some(0), true));
+    until("the move's end", || ids(&listed(&cli, "t")["replicas"]) == [2]);
+}
+
 #[test]
 fn a_drain_succeeds_if_its_last_topic_is_deleted() {
     let (_cluster, relay, cli) = cluster_with_late_target();

@@ -66,7 +66,7 @@ pub async fn is_empty(admin: &Admin, id: i32, notes: &mut Notes) -> Result<bool,
     let is_final = |report: &PlacementReport| is_undrained(report) || held_by(report, &[id]).is_empty();
     let report = match admin.confirmed_placement(is_final).await {
         Err(error) if error.code() == Some(ErrorCode::RequestTimedOut) => {
-            notes.push(error.to_string());
+            notes.push(format!("still waiting: {error}"));
             return Ok(false);
         }
         report => report?,

@@ -8,10 +8,11 @@ use thalweg_admin::selection::{Selection, existing};
 use thalweg_client::ClientError;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::PlacementReport;
-use thalweg_model::{ErrorCode, NodeId, TopicPartition};
+use thalweg_model::{NodeId, TopicPartition};
 
 use super::POLL_INTERVAL;
 use crate::shared::connection::Connection;
+use crate::shared::outage::read_with_retries;
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
@@ -76,7 +77,7 @@ impl Move {
 async fn until_settled(admin: &Admin, mut left: Vec<TopicPartition>, to: &[i32]) -> Result<(), Failure> {
     let mut missed = Vec::new();
     while !left.is_empty() {
-        let moving = admin.reassignments().await?;
+        let moving = read_with_retries(|| admin.reassignments()).await.map_err(wait_failure)?;
         let ended: Vec<_> = left.extract_if(.., |tp| !moving.contains_key(tp)).collect();
 
         // A lagging broker does not list a new move either. Kafka lists them at its controller.
@@ -111,13 +112,14 @@ async fn until_settled(admin: &Admin, mut left: Vec<TopicPartition>, to: &[i32])
     )))
 }
 
-/// Waits while the coordinators are away. `None` from Kafka.
+/// `None` from Kafka.
 async fn current_placement(admin: &Admin) -> Result<Option<PlacementReport>, Failure> {
-    loop {
-        match admin.confirmed_placement(|_| true).await {
-            Err(ClientError::UnsupportedApi { .. }) => return Ok(None),
-            Err(error) if error.code() == Some(ErrorCode::RequestTimedOut) => note(&error.to_string()),
-            result => return Ok(Some(result?)),
-        }
+    match read_with_retries(|| admin.confirmed_placement(|_| true)).await {
+        Err(ClientError::UnsupportedApi { .. }) => Ok(None),
+        result => result.map(Some).map_err(wait_failure),
     }
+}
+
+fn wait_failure(error: ClientError) -> Failure {
+    Failure::from(error).at("the moves continue without this command")
 }

@@ -6,6 +6,7 @@ pub mod connection;
 pub mod dev_control;
 pub mod help;
 pub mod new_password;
+pub mod outage;
 pub mod output;
 pub mod patterns;
 pub mod producer_options;

@@ -9,6 +9,7 @@ use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::PlanStep;
 use thalweg_common::format::bytes;
 
+use super::outage::read_with_retries;
 use super::output::note;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,21 +49,11 @@ pub fn line(progress: &PlanProgress, show: LineOptions) -> String {
 pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
     let is_terminal = io::stderr().is_terminal();
     let started = Instant::now();
-    let (mut looks_without, mut was_seen, mut silent_since) = (0, false, None::<Instant>);
+    let (mut looks_without, mut was_seen) = (0, false);
     let (mut last, mut rate, mut told) = (None::<(Instant, u64)>, None::<u64>, 0);
     loop {
-        let report = match admin.confirmed_placement(|report| report.plan.is_none()).await {
-            Ok(report) => report,
-            Err(error) => {
-                // A broker may be restarting; the plan goes on meanwhile.
-                if silent_since.get_or_insert_with(Instant::now).elapsed() > SILENCE_MAX {
-                    return Err(Failure::from(error).at("the plan continues without this command"));
-                }
-                tokio::time::sleep(LOOK_INTERVAL).await;
-                continue;
-            }
-        };
-        silent_since = None;
+        let report = read_with_retries(|| admin.confirmed_placement(|report| report.plan.is_none())).await;
+        let report = report.map_err(|error| Failure::from(error).at("the plan continues without this command"))?;
 
         let progress = progress_of(admin, &report, steps).await;
         was_seen |= report.plan.is_some();
@@ -119,7 +110,6 @@ pub fn duration(seconds: u64) -> String {
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(10);
-const SILENCE_MAX: Duration = Duration::from_secs(60);
 const TOLD_EVERY_S: u64 = 10;
 const BAR_WIDTH: usize = 24;
 
