@@ -159,7 +159,9 @@ class Group(Application):
         for driver in self.drivers.values():
             if driver.owned and not self.fault:
                 growth = driver.memory_growth_bytes()
-                self.require(growth <= BUDGET_BYTES + OVERHEAD_BYTES, f"memory grew by {growth >> 20} MiB")
+                # librdkafka checks its queue only before a fetch, so each of the three brokers can add a response of that size.
+                budget_bytes = BUDGET_BYTES * (4 if self.name.startswith("librdkafka.") else 1)
+                self.require(growth <= budget_bytes + OVERHEAD_BYTES, f"memory grew by {growth >> 20} MiB")
 
     def shares(self, partitions: list[str]) -> bool:
         """Whether each partition has one owner, and each member a partition."""
