@@ -1,5 +1,6 @@
 //! Moves all replicas off a broker.
 
+use thalweg_client::ClientError;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::{Order, PlacementReport, PlanStep};
 use thalweg_coordinator::planner::Goals;
@@ -62,22 +63,28 @@ pub async fn stop(admin: &Admin, id: i32, notes: &mut Notes) -> Result<(), Failu
 
 /// Whether the coordinators confirm that the drain is complete. Adds the next step to `notes` if so.
 pub async fn is_empty(admin: &Admin, id: i32, notes: &mut Notes) -> Result<bool, Failure> {
-    let is_undrained = |report: &PlacementReport| report.brokers.iter().any(|one| one.id == id && !one.is_draining);
-    let is_final = |report: &PlacementReport| is_undrained(report) || held_by(report, &[id]).is_empty();
-    let report = match admin.confirmed_placement(is_final).await {
-        Err(error) if error.code() == Some(ErrorCode::RequestTimedOut) => {
-            notes.push(format!("still waiting: {error}"));
-            return Ok(false);
-        }
-        report => report?,
-    };
+    is_empty_in(&read_placement(admin, id).await?, id, notes)
+}
 
-    let left = held_by(&report, &[id]);
+/// The placement, confirmed by the coordinators if it ends the drain.
+#[doc(hidden)]
+pub async fn read_placement(admin: &Admin, id: i32) -> Result<PlacementReport, ClientError> {
+    admin.confirmed_placement(|report| is_undrained(report, id) || held_by(report, &[id]).is_empty()).await
+}
+
+fn is_undrained(report: &PlacementReport, id: i32) -> bool {
+    report.brokers.iter().any(|one| one.id == id && !one.is_draining)
+}
+
+/// [`is_empty`] for a result of [`read_placement`].
+#[doc(hidden)]
+pub fn is_empty_in(report: &PlacementReport, id: i32, notes: &mut Notes) -> Result<bool, Failure> {
+    let left = held_by(report, &[id]);
     if left.is_empty() {
         notes.push(format!(
             "broker {id} holds no replicas; `thalweg node remove {id}` takes its node out of the cluster"
         ));
-    } else if is_undrained(&report) {
+    } else if is_undrained(report, id) {
         return Err(Failure::failed(format!("broker {id} has been undrained, and holds {}", first_names(&left))));
     }
     Ok(left.is_empty())

@@ -6,8 +6,10 @@ use clap::Args;
 use thalweg_admin::broker::drain;
 use thalweg_admin::broker::removal::continue_drain;
 use thalweg_admin::failure::Failure;
+use thalweg_client::admin::Admin;
 
 use crate::shared::connection::Connection;
+use crate::shared::outage::read_with_retries;
 use crate::shared::output::{note, with_notes};
 use crate::shared::watch_plan::{LineOptions, line, watch};
 
@@ -34,13 +36,12 @@ impl Drain {
                 && !drain::has_lost_target(&admin, &moves.steps).await?
             {
                 // The moves of a deleted topic are not needed.
-                let is_empty = with_notes(async |notes| drain::is_empty(&admin, self.id, notes).await).await?;
-                return if is_empty { Ok(()) } else { Err(failure) };
+                return if self.is_empty(&admin).await? { Ok(()) } else { Err(failure) };
             }
         }
 
         let (mut progressed_at, mut told_at) = (Instant::now(), Instant::now());
-        while !with_notes(async |notes| drain::is_empty(&admin, self.id, notes).await).await? && !self.no_wait {
+        while !self.is_empty(&admin).await? && !self.no_wait {
             let started = Instant::now();
             match continue_drain(&admin, &[self.id]).await {
                 Ok(progress) => {
@@ -57,6 +58,12 @@ impl Drain {
             tokio::time::sleep((started.elapsed() * 4).clamp(PAUSE, PROGRESS_INTERVAL)).await;
         }
         Ok(())
+    }
+
+    async fn is_empty(&self, admin: &Admin) -> Result<bool, Failure> {
+        let read = || drain::read_placement(admin, self.id);
+        let report = if self.no_wait { read().await? } else { read_with_retries(read).await? };
+        with_notes(async |notes| drain::is_empty_in(&report, self.id, notes)).await
     }
 }
 

@@ -10,7 +10,7 @@ use super::output::note;
 /// Repeats a failed read. There is no limit while a broker answers that the coordinators are away.
 ///
 /// # Errors
-/// The cluster does not support the read, or it has failed in other ways for a minute.
+/// The cluster does not support or allow the read, or it has failed in other ways for a minute.
 pub async fn read_with_retries<T, F>(read: impl Fn() -> F) -> Result<T, ClientError>
 where
     F: Future<Output = Result<T, ClientError>>,
@@ -19,6 +19,7 @@ where
     loop {
         let error = match read().await {
             result @ (Ok(_) | Err(ClientError::UnsupportedApi { .. })) => return result,
+            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => return Err(error),
             Err(error) => error,
         };
 
