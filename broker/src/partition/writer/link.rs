@@ -188,7 +188,7 @@ impl PartitionWriter {
 
 /// Every client retries this code, so producers that move before the promotion wait for it.
 pub(crate) fn linked_refusal() -> AppendOutcome {
-    let message = "a link copies this topic from another cluster; it takes records after: thalweg link promote";
+    let message = "a link copies this topic from another cluster; it takes records after: thalweg link promote NAME";
     AppendOutcome::failed_because(ErrorCode::NotEnoughReplicas, message.to_owned())
 }
 
