@@ -1,5 +1,6 @@
 //! Checks for common faults, each with a remedy.
 
+mod access;
 mod clients;
 pub mod findings;
 mod groups;
@@ -60,6 +61,7 @@ pub async fn diagnose_after(
     found.extend(groups::examine(admin, commands).await);
     found.extend(queues::examine(admin, commands).await);
     let available = cluster.brokers.keys().copied().filter(|node| !health.unavailable.contains(node)).collect();
+    found.extend(access::examine(admin, &available, commands).await);
     found.extend(holds::examine(admin, available, commands).await);
     Ok(found)
 }

@@ -54,7 +54,8 @@ pub(super) fn without_listener(asker: &ArrivalReport, commands: &Commands) -> Ve
             asker.listener
         ),
         remedy: format!(
-            "restart it with that listener, or use one that every broker has; {} shows those of each broker",
+            "restart it with that listener and the cluster's security settings, or use a listener that every broker has; \
+             {} shows those of each broker",
             commands.line("doctor listeners")
         ),
     };
@@ -107,7 +108,10 @@ fn lagging(id: NodeId, lag: &MetadataLag) -> Check {
 
 pub(super) fn silent(id: NodeId, error: &str, commands: &Commands) -> Check {
     let listeners = commands.line("doctor listeners");
-    let remedy = format!("start it if it is down; otherwise check its log and connection limits, and run {listeners}");
+    let remedy = match error.contains("CLUSTER_AUTHORIZATION_FAILED") {
+        true => "use a principal with Describe on the cluster, and give every broker the same super.users".to_owned(),
+        false => format!("start it if it is down; otherwise check its log and connection limits, and run {listeners}"),
+    };
     let check = Check::new("the broker answers", format!("broker {id}: {error}"));
     check.failing(format!("broker {id} does not respond: {error}"), remedy).symptom_of(&[id])
 }
