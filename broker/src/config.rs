@@ -11,7 +11,8 @@ use thalweg_model::NodeId;
 
 use self::network::narrowest;
 
-pub(crate) mod authorizer;
+#[doc(hidden)]
+pub mod authorizer;
 mod compat;
 pub(crate) mod connections;
 pub mod exposure;

@@ -27,4 +27,12 @@ pub const COORDINATORS: &str = "thalweg-coordinators";
 /// In a request to join: `host:port` of the node's roles, separated by commas.
 pub const ADDRESSES: &str = "thalweg-addresses";
 
+/// In a broker's registration and heartbeats: `true` or `false`, or [`AUTHORIZER_UNSET`].
+#[doc(hidden)]
+pub const AUTHORIZER: &str = "thalweg-authorizer";
+
+/// The authorizer is off because no setting names it.
+#[doc(hidden)]
+pub const AUTHORIZER_UNSET: &str = "unset";
+
 const PRODUCT: &str = "thalweg-cluster/";

@@ -104,6 +104,55 @@ fn a_preferred_broker_id_yields_to_stored_and_registered_ids() {
     assert_eq!(id_after_start(&mut second, 9), 2, "the id that its address had");
 }
 
+/// Goal: a forgotten setting does not open a secured cluster. Method: a node joins without the authorizer, twice, and then with it.
+/// A rolling restart may still turn it off, and `doctor` reports the difference.
+#[test]
+fn a_new_broker_must_name_the_authorizer_of_a_cluster_that_has_one() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let [mut first, mut second, mut third] = ["1", "2", "3"].map(|name| Machine::new(folder.path(), name));
+    first.start("--set authorizer.enable=true --set super.users=User:ANONYMOUS;User:admin");
+    let cli = Cli::at(&first.kafka);
+    let join = format!("--join {} --token {}", first.coordinator, cli.ok("cluster token create").out.trim());
+
+    for _ in 0..2 {
+        let refusal = second.refused(&join);
+        assert!(refusal.contains("broker 1 enforces ACLs"), "{refusal}");
+    }
+    let refusal =
+        Machine::new(folder.path(), "4").refused(&format!("--roles broker --coordinators {}", first.coordinator));
+    assert!(refusal.contains("broker 1 enforces ACLs"), "{refusal}");
+
+    let class = "authorizer.class.name=kafka.security.authorizer.AclAuthorizer";
+    second
+        .start(&format!("{join} --set {class} --set ssl.client.auth=NONE --set super.users=User:admin;User:ANONYMOUS"));
+    until("both brokers are listed", || cli.json("cluster info")["brokers"].as_array().map(Vec::len) == Some(2));
+    let findings = cli.run("doctor").out;
+    assert!(findings.contains("broker 2") && !findings.contains("access settings"), "{findings}");
+
+    second.signal(Signal::TERM);
+    second.start("");
+    third.start(&format!("{join} --set authorizer.enable=false"));
+    for difference in [r#"authorizer.enable is "false" on broker 2, 3,"#, r#"super.users is "" on broker 2, 3,"#] {
+        cli.run_until("doctor", |ran| ran.out.contains(difference));
+    }
+}
+
+/// Goal: no quorum depends on a node that stops because its broker is refused. Method: static membership, where a second
+/// coordinator would vote at once.
+#[test]
+fn a_node_that_leaves_out_the_authorizer_gets_no_vote() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let [mut first, second] = ["1", "2"].map(|name| Machine::new(folder.path(), name));
+    let peers = format!("--coordinator-peers 1@{}", first.coordinator);
+    first.start(&format!("--coordinator-id 1 {peers} --set authorizer.enable=true --set super.users=User:ANONYMOUS"));
+
+    let refusal = second.refused(&format!("--coordinator-id 2 {peers}"));
+    assert!(refusal.contains("broker 1 enforces ACLs"), "{refusal}");
+    let cli = Cli::at(&first.kafka);
+    cli.ok("topic create t");
+    assert_eq!(voters(&cli), 1);
+}
+
 /// Goal: a person starts one node, makes a token, starts two more with it, and may then lose any node. Method: an unmodified
 /// client writes from the first moment; the topic gets its replicas as brokers come; the first node is killed when three
 /// coordinators vote; compare what was acknowledged with what is there. A restart needs no token.

@@ -16,6 +16,7 @@ use super::catalog;
 use crate::api::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::rpc::in_time;
+use crate::config::authorizer;
 use crate::machine::api::authorizer::Authorizer;
 use crate::partition::disk::log_dirs::FoundLog;
 
@@ -67,7 +68,7 @@ pub(super) async fn send_if_needed(
 async fn send(services: &Services, request: &ReportLogsRequest) -> Result<ReportLogsResponse, CoordinatorError> {
     let timeout = if request.complete { REPORT_TIMEOUT } else { PROBE_TIMEOUT };
     let call = services.coordinators.call(PROBE_TIMEOUT, |channel| {
-        let request = request.clone();
+        let request = authorizer::with_header(&services.config.properties, request.clone());
         async move {
             match in_time(timeout, RecoveryClient::new(channel).report_logs(request)).await {
                 // An earlier version cannot run on recovered registries.

@@ -3,6 +3,7 @@
 //! A *command* is what coordinators agree on. Applying it decides, and derives *records*; only records change the state.
 //! The same commands give the same records and the same state on every node, whatever its clock, memory layout or luck.
 
+pub(crate) mod admission;
 pub(crate) mod adoption;
 pub mod brokers;
 mod compat;

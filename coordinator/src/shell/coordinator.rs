@@ -41,6 +41,7 @@ use super::raft::state_machine::{Shared, StateMachine};
 use super::raft::timers;
 use crate::error::CoordinatorError;
 use crate::metrics::CoordinatorMetrics;
+use crate::registry::admission::UnconfiguredBroker;
 use crate::store::KvStore;
 use crate::timing::RaftTiming;
 
@@ -100,7 +101,7 @@ impl Coordinator {
         clock: Clock,
         tls: Option<Arc<NodeTls>>,
     ) -> Result<Coordinator, CoordinatorError> {
-        Coordinator::launch(config, timing, store, clock, tls, None).await
+        Coordinator::launch(config, timing, store, clock, tls, None, None).await
     }
 
     /// As [`Coordinator::start_with_tls`], but a node that would found a cluster alone first listens for a while, and founds
@@ -115,9 +116,25 @@ impl Coordinator {
         clock: Clock,
         tls: Option<Arc<NodeTls>>,
     ) -> Result<Coordinator, CoordinatorError> {
+        Coordinator::start_beside(None, config, timing, store, clock, tls).await
+    }
+
+    /// As [`Coordinator::start_guarded`], but it fails instead of joining a cluster that refuses the node's `broker`.
+    ///
+    /// # Errors
+    /// As [`Coordinator::start`].
+    #[doc(hidden)]
+    pub async fn start_beside(
+        broker: Option<UnconfiguredBroker>,
+        config: CoordinatorConfig,
+        timing: RaftTiming,
+        store: Arc<dyn KvStore>,
+        clock: Clock,
+        tls: Option<Arc<NodeTls>>,
+    ) -> Result<Coordinator, CoordinatorError> {
         // No cluster can know a port that the system has just chosen.
         let founding_wait = (config.listen.port() != 0).then_some(timing.founding_wait());
-        Coordinator::launch(config, timing, store, clock, tls, founding_wait).await
+        Coordinator::launch(config, timing, store, clock, tls, founding_wait, broker).await
     }
 
     async fn launch(
@@ -127,10 +144,12 @@ impl Coordinator {
         clock: Clock,
         tls: Option<Arc<NodeTls>>,
         founding_wait: Option<Duration>,
+        broker: Option<UnconfiguredBroker>,
     ) -> Result<Coordinator, CoordinatorError> {
         let queued = Arc::new(QueuedStore::start(store).map_err(CoordinatorError::Store)?);
         let store: Arc<dyn KvStore> = queued.clone();
         let me = Arc::new(Identity::claim(Arc::clone(&store), config.node_id)?);
+        me.unconfigured_broker.send_replace(broker);
         let listen = |cause| CoordinatorError::Listen { address: config.listen, cause };
         let listener = TcpListener::bind(config.listen).await.map_err(listen)?;
         let local_addr = listener.local_addr().map_err(listen)?;
@@ -194,6 +213,7 @@ impl Coordinator {
             sessions: sessions.clone(),
             members: members.clone(),
             connections: Connections::new(sessions.clone(), stop.clone()),
+            authorizers: Arc::default(),
             settings: Arc::new(settings),
             clock,
         };

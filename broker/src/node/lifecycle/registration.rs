@@ -11,7 +11,7 @@ use super::{BACKOFF_FIRST, BACKOFF_MAX, BrokerLifecycle, CALL_PATIENCE, CALL_TIM
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::endpoints;
 use crate::cluster::rpc::{in_time, kafka_code};
-use crate::config::{BrokerConfig, keys};
+use crate::config::{BrokerConfig, authorizer, keys};
 use crate::error::BrokerError;
 use crate::network::advertised;
 use crate::network::listener::BoundListener;
@@ -40,7 +40,7 @@ impl BrokerLifecycle {
         loop {
             let (began, limit) = (tokio::time::Instant::now(), timeout.of(CALL_TIMEOUT));
             let result = self.services.coordinators.call(CALL_PATIENCE, |channel| {
-                let request = wanted.clone();
+                let request = authorizer::with_header(&self.services.config.properties, wanted.clone());
                 async move {
                     let response = in_time(limit, RegistryClient::new(channel).register_broker(request)).await?;
                     // An earlier release refuses a broker of another cluster only here.

@@ -25,6 +25,7 @@ use thalweg_proto::v1::nodes_client::NodesClient;
 use thalweg_proto::v1::{AddCoordinatorRequest, IdentifyResponse, KafkaError, OfferRequest};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
+use tonic::metadata::MetadataValue;
 use tracing::{info, warn};
 
 use crate::registry::refusals::coordinator_removed;
@@ -278,7 +279,7 @@ impl Formation {
     async fn ask_to_stand_by(&self, addresses: &[String]) -> Result<Option<Result<(), String>>, TooOld> {
         for address in addresses {
             let Ok(channel) = self.network.connection(address) else { continue };
-            let mut request = tonic::Request::new(OfferRequest { id: self.me.node_id, address: self.address.clone() });
+            let mut request = self.request(OfferRequest { id: self.me.node_id, address: self.address.clone() });
             request.set_timeout(OFFER_TIMEOUT);
             match NodesClient::new(channel).offer(request).await {
                 Ok(answer) => {
@@ -296,13 +297,28 @@ impl Formation {
         Ok(None)
     }
 
+    /// A request to join. That of a new node names a broker that the leader may refuse.
+    fn request<T>(&self, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        let broker = *self.me.unconfigured_broker.borrow();
+        if let Some(broker) = broker.filter(|_| !self.has_voted()) {
+            let listeners = if broker.has_plaintext { "plaintext" } else { "secured" };
+            request.metadata_mut().insert(UNCONFIGURED_BROKER_HEADER, MetadataValue::from_static(listeners));
+        }
+        request
+    }
+
     /// `Err` if asking again would not help.
     fn judged(&self, refused: KafkaError) -> Result<(), String> {
         // Another cluster's refusal is not final: it may have taken the address since this node asked who is there.
-        if refused.code == i32::from(ErrorCode::InvalidVoterKey.code()) {
+        let final_errors = [ErrorCode::InvalidVoterKey, ErrorCode::InvalidRegistration];
+        if final_errors.iter().any(|error| refused.code == i32::from(error.code())) {
             return Err(self.me.refused(refused.message));
         }
-        if refused.code != 0 {
+
+        if refused.code == 0 {
+            self.me.unconfigured_broker.send_replace(None);
+        } else {
             warn!(reason = refused.message, "not a coordinator of the cluster yet");
         }
         Ok(())
@@ -334,7 +350,7 @@ impl Formation {
         for address in addresses {
             let Ok(channel) = self.network.connection(address) else { continue };
             let mut request =
-                tonic::Request::new(AddCoordinatorRequest { id: self.me.node_id, address: self.address.clone() });
+                self.request(AddCoordinatorRequest { id: self.me.node_id, address: self.address.clone() });
             request.set_timeout(JOIN_TIMEOUT);
             match AdminClient::new(channel).add_coordinator(request).await {
                 Ok(answer) => {
@@ -347,6 +363,8 @@ impl Formation {
         Ok(())
     }
 }
+
+pub(crate) const UNCONFIGURED_BROKER_HEADER: &str = "thalweg-unconfigured-broker";
 
 /// The cluster knows no spare coordinators.
 struct TooOld;

@@ -6,14 +6,18 @@ use std::sync::Arc;
 use anyhow::Result;
 use thalweg_broker::BrokerConfig;
 use thalweg_broker::config::key::Key;
-use thalweg_broker::config::{Properties, keys};
+use thalweg_broker::config::security::Protocol;
+use thalweg_broker::config::{Properties, authorizer, keys};
 use thalweg_coordinator::store::ReopeningStore;
-use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming};
+use thalweg_coordinator::{
+    Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming, UnconfiguredBroker,
+};
 use thalweg_model::{NodeId, TopicId};
 use thalweg_world::Clock;
+use thalweg_world::disk::RealDisk;
 use tokio::sync::watch;
 
-use crate::node::config::{CoordinatorSection, NodeConfig, log_dirs};
+use crate::node::config::{CoordinatorSection, NodeConfig, Role, log_dirs};
 use crate::node::joining;
 
 pub async fn start_coordinator(
@@ -29,6 +33,8 @@ pub async fn start_coordinator(
     let (section, tls) = (&config.coordinator, config.tls.clone());
     let peers = section.parsed_peers()?;
     let (rack, is_isolated) = (config.broker.rack.clone(), config.from_kafka.is_isolated);
+    let broker = unconfigured_broker(config, properties)?;
+
     let config = CoordinatorConfig {
         node_id: section.number(),
         listen: section.listen,
@@ -41,12 +47,24 @@ pub async fn start_coordinator(
     let coordinator = match is_isolated {
         // No cluster can call it, so it need not listen for one before it founds its own.
         true => Coordinator::start_with_tls(config, timing, Arc::new(store), clock, tls).await?,
-        false => Coordinator::start_guarded(config, timing, Arc::new(store), clock, tls).await?,
+        false => Coordinator::start_beside(broker, config, timing, Arc::new(store), clock, tls).await?,
     };
     if let Some(rack) = rack {
         coordinator.set_rack(rack);
     }
     Ok(coordinator)
+}
+
+fn unconfigured_broker(config: &NodeConfig, properties: &Properties) -> Result<Option<UnconfiguredBroker>> {
+    // The broker reports unreadable directories when it starts.
+    let is_new = || matches!(thalweg_broker::stored_identity(&RealDisk, &log_dirs(config)), Ok(None));
+    if !(config.has_role(Role::Broker) && authorizer::is_unset(properties) && is_new()) {
+        return Ok(None);
+    }
+
+    let listeners = config.ordered_listeners(properties)?;
+    let has_plaintext = listeners.iter().any(|one| Protocol::of(properties, &one.name) == Protocol::Plaintext);
+    Ok(Some(UnconfiguredBroker { has_plaintext }))
 }
 
 /// Of a coordinator that listens on every address and is not told which one leads to it: the one that leads to the others, or,

@@ -220,8 +220,12 @@ impl Admin for Services {
         if !Caller::of(&request).is_some_and(|caller| caller.is_admin()) {
             require_coordinator(&request, request.get_ref().id)?;
         }
-        let AddCoordinatorRequest { id, address } = request.into_inner();
         self.barrier().await?;
+        if let error @ Some(_) = self.node_admission_error(&request) {
+            return Ok(Response::new(AddCoordinatorResponse { error }));
+        }
+
+        let AddCoordinatorRequest { id, address } = request.into_inner();
         let error = self.told(self.members.add(id, address).await)?;
         Ok(Response::new(AddCoordinatorResponse { error: Some(error.unwrap_or_else(ok)) }))
     }

@@ -1,6 +1,7 @@
 //! gRPC services: thin, each call is a question to the sessions, a command, or a read of the registries.
 
 mod admin;
+mod admission;
 mod certificates;
 pub(crate) mod clocks;
 mod consumers;
@@ -27,7 +28,7 @@ mod streams;
 mod tiering;
 mod transactions;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use openraft::async_runtime::WatchReceiver;
 use thalweg_proto::v1::KafkaError;
@@ -36,6 +37,7 @@ use tonic::{Code, Status};
 
 use super::connections::Connections;
 use crate::error::ProposeError;
+use crate::registry::admission::AuthorizerReports;
 use crate::registry::error;
 use crate::registry::features::command;
 use crate::registry::outcome::Outcome;
@@ -56,6 +58,7 @@ pub struct Services {
     pub sessions: Sessions,
     pub members: Members,
     pub connections: Connections,
+    pub(crate) authorizers: Arc<Mutex<AuthorizerReports>>,
     pub settings: Arc<CoordinatorSettings>,
     pub clock: Clock,
 }

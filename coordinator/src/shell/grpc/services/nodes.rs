@@ -76,8 +76,12 @@ impl Nodes for Services {
 
     async fn offer(&self, request: Request<OfferRequest>) -> Result<Response<OfferResponse>, Status> {
         require_coordinator(&request, request.get_ref().id)?;
-        let OfferRequest { id, address } = request.into_inner();
         self.barrier().await?;
+        if let error @ Some(_) = self.node_admission_error(&request) {
+            return Ok(Response::new(OfferResponse { error }));
+        }
+
+        let OfferRequest { id, address } = request.into_inner();
         let error = self.told(self.members.take_offer(id, address).await)?;
         Ok(Response::new(OfferResponse { error: Some(error.unwrap_or_else(ok)) }))
     }

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use futures_util::stream::{BoxStream, StreamExt};
 use openraft::async_runtime::WatchReceiver;
-use thalweg_model::TopicId;
+use thalweg_model::{NodeId, TopicId};
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::recovery_server::Recovery;
 use thalweg_proto::v1::{
@@ -15,6 +15,8 @@ use tonic::{Request, Response, Status};
 use tracing::warn;
 
 use super::Services;
+use super::admission::has_authorizer;
+use crate::registry::admission::{AuthorizerReport, recovery_epoch};
 use crate::registry::adoption::{
     awaited, complete_catalog, former_level, omit_deleted, omit_unstarted_copies, superseded, topic_ids,
 };
@@ -82,6 +84,7 @@ impl Recovery for RecoveryService {
     async fn report_logs(&self, request: Request<ReportLogsRequest>) -> Result<Response<ReportLogsResponse>, Status> {
         let reporter = request.get_ref().report.as_ref().and_then(|report| report.broker.as_ref());
         require_broker(&request, reporter.map_or(-1, |broker| broker.broker_id))?;
+        let is_enabled = has_authorizer(&request);
         let ReportLogsRequest { report, catalog, complete } = request.into_inner();
         let report = report.unwrap_or_default();
         let broker = report.broker.as_ref().ok_or_else(|| Status::invalid_argument("the report names no broker"))?;
@@ -91,6 +94,13 @@ impl Recovery for RecoveryService {
         // Registration refuses a broker of another cluster, with the reason.
         let is_foreign = !broker.cluster_id.is_empty() && Some(broker.cluster_id.as_str()) != state.cluster_id();
         let mut response = ReportLogsResponse { done: is_foreign || !must_report(state, broker), ..Default::default() };
+
+        // No broker registers while a recovery waits for logs, but a coordinator can join.
+        let id = NodeId(broker.broker_id);
+        if !response.done && state.broker(id).is_some() {
+            self.services.authorizers().record(id, AuthorizerReport { epoch: recovery_epoch(state), is_enabled });
+        }
+
         let command = blocking_if(complete, || {
             if response.done || !complete {
                 None

@@ -15,7 +15,9 @@ use thalweg_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
+use super::admission::{has_authorizer, unconfigured_broker};
 use super::{Services, mismatch, refusal};
+use crate::registry::admission::AuthorizerReport;
 use crate::registry::outcome::Outcome;
 use crate::session::Life;
 use crate::session::events::{Call, Reply};
@@ -32,11 +34,24 @@ impl Registry for Services {
         request: Request<RegisterBrokerRequest>,
     ) -> Result<Response<RegisterBrokerResponse>, Status> {
         require_broker(&request, request.get_ref().broker_id)?;
+
+        if let Some(broker) = unconfigured_broker(&request) {
+            self.barrier().await?;
+            if let error @ Some(_) = self.admission_error(broker) {
+                let answer = RegisterBrokerResponse { error, broker_id: -1, broker_epoch: -1, ..Default::default() };
+                return Ok(Response::new(answer));
+            }
+        }
+
+        let is_enabled = has_authorizer(&request);
         let connection = request.extensions().get::<Connection>().cloned();
         match self.ask(Call::RegisterBroker(request.into_inner())).await? {
             Reply::RegisterBroker(answer) => {
                 let life = Life { id: NodeId(answer.broker_id), epoch: answer.broker_epoch };
                 self.connections.heard(life, connection.as_ref().filter(|_| answer.broker_id >= 0));
+                if answer.broker_id >= 0 {
+                    self.authorizers().record(life.id, AuthorizerReport { epoch: life.epoch, is_enabled });
+                }
                 Ok(Response::new(answer))
             }
             _ => Err(mismatch("RegisterBroker")),
@@ -50,10 +65,15 @@ impl Registry for Services {
         require_broker(&request, request.get_ref().broker_id)?;
         let connection = request.extensions().get::<Connection>().cloned();
         let life = Life { id: NodeId(request.get_ref().broker_id), epoch: request.get_ref().broker_epoch };
+        let is_enabled = has_authorizer(&request);
         match self.ask(Call::BrokerHeartbeat(request.into_inner())).await? {
             Reply::BrokerHeartbeat(answer) => {
                 let is_known = answer.error.as_ref().is_none_or(|error| error.code == 0);
                 self.connections.heard(life, connection.as_ref().filter(|_| is_known));
+                if is_known {
+                    self.authorizers().record(life.id, AuthorizerReport { epoch: life.epoch, is_enabled });
+                }
+
                 let mut response = Response::new(answer);
                 let membership = self.members.membership();
                 let addresses: Vec<&str> = membership.nodes().map(|(_, node)| node.address.as_str()).collect();
