@@ -45,7 +45,9 @@ impl Machine {
 
     /// Why it does not start.
     fn refused(&self, more: &str) -> String {
-        let Ran { code, err, .. } = Cli::nowhere().run(&self.line(more));
+        let mut running = Cli::nowhere().start(&self.line(more));
+        assert_eq!(running.line(), "", "it has started");
+        let Ran { code, err, .. } = running.end();
         assert_eq!(code, 1, "{err}");
         err
     }
@@ -151,6 +153,34 @@ fn a_node_that_leaves_out_the_authorizer_gets_no_vote() {
     let cli = Cli::at(&first.kafka);
     cli.ok("topic create t");
     assert_eq!(voters(&cli), 1);
+}
+
+/// Goal: the check also holds before any broker of a restored cluster has registered. Method: the restore waits for the logs of a
+/// broker that stays down.
+#[test]
+fn a_restore_that_waits_for_logs_refuses_a_node_without_the_authorizer() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let [mut first, mut second, third] = ["1", "2", "3"].map(|name| Machine::new(folder.path(), name));
+    let authorizer = "--set authorizer.enable=true --set super.users=User:ANONYMOUS";
+    first.start(authorizer);
+    second.start(&format!("--roles broker --coordinators {} {authorizer}", first.coordinator));
+    let (cli, backup) = (Cli::at(&first.kafka), folder.path().join("backup"));
+    cli.ok("topic create t");
+    cli.ok(&format!("cluster backup {}", backup.display()));
+    second.signal(Signal::KILL);
+    first.signal(Signal::KILL);
+
+    Cli::nowhere().ok(&format!("cluster restore {} --data-dir {} --yes", backup.display(), first.data_dir.display()));
+    let log = folder.path().join("log");
+    let stderr = std::fs::File::create(&log).expect("a log file");
+    let mut restored =
+        cli.without_brokers().command(&first.line(authorizer)).stderr(stderr).spawn().expect("it starts");
+    until("the restore waits", || std::fs::read_to_string(&log).is_ok_and(|text| text.contains("waits for the logs")));
+
+    let refusal = third.refused(&format!("--coordinator-id 4 --coordinator-peers 1@{}", first.coordinator));
+    restored.kill().expect("it runs");
+    restored.wait().expect("it ends");
+    assert!(refusal.contains("broker 1 enforces ACLs"), "{refusal}");
 }
 
 /// Goal: a person starts one node, makes a token, starts two more with it, and may then lose any node. Method: an unmodified

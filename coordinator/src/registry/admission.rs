@@ -40,7 +40,7 @@ impl AuthorizerReports {
         // The first broker of a restored cluster chooses the settings, as in a new cluster.
         let recovery = recovery_epoch(state);
         let enforces = |id: &NodeId| self.0.get(id).is_some_and(|last| last.is_enabled == Some(true));
-        let current = state.brokers().filter(|(id, broker)| broker.epoch > recovery || enforces(id));
+        let current = state.brokers().filter(|(id, broker)| broker.served_epoch > recovery || enforces(id));
         let brokers = Vec::from_iter(current.map(|(_, broker)| broker));
         self.admit_among(&brokers, state.security.has_acls(), new)
     }
