@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource};
+use thalweg_common::text::printable;
 use thalweg_model::NodeId;
 
 use super::findings::Finding;
@@ -29,8 +30,9 @@ pub(super) async fn examine(admin: &Admin, brokers: &BTreeSet<NodeId>, commands:
     }
 
     for (key, values) in brokers_by_value.into_iter().filter(|(_, values)| values.len() > 1) {
-        let values: Vec<String> =
-            values.iter().map(|(value, brokers)| format!("{value:?} on broker {}", brokers.join(", "))).collect();
+        let values = Vec::from_iter(
+            values.iter().map(|(value, brokers)| format!("\"{}\" on broker {}", printable(value), brokers.join(", "))),
+        );
         let effect = if key == AUTHORIZER { "; a broker without it ignores all ACLs" } else { "" };
         let problem = format!("{key} is {}{effect}", values.join(", and "));
         let remedy = format!("restart the brokers with the same value; see {}", commands.line("broker describe ID"));
