@@ -213,7 +213,6 @@ impl Coordinator {
             sessions: sessions.clone(),
             members: members.clone(),
             connections: Connections::new(sessions.clone(), stop.clone()),
-            authorizers: Arc::default(),
             settings: Arc::new(settings),
             clock,
         };

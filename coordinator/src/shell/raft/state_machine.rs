@@ -23,6 +23,7 @@ use super::schema_feed::SchemaFeed;
 use super::types::{Answers, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use super::{codec, snapshot};
 use crate::metrics::TransactionMetrics;
+use crate::registry::admission::AuthorizerReports;
 use crate::registry::context::{Context, Seed};
 use crate::registry::hash::StateHash;
 use crate::registry::state::{ReplayError, State, is_for_brokers};
@@ -38,6 +39,7 @@ pub struct Shared {
     pub(crate) queries: QueryPool,
     pub(super) responses: super::responses::Responses,
     pub(crate) disk_reports: super::disk_reports::DiskReports,
+    pub(crate) authorizers: std::sync::Mutex<AuthorizerReports>,
     pub(crate) turns: super::turns::Turns,
     /// Set by the process that hosts this coordinator. Wrapped because this type was released as unwind safe.
     pub(crate) diagnostics: std::panic::AssertUnwindSafe<std::sync::OnceLock<Diagnostics>>,
@@ -92,6 +94,7 @@ impl StateMachine {
             shared: Arc::new(Shared {
                 disk_reports: Default::default(),
                 responses: Default::default(),
+                authorizers: Default::default(),
                 turns: Default::default(),
                 diagnostics: Default::default(),
                 machine: RwLock::new(machine),

@@ -12,7 +12,7 @@ use crate::shell::membership::formation::UNCONFIGURED_BROKER_HEADER;
 
 impl Services {
     pub(super) fn authorizers(&self) -> MutexGuard<'_, AuthorizerReports> {
-        self.authorizers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.authorizers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The caller has confirmed that this node leads.

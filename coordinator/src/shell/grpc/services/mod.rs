@@ -28,7 +28,7 @@ mod streams;
 mod tiering;
 mod transactions;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use openraft::async_runtime::WatchReceiver;
 use thalweg_proto::v1::KafkaError;
@@ -37,7 +37,6 @@ use tonic::{Code, Status};
 
 use super::connections::Connections;
 use crate::error::ProposeError;
-use crate::registry::admission::AuthorizerReports;
 use crate::registry::error;
 use crate::registry::features::command;
 use crate::registry::outcome::Outcome;
@@ -58,7 +57,6 @@ pub struct Services {
     pub sessions: Sessions,
     pub members: Members,
     pub connections: Connections,
-    pub(crate) authorizers: Arc<Mutex<AuthorizerReports>>,
     pub settings: Arc<CoordinatorSettings>,
     pub clock: Clock,
 }
