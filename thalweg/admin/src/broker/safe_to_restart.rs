@@ -159,7 +159,7 @@ mod tests {
             reports: [(NodeId(2), serde_json::from_value(report).unwrap())].into(),
             ..Survey::default()
         };
-        assert!(!is_safe(Survey { silent: [(NodeId(2), String::new())].into(), ..Survey::default() }, 3));
+        assert!(!is_safe(Survey { silent: [(NodeId(2), Default::default())].into(), ..Survey::default() }, 3));
         assert!(!is_safe(with(json!({"disks": [{"is_stuck": true}]})), 3));
         assert!(!is_safe(with(json!({"unreached": [1]})), 3));
         assert!(!is_safe(with(json!({"unreached": [3]})), 1), "broker 3 may lead next");

@@ -6,10 +6,10 @@ use thalweg_client::admin::report::{ArrivalReport, BrokerReport};
 use thalweg_client::admin::{Admin, LogDir};
 use thalweg_client::{ClientError, Metadata};
 use thalweg_common::format::bytes;
-use thalweg_model::NodeId;
+use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::health::MetadataLag;
 
-use super::{ADMIN_BROKER, Check, Examination, Fault, in_time, replicas};
+use super::{ADMIN_BROKER, Check, Examination, Fault, RequestError, in_time, replicas};
 use crate::commands::Commands;
 
 pub fn controller(cluster: &Metadata, commands: &Commands) -> Check {
@@ -106,14 +106,14 @@ fn lagging(id: NodeId, lag: &MetadataLag) -> Check {
         .symptom_of(&[id])
 }
 
-pub(super) fn silent(id: NodeId, error: &str, commands: &Commands) -> Check {
+pub(super) fn silent(id: NodeId, error: &RequestError, commands: &Commands) -> Check {
     let listeners = commands.line("doctor listeners");
-    let remedy = match error.contains("CLUSTER_AUTHORIZATION_FAILED") {
+    let remedy = match error.code == Some(ErrorCode::ClusterAuthorizationFailed) {
         true => "use a principal with Describe on the cluster, and give every broker the same super.users".to_owned(),
         false => format!("start it if it is down; otherwise check its log and connection limits, and run {listeners}"),
     };
-    let check = Check::new("the broker answers", format!("broker {id}: {error}"));
-    check.failing(format!("broker {id} does not respond: {error}"), remedy).symptom_of(&[id])
+    let check = Check::new("the broker answers", format!("broker {id}: {}", error.message));
+    check.failing(format!("broker {id} does not respond: {}", error.message), remedy).symptom_of(&[id])
 }
 
 /// The checks that need a response from the broker itself.

@@ -20,7 +20,7 @@ use futures_util::future::join_all;
 use thalweg_client::admin::Admin;
 use thalweg_client::{ClientError, Metadata};
 use thalweg_common::format::list;
-use thalweg_model::NodeId;
+use thalweg_model::{ErrorCode, NodeId};
 use tokio::time::timeout;
 
 pub use self::causes::Problem;
@@ -233,10 +233,19 @@ pub async fn examine(admin: &Admin, commands: &Commands) -> Result<Examination, 
     Ok(found)
 }
 
-async fn in_time<T>(request: impl Future<Output = Result<T, ClientError>>) -> Result<T, String> {
+/// A broker's error, or a timeout.
+#[derive(Debug, Default)]
+pub(crate) struct RequestError {
+    code: Option<ErrorCode>,
+    message: String,
+}
+
+async fn in_time<T>(request: impl Future<Output = Result<T, ClientError>>) -> Result<T, RequestError> {
     match timeout(RESPONSE_TIMEOUT, request).await {
-        Ok(response) => response.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("timed out after {} s", RESPONSE_TIMEOUT.as_secs())),
+        Ok(response) => response.map_err(|error| RequestError { code: error.code(), message: error.to_string() }),
+        Err(_) => {
+            Err(RequestError { code: None, message: format!("timed out after {} s", RESPONSE_TIMEOUT.as_secs()) })
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use thalweg_model::NodeId;
 use thalweg_wire::obstacles::{DiskDelay, Obstacles, Resource, Saturated};
 use tokio::time::timeout;
 
-use super::{Check, Examination, Fault, brokers, in_time};
+use super::{Check, Examination, Fault, RequestError, brokers, in_time};
 use crate::commands::Commands;
 
 /// What the brokers say from memory. Ask for it first: another request may hang on a disk and block the connection.
@@ -22,7 +22,7 @@ pub(crate) struct Survey {
     /// Apache Kafka and earlier releases have no report.
     pub reports: BTreeMap<NodeId, Obstacles>,
     /// The unfenced brokers that did not answer, with the errors.
-    pub silent: BTreeMap<NodeId, String>,
+    pub silent: BTreeMap<NodeId, RequestError>,
 }
 
 impl Survey {
