@@ -39,6 +39,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let hidden = [
         "CommandExtension",
         "RecordExtension",
+        "BrokerAccess",
         "BoundsReport",
         "LogBounds",
         "TimelineUpdate",

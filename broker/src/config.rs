@@ -11,8 +11,7 @@ use thalweg_model::NodeId;
 
 use self::network::narrowest;
 
-#[doc(hidden)]
-pub mod authorizer;
+pub(crate) mod authorizer;
 mod compat;
 pub(crate) mod connections;
 pub mod exposure;

@@ -18,8 +18,6 @@ pub mod token;
 
 pub use error::CoordinatorError;
 pub use metrics::CoordinatorMetrics;
-#[doc(hidden)]
-pub use registry::admission::UnconfiguredBroker;
 pub use settings::CoordinatorSettings;
 pub use shell::coordinator::{Coordinator, CoordinatorConfig, Joined, MetricsSource};
 pub use shell::membership::formation::CoordinatorPeer;

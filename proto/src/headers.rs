@@ -1,5 +1,11 @@
 //! gRPC headers that keep a node with its own cluster. Earlier releases ignore them.
 
+use prost::Message;
+use tonic::Request;
+use tonic::metadata::MetadataValue;
+
+use crate::v1::BrokerAccess;
+
 /// The user agent of a broker that knows its cluster. It is the one header that a tonic channel adds to every request.
 pub fn user_agent(cluster_id: &str) -> String {
     format!("{PRODUCT}{cluster_id}")
@@ -27,12 +33,22 @@ pub const COORDINATORS: &str = "thalweg-coordinators";
 /// In a request to join: `host:port` of the node's roles, separated by commas.
 pub const ADDRESSES: &str = "thalweg-addresses";
 
-/// In a broker's registration and heartbeats: `true` or `false`, or [`AUTHORIZER_UNSET`].
+/// A request with the security settings of the node's broker: a registration, a log report, or a coordinator's request to join.
 #[doc(hidden)]
-pub const AUTHORIZER: &str = "thalweg-authorizer";
+pub fn with_access<T>(message: T, access: Option<BrokerAccess>) -> Request<T> {
+    let mut request = Request::new(message);
+    if let Some(access) = access {
+        request.metadata_mut().insert_bin(ACCESS, MetadataValue::from_bytes(&access.encode_length_delimited_to_vec()));
+    }
+    request
+}
 
-/// The authorizer is off because no setting names it.
+/// Reads the header of [`with_access`].
 #[doc(hidden)]
-pub const AUTHORIZER_UNSET: &str = "unset";
+pub fn access_of<T>(request: &Request<T>) -> Option<BrokerAccess> {
+    BrokerAccess::decode_length_delimited(request.metadata().get_bin(ACCESS)?.to_bytes().ok()?).ok()
+}
 
+/// The length prefix keeps the value from being empty.
+const ACCESS: &str = "thalweg-access-bin";
 const PRODUCT: &str = "thalweg-cluster/";

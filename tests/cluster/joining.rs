@@ -139,6 +139,22 @@ fn a_new_broker_must_name_the_authorizer_of_a_cluster_that_has_one() {
     }
 }
 
+/// Goal: the check needs no running broker and no stored ACL. Method: all nodes are killed, and only the coordinator returns.
+#[test]
+fn a_restarted_coordinator_remembers_the_authorizer_of_a_stopped_broker() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let [mut coordinator, mut first, second] = ["0", "1", "2"].map(|name| Machine::new(folder.path(), name));
+    coordinator.start("--roles coordinator");
+    let broker = format!("--roles broker --coordinators {}", coordinator.coordinator);
+    first.start(&format!("{broker} --set authorizer.enable=true --set super.users=User:ANONYMOUS"));
+
+    first.signal(Signal::KILL);
+    coordinator.signal(Signal::KILL);
+    coordinator.start("--roles coordinator");
+    let refusal = second.refused(&broker);
+    assert!(refusal.contains("broker 1 enforces ACLs"), "{refusal}");
+}
+
 /// Goal: no quorum depends on a node that stops because its broker is refused. Method: static membership, where a second
 /// coordinator would vote at once.
 #[test]

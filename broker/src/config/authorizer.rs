@@ -1,31 +1,10 @@
 //! The authorizer's properties.
 
-use thalweg_proto::headers;
-use tonic::metadata::MetadataValue;
-
 use super::{Properties, keys};
 
 /// Either property turns the authorizer on.
 pub(crate) fn is_enabled(properties: &Properties) -> bool {
     properties.read(keys::AUTHORIZER_ENABLE) || !properties.read(keys::AUTHORIZER_CLASS_NAME).is_empty()
-}
-
-/// Whether the authorizer is off only because no setting names it.
-pub fn is_unset(properties: &Properties) -> bool {
-    !is_enabled(properties) && !properties.is_given(keys::AUTHORIZER_ENABLE)
-}
-
-/// A request that reports the setting to the coordinators, so that they can refuse a new broker that would ignore the ACLs.
-pub(crate) fn with_header<T>(properties: &Properties, message: T) -> tonic::Request<T> {
-    let value = match is_enabled(properties) {
-        true => "true",
-        false if is_unset(properties) => headers::AUTHORIZER_UNSET,
-        false => "false",
-    };
-
-    let mut request = tonic::Request::new(message);
-    request.metadata_mut().insert(headers::AUTHORIZER, MetadataValue::from_static(value));
-    request
 }
 
 /// The entries of `super.users`. Semicolons separate them, because certificate subjects contain commas.

@@ -9,9 +9,11 @@ use thalweg_security::principal_rules::PrincipalRules;
 use thalweg_security::sasl::SaslMechanism;
 use thalweg_security::tls::{Identity, ServerFiles};
 
+use thalweg_proto::v1::BrokerAccess;
+
 use super::connections::{COUNT, RATE};
 use super::key::{Key, Text};
-use super::{BrokerConfig, Properties, keys};
+use super::{BrokerConfig, ListenerConfig, Properties, authorizer, keys};
 
 /// Kafka's `security.protocol`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,6 +137,22 @@ pub(crate) fn requires_node_identity(properties: &Properties) -> bool {
 pub fn authenticates(properties: &Properties, listener: &str) -> bool {
     let protocol = Protocol::of(properties, listener);
     protocol.has_sasl() || (protocol.has_tls() && client_auth(properties, listener) == "required")
+}
+
+/// The summary by which the coordinators refuse a new broker that would open a secured cluster.
+#[doc(hidden)]
+pub fn access(properties: &Properties, listeners: &[ListenerConfig]) -> BrokerAccess {
+    let is_enabled = authorizer::is_enabled(properties);
+    BrokerAccess {
+        has_authorizer: (is_enabled || properties.is_given(keys::AUTHORIZER_ENABLE)).then_some(is_enabled),
+        requires_login: listeners.iter().all(|listener| authenticates(properties, &listener.name)),
+    }
+}
+
+impl BrokerConfig {
+    pub(crate) fn access(&self) -> BrokerAccess {
+        access(&self.properties, &self.listeners)
+    }
 }
 
 /// The settings of listeners that were given and that no listener reads.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_proto::headers::with_access;
 use thalweg_proto::v1::recovery_client::RecoveryClient;
 use thalweg_proto::v1::{
     LogReport, RegisterBrokerRequest, ReportLogsRequest, ReportLogsResponse, ReportedLog, TopicLogs, TopicPartitions,
@@ -16,7 +17,6 @@ use super::catalog;
 use crate::api::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::rpc::in_time;
-use crate::config::authorizer;
 use crate::machine::api::authorizer::Authorizer;
 use crate::partition::disk::log_dirs::FoundLog;
 
@@ -68,7 +68,7 @@ pub(super) async fn send_if_needed(
 async fn send(services: &Services, request: &ReportLogsRequest) -> Result<ReportLogsResponse, CoordinatorError> {
     let timeout = if request.complete { REPORT_TIMEOUT } else { PROBE_TIMEOUT };
     let call = services.coordinators.call(PROBE_TIMEOUT, |channel| {
-        let request = authorizer::with_header(&services.config.properties, request.clone());
+        let request = with_access(request.clone(), Some(services.config.access()));
         async move {
             match in_time(timeout, RecoveryClient::new(channel).report_logs(request)).await {
                 // An earlier version cannot run on recovered registries.

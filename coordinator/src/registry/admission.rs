@@ -1,87 +1,90 @@
 //! Refuses a new broker that would open a secured cluster because its operator left out the security settings.
 //!
-//! The authorizer is a setting of each broker, and is not stored. Brokers report it with registrations, heartbeats and log reports.
+//! Each broker has its own settings, and reports them with registrations, heartbeats and log reports. From level 14, those of a
+//! heartbeat are stored. The reports in memory cover the lower levels, and the time before the first heartbeat.
 
 use std::collections::BTreeMap;
 
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::v1::{BrokerRecord, Endpoint, KafkaError};
+use thalweg_proto::v1::{BrokerAccess, BrokerRecord, KafkaError};
 
 use super::error;
 use super::state::State;
 
-/// A broker with empty log directories and no authorizer setting.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug)]
-pub struct UnconfiguredBroker {
-    pub has_plaintext: bool,
-}
-
 /// The last report of each broker to this coordinator.
 #[derive(Debug, Default)]
-pub(crate) struct AuthorizerReports(BTreeMap<NodeId, AuthorizerReport>);
+pub(crate) struct AccessReports(BTreeMap<NodeId, AccessReport>);
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct AuthorizerReport {
-    /// The setting changes only with a restart, so a report holds for its whole broker epoch.
+pub(crate) struct AccessReport {
+    /// The settings change only with a restart, so a report holds for its whole broker epoch.
     pub epoch: i64,
-    /// `None` from a release that does not report it.
-    pub is_enabled: Option<bool>,
+    /// `None` from a release that does not report them.
+    pub access: Option<BrokerAccess>,
 }
 
-impl AuthorizerReports {
-    pub fn record(&mut self, broker: NodeId, report: AuthorizerReport) {
+impl AccessReports {
+    pub fn record(&mut self, broker: NodeId, report: AccessReport) {
         self.0.insert(broker, report);
     }
 
+    /// Judges a broker with empty log directories.
+    ///
     /// # Errors
     /// `InvalidRegistration` is final. Any other code lasts until the running brokers have sent a heartbeat or are fenced.
-    pub fn admit(&self, state: &State, new: UnconfiguredBroker) -> Result<(), KafkaError> {
+    pub fn admit(&self, state: &State, new: BrokerAccess) -> Result<(), KafkaError> {
         // The first broker of a restored cluster chooses the settings, as in a new cluster.
         let recovery = recovery_epoch(state);
-        let enforces = |id: &NodeId| self.0.get(id).is_some_and(|last| last.is_enabled == Some(true));
-        let current = state.brokers().filter(|(id, broker)| broker.served_epoch > recovery || enforces(id));
-        let brokers = Vec::from_iter(current.map(|(_, broker)| broker));
+        let counts = |broker: &&BrokerRecord| broker.served_epoch > recovery || self.enforces_acls(broker);
+        let brokers = Vec::from_iter(state.brokers().map(|(_, broker)| broker).filter(counts));
         self.admit_among(&brokers, state.security.has_acls(), new)
     }
 
-    fn admit_among(
-        &self,
-        brokers: &[&BrokerRecord],
-        has_acls: bool,
-        new: UnconfiguredBroker,
-    ) -> Result<(), KafkaError> {
-        if brokers.is_empty() {
+    fn admit_among(&self, brokers: &[&BrokerRecord], has_acls: bool, new: BrokerAccess) -> Result<(), KafkaError> {
+        if brokers.is_empty() || new.has_authorizer.is_some() {
             return Ok(());
         }
-        let report = |broker: &BrokerRecord| self.0.get(&NodeId(broker.id)).filter(|last| last.epoch >= broker.epoch);
-        let is_enabled = |broker: &BrokerRecord| report(broker).and_then(|last| last.is_enabled);
 
-        if let Some(broker) = brokers.iter().find(|broker| is_enabled(broker) == Some(true)) {
+        if let Some(broker) = brokers.iter().find(|broker| self.enforces_acls(broker)) {
             return Err(refusal(&format!("broker {} enforces ACLs, and this broker would ignore them", broker.id)));
         }
-        if new.has_plaintext && !brokers.iter().any(|broker| has_plaintext(&broker.endpoints)) {
-            return Err(refusal("this broker has a PLAINTEXT listener, and no other broker has one"));
+        if !new.requires_login && brokers.iter().all(|broker| self.requires_login(broker)) {
+            return Err(refusal("all other brokers require a login, and this broker would serve anonymous clients"));
         }
 
-        if let Some(broker) = brokers.iter().find(|broker| !broker.fenced && report(broker).is_none()) {
+        let is_awaited =
+            |broker: &BrokerRecord| !broker.fenced && broker.access.is_none() && self.report(broker).is_none();
+        if let Some(broker) = brokers.iter().find(|broker| is_awaited(broker)) {
             let message = format!("the leading coordinator waits for a heartbeat of broker {}", broker.id);
             return Err(error(ErrorCode::CoordinatorLoadInProgress, message));
         }
-        if has_acls && brokers.iter().all(|broker| is_enabled(broker).is_none()) {
+        if has_acls && brokers.iter().all(|broker| self.access(broker).is_none()) {
             return Err(refusal("the cluster stores ACLs, and this broker would ignore them"));
         }
         Ok(())
+    }
+
+    fn enforces_acls(&self, broker: &BrokerRecord) -> bool {
+        self.access(broker).is_some_and(|access| access.has_authorizer == Some(true))
+    }
+
+    fn requires_login(&self, broker: &BrokerRecord) -> bool {
+        let has_only_sasl = || broker.endpoints.iter().all(|endpoint| endpoint.security_protocol.starts_with("SASL_"));
+        self.access(broker).map_or_else(has_only_sasl, |access| access.requires_login)
+    }
+
+    fn access(&self, broker: &BrokerRecord) -> Option<BrokerAccess> {
+        self.report(broker).map_or(broker.access, |last| last.access)
+    }
+
+    fn report(&self, broker: &BrokerRecord) -> Option<&AccessReport> {
+        self.0.get(&NodeId(broker.id)).filter(|last| last.epoch >= broker.epoch)
     }
 }
 
 /// The epoch of a broker that has reported its logs to a recovery, and has not registered since. 0 without a recovery.
 pub(crate) fn recovery_epoch(state: &State) -> i64 {
     i64::try_from(state.recovery_index()).unwrap_or(i64::MAX)
-}
-
-pub(crate) fn has_plaintext(endpoints: &[Endpoint]) -> bool {
-    endpoints.iter().any(|endpoint| matches!(endpoint.security_protocol.as_str(), "" | "PLAINTEXT"))
 }
 
 fn refusal(cause: &str) -> KafkaError {
@@ -95,12 +98,17 @@ fn refusal(cause: &str) -> KafkaError {
 
 #[cfg(test)]
 mod tests {
+    use thalweg_proto::v1::Endpoint;
+
     use super::*;
 
-    const PLAINTEXT: UnconfiguredBroker = UnconfiguredBroker { has_plaintext: true };
+    const OPEN: BrokerAccess = BrokerAccess { has_authorizer: None, requires_login: false };
+    const ACLS: BrokerAccess = BrokerAccess { has_authorizer: Some(true), ..OPEN };
+    const LOGIN: BrokerAccess = BrokerAccess { requires_login: true, ..OPEN };
 
-    fn endpoints(protocol: &str) -> Vec<Endpoint> {
-        vec![Endpoint { security_protocol: protocol.to_owned(), ..Endpoint::default() }]
+    fn broker(protocol: &str, access: Option<BrokerAccess>, fenced: bool) -> BrokerRecord {
+        let endpoints = vec![Endpoint { security_protocol: protocol.to_owned(), ..Endpoint::default() }];
+        BrokerRecord { id: 1, epoch: 7, fenced, endpoints, access, ..Default::default() }
     }
 
     fn code(result: Result<(), KafkaError>) -> i32 {
@@ -108,36 +116,43 @@ mod tests {
     }
 
     #[test]
-    fn current_reports_decide_and_stored_acls_decide_without_them() {
+    fn current_reports_decide_before_stored_settings_and_stored_acls() {
         let (admitted, waits, refused) = (0, 14, 119);
-        // The other broker's report, whether it is fenced, and the results without and with ACLs.
-        for (report, fenced, expected) in [
-            (Some((7, Some(true))), false, [refused, refused]),
-            (Some((7, Some(true))), true, [refused, refused]),
-            (Some((7, Some(false))), false, [admitted, admitted]),
-            (Some((7, None)), false, [admitted, refused]),
-            (Some((6, Some(false))), false, [waits, waits]),
-            (None, false, [waits, waits]),
-            (None, true, [admitted, refused]),
+        // The other broker's report and stored settings, whether it is fenced, and the results without and with ACLs.
+        for (report, stored, fenced, expected) in [
+            (Some((7, Some(ACLS))), None, false, [refused, refused]),
+            (Some((7, Some(ACLS))), Some(OPEN), true, [refused, refused]),
+            (Some((7, Some(OPEN))), Some(ACLS), false, [admitted, admitted]),
+            (Some((7, None)), None, false, [admitted, refused]),
+            (Some((6, Some(OPEN))), None, false, [waits, waits]),
+            (Some((6, Some(OPEN))), Some(ACLS), true, [refused, refused]),
+            (None, Some(OPEN), false, [admitted, admitted]),
+            (None, None, false, [waits, waits]),
+            (None, None, true, [admitted, refused]),
         ] {
-            let other =
-                BrokerRecord { id: 1, epoch: 7, fenced, endpoints: endpoints("PLAINTEXT"), ..Default::default() };
-            let mut reports = AuthorizerReports::default();
-            if let Some((epoch, is_enabled)) = report {
-                reports.record(NodeId(1), AuthorizerReport { epoch, is_enabled });
+            let other = broker("PLAINTEXT", stored, fenced);
+            let mut reports = AccessReports::default();
+            if let Some((epoch, access)) = report {
+                reports.record(NodeId(1), AccessReport { epoch, access });
             }
 
-            let found = [false, true].map(|has_acls| code(reports.admit_among(&[&other], has_acls, PLAINTEXT)));
-            assert_eq!(found, expected, "{report:?}, fenced: {fenced}");
+            let found = [false, true].map(|has_acls| code(reports.admit_among(&[&other], has_acls, OPEN)));
+            assert_eq!(found, expected, "{report:?}, {stored:?}, fenced: {fenced}");
         }
     }
 
     #[test]
-    fn only_the_first_broker_may_bring_the_first_plaintext_listener() {
-        let reports = AuthorizerReports::default();
-        let other = BrokerRecord { fenced: true, endpoints: endpoints("SASL_SSL"), ..Default::default() };
-        assert_eq!(code(reports.admit_among(&[], true, PLAINTEXT)), 0);
-        assert_eq!(code(reports.admit_among(&[&other], false, UnconfiguredBroker { has_plaintext: false })), 0);
-        assert_eq!(code(reports.admit_among(&[&other], false, PLAINTEXT)), 119);
+    fn a_new_broker_may_not_bring_the_first_listener_without_a_login() {
+        let reports = AccessReports::default();
+        assert_eq!(code(reports.admit_among(&[], true, OPEN)), 0);
+
+        for (protocol, stored, expected) in
+            [("SSL", Some(LOGIN), 119), ("SSL", Some(OPEN), 0), ("SSL", None, 0), ("SASL_SSL", None, 119)]
+        {
+            let other = broker(protocol, stored, true);
+            let explicit = BrokerAccess { has_authorizer: Some(false), ..OPEN };
+            let found = [OPEN, LOGIN, explicit].map(|new| code(reports.admit_among(&[&other], false, new)));
+            assert_eq!(found, [expected, 0, 0], "{protocol}, {stored:?}");
+        }
     }
 }

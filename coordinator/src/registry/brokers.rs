@@ -114,6 +114,7 @@ pub(crate) fn register_broker(
         levels: request.levels.filter(|_| level >= features::LEVEL_OF_LEVELS),
         synced_index: if has_synced { context.index } else { 0 },
         resources: None,
+        access: stored.and_then(|stored| stored.access),
     };
     let outcome = accepted(state, &broker);
     let mut records = vec![broker_record(broker)];

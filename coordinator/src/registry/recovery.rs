@@ -98,10 +98,15 @@ pub(super) fn unled(partition: PartitionRecord, epoch_floor: i32) -> PartitionRe
 fn reset(kind: Kind, source: &State, recovery: &RecoveryRecord, now: Timestamp) -> Option<Kind> {
     let epoch_floor = recovery.epoch_floor;
     match kind {
-        // No process has epoch 0, so every heartbeat from before is refused. The broker may run another version by now.
-        Kind::Broker(broker) => {
-            Some(Kind::Broker(BrokerRecord { epoch: 0, fenced: true, shutting_down: false, levels: None, ..broker }))
-        }
+        // No process has epoch 0, so every heartbeat from before is refused. The broker may have another version and settings by now.
+        Kind::Broker(broker) => Some(Kind::Broker(BrokerRecord {
+            epoch: 0,
+            fenced: true,
+            shutting_down: false,
+            levels: None,
+            access: None,
+            ..broker
+        })),
         Kind::Partition(partition) => Some(Kind::Partition(unled(partition, epoch_floor))),
         // The retention of groups and offsets starts again: they may have been in use until now.
         Kind::Group(group) => Some(Kind::Group(GroupRecord {

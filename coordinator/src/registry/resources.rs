@@ -23,13 +23,15 @@ pub(crate) fn report(state: &State, context: &Context, command: &ReportResources
         return (Outcome::Refused(refused), Vec::new());
     };
     let mut records = Vec::new();
-    let stores_expiry = state.feature_level(features::VERSION) >= LEVEL_OF_EXPIRED_CERTIFICATES;
+    let level = state.feature_level(features::VERSION);
+    let stores_expiry = level >= LEVEL_OF_EXPIRED_CERTIFICATES;
     let resources = command.resources.map(|reported| BrokerResources {
         has_expired_certificate: reported.has_expired_certificate && stores_expiry,
         ..reported
     });
-    if stored.resources != resources {
-        let broker = BrokerRecord { resources, ..stored.clone() };
+    let access = command.access.filter(|_| level >= LEVEL_OF_ACCESS);
+    if stored.resources != resources || stored.access != access {
+        let broker = BrokerRecord { resources, access, ..stored.clone() };
         records.push(Record { kind: Some(Kind::Broker(broker)) });
     }
     if !command.resources.is_some_and(|resources| resources.has_shortage) {
@@ -126,6 +128,7 @@ fn count<'a>(replicas: impl Iterator<Item = &'a NodeId>) -> BTreeMap<NodeId, u64
 /// Of thalweg.version. Below it no report is stored, so no rule of this module applies.
 pub(super) const LEVEL: u32 = 8;
 const LEVEL_OF_EXPIRED_CERTIFICATES: u32 = 12;
+const LEVEL_OF_ACCESS: u32 = 14;
 
 #[cfg(test)]
 mod tests {

@@ -217,8 +217,9 @@ impl Session {
             let index = request.metadata_index;
             self.propose(Purpose::Unwatched, Kind::MarkSynced(MarkSynced { broker_id, broker_epoch, index }), out);
         }
-        let stalled_replicas = request.stalled_replicas.clone();
-        let report = ReportResources { broker_id, broker_epoch, resources: request.resources, stalled_replicas };
+        let (resources, access, stalled_replicas) =
+            (request.resources, request.access, request.stalled_replicas.clone());
+        let report = ReportResources { broker_id, broker_epoch, resources, stalled_replicas, access };
         if resources::has_effect(machine.state(), &self.context(machine), &report) {
             self.propose(Purpose::Unwatched, Kind::ReportResources(report), out);
         }

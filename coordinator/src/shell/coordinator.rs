@@ -12,6 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 use thalweg_model::TopicId;
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::dismissal::Dismissal;
+use thalweg_proto::v1::BrokerAccess;
 use thalweg_world::Clock;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -41,7 +42,6 @@ use super::raft::state_machine::{Shared, StateMachine};
 use super::raft::timers;
 use crate::error::CoordinatorError;
 use crate::metrics::CoordinatorMetrics;
-use crate::registry::admission::UnconfiguredBroker;
 use crate::store::KvStore;
 use crate::timing::RaftTiming;
 
@@ -119,13 +119,13 @@ impl Coordinator {
         Coordinator::start_beside(None, config, timing, store, clock, tls).await
     }
 
-    /// As [`Coordinator::start_guarded`], but it fails instead of joining a cluster that refuses the node's `broker`.
+    /// As [`Coordinator::start_guarded`], but it fails instead of joining a cluster that refuses the node's new `broker`.
     ///
     /// # Errors
     /// As [`Coordinator::start`].
     #[doc(hidden)]
     pub async fn start_beside(
-        broker: Option<UnconfiguredBroker>,
+        broker: Option<BrokerAccess>,
         config: CoordinatorConfig,
         timing: RaftTiming,
         store: Arc<dyn KvStore>,
@@ -144,12 +144,12 @@ impl Coordinator {
         clock: Clock,
         tls: Option<Arc<NodeTls>>,
         founding_wait: Option<Duration>,
-        broker: Option<UnconfiguredBroker>,
+        broker: Option<BrokerAccess>,
     ) -> Result<Coordinator, CoordinatorError> {
         let queued = Arc::new(QueuedStore::start(store).map_err(CoordinatorError::Store)?);
         let store: Arc<dyn KvStore> = queued.clone();
         let me = Arc::new(Identity::claim(Arc::clone(&store), config.node_id)?);
-        me.unconfigured_broker.send_replace(broker);
+        me.new_broker.send_replace(broker);
         let listen = |cause| CoordinatorError::Listen { address: config.listen, cause };
         let listener = TcpListener::bind(config.listen).await.map_err(listen)?;
         let local_addr = listener.local_addr().map_err(listen)?;

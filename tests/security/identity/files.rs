@@ -70,9 +70,7 @@ fn a_ca_from_openssl_works_with_and_without_its_key() {
     node.protocol = "SSL";
     node.start(WITH_CA);
     Cli::at(&node.kafka).ok(&format!("topic list --tls-ca {}", site.path("root.pem")));
-    let mut joined = site.node("2");
-    joined.protocol = node.protocol;
-    joined.start(&format!("--roles broker {}", site.join_flags(&node)));
+    let _joined = site.start("2", &format!("--roles broker {}", site.join_flags(&node)));
 }
 
 /// Method: the client trusts only the root, so it needs every intermediate from the node.
@@ -104,9 +102,7 @@ fn listeners_serve_the_intermediates_that_ca_pem_has_now() {
     let renewed = certify("issuing", "-key ca/ca.key -CA policy.pem -CAkey policy.key");
     site.write("ca/ca.pem", &format!("{root}{policy}{renewed}"));
     until("the renewed CA is served", || is_accepted(2));
-    let mut joined = site.node("2");
-    joined.protocol = node.protocol;
-    joined.start(&format!("--roles broker {}", site.join_flags(&node)));
+    let _joined = site.start("2", &format!("--roles broker {}", site.join_flags(&node)));
 }
 
 #[test]

@@ -18,7 +18,7 @@ use super::{BrokerLifecycle, CALL_TIMEOUT, feed_watch, outage_watch};
 use crate::Readiness;
 use crate::cluster::coordinator_client::{CoordinatorError, Lane};
 use crate::cluster::rpc::{in_time, kafka_code};
-use crate::config::{authorizer, keys};
+use crate::config::keys;
 use crate::error::BrokerError;
 use crate::machine::node::lease::HeartbeatAnswer;
 use crate::machine::node::stuck_disk::{self, Standing};
@@ -162,11 +162,12 @@ impl BrokerLifecycle {
                 ..report
             }),
             stalled_replicas: resources::stalled_replicas(&self.services),
+            access: Some(self.services.config.access()),
         };
         let lane = if intent == HeartbeatIntent::Stop { Lane::Cluster } else { Lane::Lease };
         let mut sent = self.services.clock.mono();
         let call = self.services.coordinators.call_on(lane, HEARTBEAT_PATIENCE, |channel| {
-            let request = authorizer::with_header(&self.services.config.properties, request.clone());
+            let request = request.clone();
             sent = self.services.clock.mono();
             async move { in_time(timeout, RegistryClient::new(channel).broker_heartbeat(request)).await }
         });

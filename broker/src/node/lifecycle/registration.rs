@@ -3,6 +3,7 @@
 use thalweg_model::growing_timeout::GrowingTimeout;
 use thalweg_model::{BrokerEpoch, ErrorCode, NodeId};
 use thalweg_proto::dismissal::Dismissal;
+use thalweg_proto::headers::with_access;
 use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
 use tracing::{info, warn};
@@ -11,7 +12,7 @@ use super::{BACKOFF_FIRST, BACKOFF_MAX, BrokerLifecycle, CALL_PATIENCE, CALL_TIM
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::endpoints;
 use crate::cluster::rpc::{in_time, kafka_code};
-use crate::config::{BrokerConfig, authorizer, keys};
+use crate::config::{BrokerConfig, keys};
 use crate::error::BrokerError;
 use crate::network::advertised;
 use crate::network::listener::BoundListener;
@@ -40,7 +41,7 @@ impl BrokerLifecycle {
         loop {
             let (began, limit) = (tokio::time::Instant::now(), timeout.of(CALL_TIMEOUT));
             let result = self.services.coordinators.call(CALL_PATIENCE, |channel| {
-                let request = authorizer::with_header(&self.services.config.properties, wanted.clone());
+                let request = with_access(wanted.clone(), Some(self.services.config.access()));
                 async move {
                     let response = in_time(limit, RegistryClient::new(channel).register_broker(request)).await?;
                     // An earlier release refuses a broker of another cluster only here.

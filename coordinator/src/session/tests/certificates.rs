@@ -1,4 +1,4 @@
-//! Placement while a broker reports an expired certificate.
+//! What brokers report about their security: an expired certificate, and their settings.
 
 use thalweg_model::NodeId;
 use thalweg_proto::metadata::command::Kind;
@@ -84,4 +84,19 @@ fn below_level_12_the_report_is_neither_stored_nor_proposed_again() {
     report(&mut leader, 3, true);
     assert_eq!(leader.proposals, proposals);
     assert_eq!(create(&mut leader, spread("three", 3)), Ok(vec![1, 2, 3]));
+}
+
+#[test]
+fn security_settings_are_stored_from_level_14_and_proposed_once() {
+    let access = Some(BrokerAccess { has_authorizer: Some(true), requires_login: true });
+    for (level, expected) in [(13, (None, 0)), (14, (access, 1))] {
+        let mut leader = cluster(level);
+        let (broker_epoch, before) = (leader.machine.state().broker(NodeId(1)).unwrap().epoch, leader.proposals);
+        let heartbeat = BrokerHeartbeatRequest { broker_id: 1, broker_epoch, access, ..Default::default() };
+        leader.call(Call::BrokerHeartbeat(heartbeat.clone()));
+        leader.call(Call::BrokerHeartbeat(heartbeat));
+
+        let stored = leader.machine.state().broker(NodeId(1)).unwrap().access;
+        assert_eq!((stored, leader.proposals - before), expected, "level {level}");
+    }
 }

@@ -20,12 +20,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use thalweg_model::ErrorCode;
+use thalweg_proto::headers::with_access;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::nodes_client::NodesClient;
 use thalweg_proto::v1::{AddCoordinatorRequest, IdentifyResponse, KafkaError, OfferRequest};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
-use tonic::metadata::MetadataValue;
 use tracing::{info, warn};
 
 use crate::registry::refusals::coordinator_removed;
@@ -299,13 +299,8 @@ impl Formation {
 
     /// A request to join. That of a new node names a broker that the leader may refuse.
     fn request<T>(&self, message: T) -> tonic::Request<T> {
-        let mut request = tonic::Request::new(message);
-        let broker = *self.me.unconfigured_broker.borrow();
-        if let Some(broker) = broker.filter(|_| !self.has_voted()) {
-            let listeners = if broker.has_plaintext { "plaintext" } else { "secured" };
-            request.metadata_mut().insert(UNCONFIGURED_BROKER_HEADER, MetadataValue::from_static(listeners));
-        }
-        request
+        let broker = *self.me.new_broker.borrow();
+        with_access(message, broker.filter(|_| !self.has_voted()))
     }
 
     /// `Err` if asking again would not help.
@@ -317,7 +312,7 @@ impl Formation {
         }
 
         if refused.code == 0 {
-            self.me.unconfigured_broker.send_replace(None);
+            self.me.new_broker.send_replace(None);
         } else {
             warn!(reason = refused.message, "not a coordinator of the cluster yet");
         }
@@ -363,8 +358,6 @@ impl Formation {
         Ok(())
     }
 }
-
-pub(crate) const UNCONFIGURED_BROKER_HEADER: &str = "thalweg-unconfigured-broker";
 
 /// The cluster knows no spare coordinators.
 struct TooOld;

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use bytes::Bytes;
 use thalweg_model::TopicId;
 use thalweg_proto::dismissal::Dismissal;
+use thalweg_proto::v1::BrokerAccess;
 use thalweg_proto::v1::RaftParties;
 use tokio::sync::watch;
 
@@ -19,7 +20,6 @@ use super::callers::{Caller, Callers};
 use super::codec;
 use super::types::{CoordinatorNode, LogId, Membership};
 use crate::error::CoordinatorError;
-use crate::registry::admission::UnconfiguredBroker;
 use crate::store::{Batch, KvStore, Space};
 
 pub struct Identity {
@@ -44,8 +44,8 @@ pub struct Identity {
     /// 0 without a certificate.
     pub(crate) certificate_expires_at_ms: AtomicI64,
     pub(crate) rack: OnceLock<String>,
-    /// The broker of this node, until a leader has accepted the node.
-    pub(crate) unconfigured_broker: watch::Sender<Option<UnconfiguredBroker>>,
+    /// The settings of this node's new broker, until a leader has accepted the node.
+    pub(crate) new_broker: watch::Sender<Option<BrokerAccess>>,
     /// Another coordinator has a newer membership without this node, whose own log may never say so.
     pub(crate) is_left_out: Arc<AtomicBool>,
     pub(crate) referral: watch::Sender<Option<Referral>>,
@@ -161,7 +161,7 @@ impl Identity {
             is_outdated: AtomicBool::new(false),
             callers: Callers::default(),
             certificate_expires_at_ms: AtomicI64::new(0),
-            unconfigured_broker: watch::Sender::new(None),
+            new_broker: watch::Sender::new(None),
             rack: OnceLock::new(),
             is_left_out: Arc::default(),
             referral: watch::Sender::new(None),

@@ -23,7 +23,7 @@ use super::schema_feed::SchemaFeed;
 use super::types::{Answers, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use super::{codec, snapshot};
 use crate::metrics::TransactionMetrics;
-use crate::registry::admission::AuthorizerReports;
+use crate::registry::admission::AccessReports;
 use crate::registry::context::{Context, Seed};
 use crate::registry::hash::StateHash;
 use crate::registry::state::{ReplayError, State, is_for_brokers};
@@ -39,7 +39,7 @@ pub struct Shared {
     pub(crate) queries: QueryPool,
     pub(super) responses: super::responses::Responses,
     pub(crate) disk_reports: super::disk_reports::DiskReports,
-    pub(crate) authorizers: std::sync::Mutex<AuthorizerReports>,
+    pub(crate) access_reports: std::sync::Mutex<AccessReports>,
     pub(crate) turns: super::turns::Turns,
     /// Set by the process that hosts this coordinator. Wrapped because this type was released as unwind safe.
     pub(crate) diagnostics: std::panic::AssertUnwindSafe<std::sync::OnceLock<Diagnostics>>,
@@ -94,7 +94,7 @@ impl StateMachine {
             shared: Arc::new(Shared {
                 disk_reports: Default::default(),
                 responses: Default::default(),
-                authorizers: Default::default(),
+                access_reports: Default::default(),
                 turns: Default::default(),
                 diagnostics: Default::default(),
                 machine: RwLock::new(machine),

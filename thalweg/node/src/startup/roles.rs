@@ -6,13 +6,11 @@ use std::sync::Arc;
 use anyhow::Result;
 use thalweg_broker::BrokerConfig;
 use thalweg_broker::config::key::Key;
-use thalweg_broker::config::security::Protocol;
-use thalweg_broker::config::{Properties, authorizer, keys};
+use thalweg_broker::config::{Properties, keys, security};
 use thalweg_coordinator::store::ReopeningStore;
-use thalweg_coordinator::{
-    Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming, UnconfiguredBroker,
-};
+use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming};
 use thalweg_model::{NodeId, TopicId};
+use thalweg_proto::v1::BrokerAccess;
 use thalweg_world::Clock;
 use thalweg_world::disk::RealDisk;
 use tokio::sync::watch;
@@ -33,7 +31,7 @@ pub async fn start_coordinator(
     let (section, tls) = (&config.coordinator, config.tls.clone());
     let peers = section.parsed_peers()?;
     let (rack, is_isolated) = (config.broker.rack.clone(), config.from_kafka.is_isolated);
-    let broker = unconfigured_broker(config, properties)?;
+    let broker = new_broker(config, properties)?;
 
     let config = CoordinatorConfig {
         node_id: section.number(),
@@ -55,16 +53,13 @@ pub async fn start_coordinator(
     Ok(coordinator)
 }
 
-fn unconfigured_broker(config: &NodeConfig, properties: &Properties) -> Result<Option<UnconfiguredBroker>> {
+fn new_broker(config: &NodeConfig, properties: &Properties) -> Result<Option<BrokerAccess>> {
     // The broker reports unreadable directories when it starts.
     let is_new = || matches!(thalweg_broker::stored_identity(&RealDisk, &log_dirs(config)), Ok(None));
-    if !(config.has_role(Role::Broker) && authorizer::is_unset(properties) && is_new()) {
+    if !(config.has_role(Role::Broker) && is_new()) {
         return Ok(None);
     }
-
-    let listeners = config.ordered_listeners(properties)?;
-    let has_plaintext = listeners.iter().any(|one| Protocol::of(properties, &one.name) == Protocol::Plaintext);
-    Ok(Some(UnconfiguredBroker { has_plaintext }))
+    Ok(Some(security::access(properties, &config.ordered_listeners(properties)?)))
 }
 
 /// Of a coordinator that listens on every address and is not told which one leads to it: the one that leads to the others, or,

@@ -221,7 +221,7 @@ impl Admin for Services {
             require_coordinator(&request, request.get_ref().id)?;
         }
         self.barrier().await?;
-        if let error @ Some(_) = self.node_admission_error(&request) {
+        if let error @ Some(_) = self.admission_error(&request) {
             return Ok(Response::new(AddCoordinatorResponse { error }));
         }
 

@@ -77,7 +77,7 @@ impl Nodes for Services {
     async fn offer(&self, request: Request<OfferRequest>) -> Result<Response<OfferResponse>, Status> {
         require_coordinator(&request, request.get_ref().id)?;
         self.barrier().await?;
-        if let error @ Some(_) = self.node_admission_error(&request) {
+        if let error @ Some(_) = self.admission_error(&request) {
             return Ok(Response::new(OfferResponse { error }));
         }
 

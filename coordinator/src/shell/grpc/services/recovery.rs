@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use futures_util::stream::{BoxStream, StreamExt};
 use openraft::async_runtime::WatchReceiver;
 use thalweg_model::{NodeId, TopicId};
+use thalweg_proto::headers::access_of;
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::recovery_server::Recovery;
 use thalweg_proto::v1::{
@@ -15,8 +16,7 @@ use tonic::{Request, Response, Status};
 use tracing::warn;
 
 use super::Services;
-use super::admission::has_authorizer;
-use crate::registry::admission::{AuthorizerReport, recovery_epoch};
+use crate::registry::admission::{AccessReport, recovery_epoch};
 use crate::registry::adoption::{
     awaited, complete_catalog, former_level, omit_deleted, omit_unstarted_copies, superseded, topic_ids,
 };
@@ -84,7 +84,7 @@ impl Recovery for RecoveryService {
     async fn report_logs(&self, request: Request<ReportLogsRequest>) -> Result<Response<ReportLogsResponse>, Status> {
         let reporter = request.get_ref().report.as_ref().and_then(|report| report.broker.as_ref());
         require_broker(&request, reporter.map_or(-1, |broker| broker.broker_id))?;
-        let is_enabled = has_authorizer(&request);
+        let access = access_of(&request);
         let ReportLogsRequest { report, catalog, complete } = request.into_inner();
         let report = report.unwrap_or_default();
         let broker = report.broker.as_ref().ok_or_else(|| Status::invalid_argument("the report names no broker"))?;
@@ -98,7 +98,7 @@ impl Recovery for RecoveryService {
         // No broker registers while a recovery waits for logs, but a coordinator can join.
         let id = NodeId(broker.broker_id);
         if !response.done && state.broker(id).is_some() {
-            self.services.authorizers().record(id, AuthorizerReport { epoch: recovery_epoch(state), is_enabled });
+            self.services.access_reports().record(id, AccessReport { epoch: recovery_epoch(state), access });
         }
 
         let command = blocking_if(complete, || {

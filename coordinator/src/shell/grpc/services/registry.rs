@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::stream::{self, Stream, StreamExt};
 use thalweg_model::NodeId;
 use thalweg_proto::headers;
+use thalweg_proto::headers::access_of;
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::registry_server::Registry;
 use thalweg_proto::v1::{
@@ -15,9 +16,8 @@ use thalweg_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::admission::{has_authorizer, unconfigured_broker};
 use super::{Services, mismatch, refusal};
-use crate::registry::admission::AuthorizerReport;
+use crate::registry::admission::AccessReport;
 use crate::registry::outcome::Outcome;
 use crate::session::Life;
 use crate::session::events::{Call, Reply};
@@ -35,22 +35,23 @@ impl Registry for Services {
     ) -> Result<Response<RegisterBrokerResponse>, Status> {
         require_broker(&request, request.get_ref().broker_id)?;
 
-        if let Some(broker) = unconfigured_broker(&request) {
+        // A restart is not judged, so that a rolling restart can turn the authorizer on or off.
+        let access = access_of(&request);
+        if access.is_some() && request.get_ref().cluster_id.is_empty() {
             self.barrier().await?;
-            if let error @ Some(_) = self.admission_error(broker) {
+            if let error @ Some(_) = self.admission_error(&request) {
                 let answer = RegisterBrokerResponse { error, broker_id: -1, broker_epoch: -1, ..Default::default() };
                 return Ok(Response::new(answer));
             }
         }
 
-        let is_enabled = has_authorizer(&request);
         let connection = request.extensions().get::<Connection>().cloned();
         match self.ask(Call::RegisterBroker(request.into_inner())).await? {
             Reply::RegisterBroker(answer) => {
                 let life = Life { id: NodeId(answer.broker_id), epoch: answer.broker_epoch };
                 self.connections.heard(life, connection.as_ref().filter(|_| answer.broker_id >= 0));
                 if answer.broker_id >= 0 {
-                    self.authorizers().record(life.id, AuthorizerReport { epoch: life.epoch, is_enabled });
+                    self.access_reports().record(life.id, AccessReport { epoch: life.epoch, access });
                 }
                 Ok(Response::new(answer))
             }
@@ -65,13 +66,13 @@ impl Registry for Services {
         require_broker(&request, request.get_ref().broker_id)?;
         let connection = request.extensions().get::<Connection>().cloned();
         let life = Life { id: NodeId(request.get_ref().broker_id), epoch: request.get_ref().broker_epoch };
-        let is_enabled = has_authorizer(&request);
+        let access = request.get_ref().access;
         match self.ask(Call::BrokerHeartbeat(request.into_inner())).await? {
             Reply::BrokerHeartbeat(answer) => {
                 let is_known = answer.error.as_ref().is_none_or(|error| error.code == 0);
                 self.connections.heard(life, connection.as_ref().filter(|_| is_known));
                 if is_known {
-                    self.authorizers().record(life.id, AuthorizerReport { epoch: life.epoch, is_enabled });
+                    self.access_reports().record(life.id, AccessReport { epoch: life.epoch, access });
                 }
 
                 let mut response = Response::new(answer);
