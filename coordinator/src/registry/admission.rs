@@ -17,7 +17,7 @@ pub(crate) struct AccessReports(BTreeMap<NodeId, AccessReport>);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AccessReport {
-    /// The settings change only with a restart, so a report holds for its whole broker epoch.
+    /// The settings change only with a restart, so a report holds until the broker serves in a later epoch.
     pub epoch: i64,
     /// `None` from a release that does not report them.
     pub access: Option<BrokerAccess>,
@@ -35,7 +35,9 @@ impl AccessReports {
     pub fn admit(&self, state: &State, new: BrokerAccess) -> Result<(), KafkaError> {
         // The first broker of a restored cluster chooses the settings, as in a new cluster.
         let recovery = recovery_epoch(state);
-        let counts = |broker: &&BrokerRecord| broker.served_epoch > recovery || self.enforces_acls(broker);
+        let is_secured = |access: BrokerAccess| access.has_authorizer() || access.requires_login;
+        let counts =
+            |broker: &&BrokerRecord| broker.served_epoch > recovery || self.access(broker).is_some_and(is_secured);
         let brokers = Vec::from_iter(state.brokers().map(|(_, broker)| broker).filter(counts));
         self.admit_among(&brokers, state.security.has_acls(), new)
     }
@@ -45,8 +47,14 @@ impl AccessReports {
             return Ok(());
         }
 
-        if let Some(broker) = brokers.iter().find(|broker| self.enforces_acls(broker)) {
-            return Err(refusal(&format!("broker {} enforces ACLs, and this broker would ignore them", broker.id)));
+        let enforcing =
+            brokers.iter().filter(|broker| self.access(broker).is_some_and(|access| access.has_authorizer()));
+        if let Some(broker) = enforcing.min_by_key(|broker| broker.fenced) {
+            let status = if broker.fenced { " (it is offline, and counts until it is removed)" } else { "" };
+            return Err(refusal(&format!(
+                "broker {} enforces ACLs{status}, and this broker would ignore them",
+                broker.id
+            )));
         }
         if !new.requires_login && brokers.iter().all(|broker| self.requires_login(broker)) {
             return Err(refusal("all other brokers require a login, and this broker would serve anonymous clients"));
@@ -64,10 +72,6 @@ impl AccessReports {
         Ok(())
     }
 
-    fn enforces_acls(&self, broker: &BrokerRecord) -> bool {
-        self.access(broker).is_some_and(|access| access.has_authorizer == Some(true))
-    }
-
     fn requires_login(&self, broker: &BrokerRecord) -> bool {
         let has_only_sasl = || broker.endpoints.iter().all(|endpoint| endpoint.security_protocol.starts_with("SASL_"));
         self.access(broker).map_or_else(has_only_sasl, |access| access.requires_login)
@@ -78,7 +82,7 @@ impl AccessReports {
     }
 
     fn report(&self, broker: &BrokerRecord) -> Option<&AccessReport> {
-        self.0.get(&NodeId(broker.id)).filter(|last| last.epoch >= broker.epoch)
+        self.0.get(&NodeId(broker.id)).filter(|last| last.epoch >= broker.served_epoch)
     }
 }
 
@@ -98,6 +102,8 @@ fn refusal(cause: &str) -> KafkaError {
 
 #[cfg(test)]
 mod tests {
+    use thalweg_proto::metadata::Record;
+    use thalweg_proto::metadata::record::Kind;
     use thalweg_proto::v1::Endpoint;
 
     use super::*;
@@ -108,7 +114,7 @@ mod tests {
 
     fn broker(protocol: &str, access: Option<BrokerAccess>, fenced: bool) -> BrokerRecord {
         let endpoints = vec![Endpoint { security_protocol: protocol.to_owned(), ..Endpoint::default() }];
-        BrokerRecord { id: 1, epoch: 7, fenced, endpoints, access, ..Default::default() }
+        BrokerRecord { id: 1, epoch: 7, served_epoch: 7, fenced, endpoints, access, ..Default::default() }
     }
 
     fn code(result: Result<(), KafkaError>) -> i32 {
@@ -138,6 +144,19 @@ mod tests {
 
             let found = [false, true].map(|has_acls| code(reports.admit_among(&[&other], has_acls, OPEN)));
             assert_eq!(found, expected, "{report:?}, {stored:?}, fenced: {fenced}");
+        }
+    }
+
+    #[test]
+    fn a_broker_that_has_not_served_counts_once_it_reports_an_authorizer_or_logins() {
+        let mut state = State::default();
+        let registered = BrokerRecord { epoch: 8, served_epoch: 0, ..broker("SASL_SSL", None, true) };
+        state.replay_record(&Record { kind: Some(Kind::Broker(registered)) }).unwrap();
+
+        for (access, expected) in [(None, 0), (Some(OPEN), 0), (Some(ACLS), 119), (Some(LOGIN), 119)] {
+            let mut reports = AccessReports::default();
+            reports.record(NodeId(1), AccessReport { epoch: 7, access });
+            assert_eq!(code(reports.admit(&state, OPEN)), expected, "{access:?}");
         }
     }
 
