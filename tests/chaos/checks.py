@@ -185,7 +185,7 @@ class Checks:
             return [f"{name(tp)} is read to {at} of {logs[tp].end}" for tp, at in positions.items() if at < logs[tp].end]
 
         try:
-            self.cluster.wait("reading back", unread)
+            self.cluster.wait("reading back", unread, progress=lambda: sum(positions.values()))
         finally:
             consumer.close()
         if evicted_count:

@@ -86,9 +86,10 @@ class WatchedCluster(Cluster):
             if panics := [line for line in self.step_log(node) if "panicked at" in line]:
                 raise Broken(f"panic: node {node}: {panics[0]}")
 
-    def wait(self, goal: str, problems: Callable[[], list[str]], interval_s: float = 0.05) -> None:
-        """Polls until there are no problems. A failed request counts as one."""
+    def wait(self, goal: str, problems: Callable[[], list[str]], interval_s: float = 0.05, progress: Callable[[], int] = lambda: 0) -> None:
+        """Polls until there are no problems. A failed request counts as one. The timeout restarts whenever `progress` grows."""
         began = time.monotonic()
+        reached, timeout_s = progress(), self.patience_s
         while True:
             self.check_exits()
             try:
@@ -100,7 +101,10 @@ class WatchedCluster(Cluster):
                 if waited > 1:
                     self.note(f"{goal} took {waited:.1f} s")
                 return
-            if waited > self.patience_s:
+
+            if progress() > reached:
+                reached, timeout_s = progress(), waited + self.patience_s
+            if waited > timeout_s:
                 raise Broken(f"{goal}: not done after {waited:.0f} s: {'; '.join(found[:4])}")
             time.sleep(max(interval_s, min(waited / 10, 1)))
 
