@@ -19,7 +19,7 @@ from mirror import committed
 from peers import ROOT
 from scenario import Scenario
 from streams import IDLE_ACCOUNTS, PARTITION_COUNT
-from topics import TIMEOUT_S, Client, Topic, check_delivery, check_equal, checked, last_values
+from topics import TIMEOUT_S, Client, Topic, check_delivery, check_equal, checked, commit, last_values
 
 # Neither cluster compacts or trims these, so their files can be compared.
 WHOLE_TOPICS = {"payments": PARTITION_COUNT, "balances": PARTITION_COUNT, "events": 1}
@@ -155,7 +155,7 @@ class Test(streams.Test):
         for name, record in starts.items():
             with closing(self.source.consumer({"group.id": name})) as consumer:
                 offset = TopicPartition("events", 0, record.offset(), leader_epoch=record.leader_epoch())
-                consumer.commit(offsets=[offset], asynchronous=False)
+                commit(consumer, offsets=[offset])
         return {name: record.offset() for name, record in starts.items()}
 
     def cut_over(self, instance):
@@ -307,7 +307,7 @@ class Readers:
             self.last = record
 
     def commit(self):
-        self.consumer.commit(self.last, asynchronous=False)
+        commit(self.consumer, message=self.last)
         return self.last.offset() + 1
 
     def leave(self):
