@@ -5,6 +5,7 @@ differ from those of an undisturbed run only as `cluster restore --from` has ann
 """
 
 import json
+import re
 import shutil
 import subprocess
 import time
@@ -146,10 +147,17 @@ class Test(streams.Test):
         self.back_up()
 
     def back_up(self):
-        """A change of a setting is backed up at once. Returns the backup's time."""
-        began_ms = now_ms()
-        self.configure(BACKUP_INTERVAL, LONG_MS + self.input_count)
-        return self.await_report(lambda report: report["backup_time_ms"] >= began_ms)["backup_time_ms"]
+        """Ends the periodic backups. That change of a setting causes one last backup. Returns its time."""
+        interval_ms = LONG_MS + self.input_count
+        self.configure(BACKUP_INTERVAL, interval_ms)
+
+        def is_backed_up(_report):
+            backups = (self.directory / "bucket/metadata").iterdir()
+            newest = max(path for path in backups if re.fullmatch(r"\d+-\d+", path.name))
+            return re.search(f"{BACKUP_INTERVAL}..{interval_ms}".encode(), newest.read_bytes())
+
+        self.await_report(is_backed_up)
+        return self.restore()["backup_time_ms"]
 
     def await_report(self, condition):
         """Waits under load until a restore would announce what `condition` asks for."""
