@@ -85,7 +85,9 @@ class Test(streams.Test):
         self.until("the link can be deleted", lambda: self.documented("delete").returncode == 0, load=False)
 
     def start_application(self, brokers):
-        return self.start_instance({"bootstrap.servers": brokers, "repartition.purge.interval.ms": 1000})
+        """After the kill of a node, Kafka can answer a commit with the fatal INVALID_TXN_STATE. On Thalweg, no thread may fail."""
+        return self.start_instance({"bootstrap.servers": brokers, "repartition.purge.interval.ms": 1000,
+                                    "replace.failed.threads": brokers == self.kafka.brokers})
 
     def link(self, *words):
         return execute([self.cluster.binary, "link", *words, "-b", self.cluster.brokers])
