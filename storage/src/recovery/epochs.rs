@@ -27,7 +27,7 @@ impl Recovery<'_> {
         let stored = LeaderEpochs::read(&*self.partition_dir.disk, &path).ok().flatten();
         let starts = scanned.iter().flat_map(|found| &found.epoch_starts).filter(|entry| entry.epoch >= LeaderEpoch(0));
         let starts: Vec<EpochEntry> = starts.copied().collect();
-        let whole = stored.filter(|epochs| epochs.reaches(log_start_offset));
+        let whole = stored.clone().filter(|epochs| epochs.reaches(log_start_offset));
         let (mut epochs, mut changed) = match whole.and_then(|stored| self.with_scanned(stored, &starts)) {
             Some(found) => found,
             None => (self.epochs_of_log(segments, scanned).map_err(|error| self.io(error))?, true),
@@ -45,7 +45,8 @@ impl Recovery<'_> {
         changed |= epochs.truncate_from_start(log_start_offset);
         // Last: an epoch that the line above let begin at the very end has no records either.
         changed |= epochs.truncate_from_end(log_end_offset);
-        if changed {
+        // A log that starts with a batch without an epoch is rebuilt at each open, with the same result.
+        if changed && stored.as_ref() != Some(&epochs) {
             self.report.rebuilt_count += 1;
             self.synced(epochs.write(&*self.partition_dir.disk, &path))?;
         }
