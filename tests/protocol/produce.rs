@@ -469,6 +469,41 @@ fn a_sequence_gap_is_out_of_order() {
     assert_eq!(outcome(&mut conn, &topic, sequenced(id, epoch, 2, &["c"])), (0, 2));
 }
 
+/// librdkafka takes the success of a later batch as an acknowledgement of the earlier ones.
+#[test]
+fn later_batches_do_not_overtake_a_refused_first_batch() {
+    let Some(node) = Node::own(&[]) else { return };
+    let mut conn = node.conn();
+    let (id, epoch) = init_producer_id(&mut conn);
+    let mut send = |sequence| outcome(&mut conn, "t", sequenced(id, epoch, sequence, &["x"]));
+    assert_eq!(send(0), (code(ErrorCode::UnknownTopicOrPartition), -1));
+    assert_eq!(create_topic(&mut node.conn(), "t", 1, &[]).error_code, 0);
+
+    assert_eq!([1, 2].map(&mut send), [(code(ErrorCode::NotEnoughReplicas), -1); 2]);
+    assert_eq!([0, 1, 2].map(&mut send), [(0, 0), (0, 1), (0, 2)]);
+}
+
+/// On error 45, librdkafka takes a new epoch for all partitions, and their retried batches are then stored twice.
+#[test]
+fn a_gap_behind_a_refused_batch_is_retriable_once() {
+    let Some(node) = Node::own(&[]) else { return };
+    let (mut conn, mut other) = (node.conn(), node.conn());
+    let (id, epoch) = init_producer_id(&mut conn);
+    let batch = |sequence| sequenced(id, epoch, sequence, &["x"]);
+    for topic in ["gap", "filled"] {
+        assert_eq!(outcome(&mut conn, topic, batch(1)).0, code(ErrorCode::UnknownTopicOrPartition));
+        assert_eq!(create_topic(&mut other, topic, 1, &[]).error_code, 0);
+        assert_eq!(outcome(&mut other, topic, batch(0)), (0, 0));
+    }
+
+    assert_eq!(outcome(&mut conn, "gap", batch(2)).0, code(ErrorCode::NotEnoughReplicas));
+    assert_eq!(outcome(&mut conn, "gap", batch(2)).0, code(ErrorCode::OutOfOrderSequenceNumber));
+
+    // The retry took another path, as it does through another leader.
+    assert_eq!(outcome(&mut other, "filled", batch(1)), (0, 1));
+    assert_eq!(outcome(&mut conn, "filled", batch(2)), (0, 2));
+}
+
 /// Sequences wrap from 2^31 - 1 to 0, also inside a batch. An unknown producer may start anywhere.
 #[test]
 fn sequences_wrap_to_zero_and_an_unknown_producer_starts_anywhere() {

@@ -191,7 +191,8 @@ pub mod handlers {
             memory: BudgetShare,
             appends: &mut Vec<Append>,
         ) -> Result<PendingProduce, CloseReason> {
-            let started = crate::api::data::produce::start(services, cx.to_current(), body, memory, appends, None);
+            let started =
+                crate::api::data::produce::start(services, cx.to_current(), body, memory, appends, None, None);
             Ok(futures_util::FutureExt::now_or_never(started).expect("without a history it never waits")?)
         }
     }

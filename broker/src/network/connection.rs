@@ -45,6 +45,7 @@ use crate::config::keys;
 use crate::machine::api::schema_ids::Validator;
 use crate::machine::api::stale_answers::StaleAnswers;
 use crate::machine::partition::sync_budget::RecentBytes;
+use crate::partition::ack::SharedRetryOrder;
 use crate::partition::worker::{Append, RequiredAcks};
 use crate::transport::frame_reader::{Frame, Input, broken};
 use crate::transport::request_budget::ByteBudget;
@@ -68,6 +69,7 @@ pub struct Connection {
     stale: StaleAnswers,
     validator: Validator,
     codecs: CodecHistory,
+    retry_order: SharedRetryOrder,
     /// The next request, which must wait until `pending` is empty.
     held: Option<Frame>,
     /// Set if the client is a follower's replica fetcher.
@@ -93,6 +95,7 @@ impl Connection {
             stale: StaleAnswers::default(),
             validator: Validator::default(),
             codecs: CodecHistory::default(),
+            retry_order: SharedRetryOrder::default(),
             held: None,
             follower: None,
             last_active: Instant::now(),
@@ -295,7 +298,8 @@ impl Connection {
         let muted_until = self.throttle.charge_request(&self.services, &cx, frame.bytes.len());
 
         if cx.header.api == Api::Produce {
-            let starting = produce::start(&self.services, cx, &body, frame.share, appends, Some(&mut self.codecs));
+            let (history, order) = (Some(&mut self.codecs), Some(Arc::clone(&self.retry_order)));
+            let starting = produce::start(&self.services, cx, &body, frame.share, appends, history, order);
             let mut produce = tokio::select! {
                 biased;
                 started = starting => started?,

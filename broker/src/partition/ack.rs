@@ -1,8 +1,8 @@
 //! Completes a waiting produce request.
 
 use std::sync::Arc;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
@@ -12,6 +12,7 @@ use super::disk::budget::Reservation;
 use super::replication::budget::CommitShare;
 use super::txn_write::TxnWrite;
 use super::wakeups;
+use crate::machine::api::retry_order::{BatchPosition, RetryOrder};
 
 /// The result of appending one partition's batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,12 +46,16 @@ impl AppendOutcome {
     }
 }
 
+/// A connection shares this with the partitions' writers, because both refuse batches.
+pub(crate) type SharedRetryOrder = Arc<Mutex<RetryOrder>>;
+
 /// Collects the outcomes of one request's batches.
 #[derive(Debug)]
 pub struct Acks {
     left: AtomicUsize,
     outcomes: Mutex<Vec<Option<AppendOutcome>>>,
     waker: AtomicWaker,
+    order: Option<SharedRetryOrder>,
 }
 
 /// The handle that reports one batch's outcome. Dropping it without an outcome reports a timeout.
@@ -59,6 +64,8 @@ pub struct Ack {
     acks: Arc<Acks>,
     index: usize,
     answered: bool,
+    /// Set for a client's idempotent batch.
+    pub(crate) position: Option<BatchPosition>,
     /// Set for a transactional batch or a marker.
     pub(crate) transactional: Option<Box<TxnWrite>>,
     /// On the last of the batches that were admitted together, until it is written.
@@ -70,10 +77,15 @@ pub struct Ack {
 impl Acks {
     /// Returns the collector, and an [`Ack`] for each of `count` partitions in order.
     pub fn new(count: usize) -> (Arc<Acks>, impl Iterator<Item = Ack>) {
+        Acks::with_order(count, None)
+    }
+
+    pub(crate) fn with_order(count: usize, order: Option<SharedRetryOrder>) -> (Arc<Acks>, impl Iterator<Item = Ack>) {
         let acks = Arc::new(Acks {
             left: AtomicUsize::new(count),
             outcomes: Mutex::new(vec![None; count]),
             waker: AtomicWaker::new(),
+            order,
         });
         let handles = (0..count).map({
             let acks = Arc::clone(&acks);
@@ -81,6 +93,7 @@ impl Acks {
                 acks: Arc::clone(&acks),
                 index,
                 answered: false,
+                position: None,
                 transactional: None,
                 reservation: None,
                 commit_share: None,
@@ -129,7 +142,21 @@ impl Ack {
         if let Some(mut share) = self.commit_share.take() {
             share.is_committed = !outcome.error.is_error();
         }
+        if outcome.error.is_retriable()
+            && let Some((position, mut order)) = self.retry_order()
+        {
+            order.note_failure(position);
+        }
         self.acks.answer(self.index, outcome);
+    }
+
+    /// See [`RetryOrder::take_earlier_failure`].
+    pub(crate) fn take_earlier_failure(&self) -> bool {
+        self.retry_order().is_some_and(|(position, mut order)| order.take_earlier_failure(position))
+    }
+
+    fn retry_order(&self) -> Option<(BatchPosition, MutexGuard<'_, RetryOrder>)> {
+        Some((self.position?, self.acks.order.as_ref()?.lock().expect("no code panics while it holds this lock")))
     }
 }
 

@@ -46,9 +46,10 @@ use crate::api::state::codec_pool::CodecHistory;
 use crate::api::transactions::verification;
 use crate::machine::api::offsets_topic::READ_ONLY;
 use crate::machine::api::refusals::is_producer_fault;
+use crate::machine::api::retry_order::BatchPosition;
 use crate::machine::api::schema_ids::Validator;
 use crate::machine::partition::sync_budget::admission_time;
-use crate::partition::ack::{Acks, AppendOutcome};
+use crate::partition::ack::{Acks, AppendOutcome, SharedRetryOrder};
 use crate::partition::partitions::{LocalTopic, Partition};
 use crate::partition::txn_write::{TxnBatch, TxnWrite};
 use crate::partition::worker::{Append, RequiredAcks};
@@ -95,6 +96,7 @@ pub(crate) async fn start(
     memory: BudgetShare,
     appends: &mut Vec<Append>,
     history: Option<&mut CodecHistory>,
+    order: Option<SharedRetryOrder>,
 ) -> Result<PendingProduce, CloseReason> {
     services.metrics.count_api(Api::Produce);
     let request: ProduceRequest = cx.decode(body)?;
@@ -106,7 +108,7 @@ pub(crate) async fn start(
     };
 
     let count: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
-    let (acks, mut ack_handles) = Acks::new(count);
+    let (acks, mut ack_handles) = Acks::with_order(count, order);
     let memory = Arc::new(memory);
     appends.reserve(count.min(RESERVED_APPENDS_MAX));
     let mut checker = Checker::new(services, cx.version(), history);
@@ -128,6 +130,10 @@ pub(crate) async fn start(
         let mut seen = (count > 1).then(|| seen.entry(topic.name.clone()).or_default());
         for data in topic.partition_data {
             let Some(mut ack) = ack_handles.next() else { break };
+            let sent_name = if cx.version() < TOPIC_ID_VERSION_MIN { topic.name.as_str() } else { "" };
+            let key = (sent_name, topic.topic_id, data.index);
+            ack.position = data.records.as_ref().and_then(|batch| BatchPosition::of(key, batch));
+
             if let Some(code) = refusal {
                 ack.answer(AppendOutcome::failed(code));
                 continue;

@@ -1,8 +1,9 @@
 //! A leader's appends: admits the enqueued batches, writes them, and parks their acknowledgements.
 
 use smallvec::SmallVec;
-use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime};
-use thalweg_storage::{AppendError, AppendInfo, AppendOrigin};
+use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, Offset};
+use thalweg_storage::{AppendError, AppendInfo, AppendOrigin, ProducedBatch, ProducerError};
+use thalweg_wire::batch::BatchHeader;
 
 use super::{Append, Moment, PartitionWriter, RequiredAcks, Written};
 use crate::partition::ack::AppendOutcome;
@@ -112,7 +113,32 @@ impl PartitionWriter {
             let mut refused: Vec<Append> = refused;
             refuse_all(&mut refused, error);
         }
+
+        // Each refusal is noted before the next batch is examined, so it holds back that batch too.
+        let overtakes = |append: &mut Append| append.ack.take_earlier_failure() && self.may_leave_gap(&append.batch);
+        for append in appends.extract_if(.., overtakes) {
+            append.ack.answer(AppendOutcome::failed_because(ErrorCode::NotEnoughReplicas, RETRY_IN_ORDER.to_owned()));
+        }
         Some(epoch)
+    }
+
+    /// Whether the log may lack the producer's previous batch.
+    fn may_leave_gap(&self, batch: &[u8]) -> bool {
+        let Ok(header) = BatchHeader::read_partial(batch) else { return false };
+        let batch = ProducedBatch {
+            producer_id: header.producer_id,
+            producer_epoch: header.producer_epoch,
+            base_sequence: header.base_sequence,
+            base_offset: Offset::ZERO,
+            last_offset: Offset(header.last_offset_delta.into()),
+            max_timestamp: header.max_timestamp,
+            transactional: false,
+            marker: None,
+        };
+
+        let producers = self.log.producers();
+        !producers.knows_sequence(batch.producer_id)
+            || matches!(producers.check(&batch), Err(ProducerError::OutOfOrderSequence { .. }))
     }
 
     /// Fails the batch, or parks its acknowledgement until the offset that its `acks` requires.
@@ -163,6 +189,7 @@ fn restrict_to_grant(appends: &mut Vec<Append>) {
     }
 }
 
+const RETRY_IN_ORDER: &str = "an earlier batch of this producer failed; retry the batches in order";
 const READ_ONLY: &str = "this cluster was restored with --read-only, so its tiered topics take no records; restore it without that flag to write";
 
 #[cfg(test)]
