@@ -102,6 +102,10 @@ impl Acks {
         (acks, handles)
     }
 
+    pub(crate) fn retry_order(&self) -> Option<MutexGuard<'_, RetryOrder>> {
+        Some(self.order.as_ref()?.lock().expect("no code panics while it holds this lock"))
+    }
+
     pub fn is_done(&self) -> bool {
         self.left.load(Ordering::Acquire) == 0
     }
@@ -156,7 +160,7 @@ impl Ack {
     }
 
     fn retry_order(&self) -> Option<(BatchPosition, MutexGuard<'_, RetryOrder>)> {
-        Some((self.position?, self.acks.order.as_ref()?.lock().expect("no code panics while it holds this lock")))
+        Some((self.position?, self.acks.retry_order()?))
     }
 }
 

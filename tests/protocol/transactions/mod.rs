@@ -10,9 +10,9 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, BrokerId, DeleteRecordsRequest, DescribeTransactionsRequest, FetchRequest,
     FindCoordinatorRequest, ListOffsetsRequest, ListTransactionsRequest, OffsetFetchRequest, ProduceRequest,
 };
-use thalweg_tests::calls::{Fetch, append, delete_topic, group_id, produce, text, topic_name};
+use thalweg_tests::calls::{Fetch, append, create_topic, delete_topic, group_id, produce, text, topic_name};
 use thalweg_tests::transaction::{Producer, committed, read_committed};
-use thalweg_tests::{Batch, Conn, target, unique, until_value};
+use thalweg_tests::{Batch, Conn, Node, target, unique, until_value};
 use uuid::Uuid;
 
 const NOTHING: [&str; 0] = [];
@@ -145,6 +145,19 @@ fn a_batch_does_not_overtake_one_whose_verification_failed() {
     assert_eq!(producer.add(conn, 3, topic, &[0]), [0]);
     assert_eq!([1, 0, 1].map(|sequence| producer.send(conn, 9, topic, sequence, "a")), [45, 0, 0]);
     assert_eq!(Producer::new(conn).send(conn, 12, topic, 1, "b"), 45);
+}
+
+#[test]
+fn a_batch_does_not_overtake_one_that_was_refused_before_verification() {
+    let Some(node) = Node::own(&[]) else { return };
+    let conn = &mut node.conn();
+    let producer = Producer::new(conn);
+    assert_eq!(producer.send(conn, 9, "t", 0, "a"), 3);
+    assert_eq!(create_topic(conn, "t", 1, &[]).error_code, 0);
+    assert_eq!(producer.add(conn, 3, "t", &[0]), [0]);
+
+    assert_eq!(conn.call(9, &producer.request("t", 1, "b")).responses[0].partition_responses[0].error_code, 19);
+    assert_eq!([0, 1].map(|sequence| producer.send(conn, 9, "t", sequence, "a")), [0, 0]);
 }
 
 #[test]

@@ -109,6 +109,7 @@ pub(crate) async fn start(
 
     let count: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     let (acks, mut ack_handles) = Acks::with_order(count, order);
+    let number = acks.retry_order().map_or(0, |mut order| order.next_request());
     let memory = Arc::new(memory);
     appends.reserve(count.min(RESERVED_APPENDS_MAX));
     let mut checker = Checker::new(services, cx.version(), history);
@@ -132,7 +133,7 @@ pub(crate) async fn start(
             let Some(mut ack) = ack_handles.next() else { break };
             let sent_name = if cx.version() < TOPIC_ID_VERSION_MIN { topic.name.as_str() } else { "" };
             let key = (sent_name, topic.topic_id, data.index);
-            ack.position = data.records.as_ref().and_then(|batch| BatchPosition::of(key, batch));
+            ack.position = data.records.as_ref().and_then(|batch| BatchPosition::of(number, key, batch));
 
             if let Some(code) = refusal {
                 ack.answer(AppendOutcome::failed(code));

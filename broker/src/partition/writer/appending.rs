@@ -132,7 +132,7 @@ impl PartitionWriter {
             base_offset: Offset::ZERO,
             last_offset: Offset(header.last_offset_delta.into()),
             max_timestamp: header.max_timestamp,
-            transactional: false,
+            transactional: header.is_transactional(),
             marker: None,
         };
 
