@@ -115,11 +115,15 @@ impl PartitionWriter {
         }
 
         // Each refusal is noted before the next batch is examined, so it holds back that batch too.
-        let overtakes = |append: &mut Append| append.ack.take_earlier_failure() && self.may_leave_gap(&append.batch);
-        for append in appends.extract_if(.., overtakes) {
+        for append in appends.extract_if(.., |append| self.overtakes_retry(append)) {
             append.ack.answer(AppendOutcome::failed_because(ErrorCode::NotEnoughReplicas, RETRY_IN_ORDER.to_owned()));
         }
         Some(epoch)
+    }
+
+    /// Whether the batch must be refused, because its producer has to retry an earlier one (REPLICATION P2).
+    pub(super) fn overtakes_retry(&self, append: &Append) -> bool {
+        append.ack.take_earlier_failure() && self.may_leave_gap(&append.batch)
     }
 
     /// Whether the log may lack the producer's previous batch.
@@ -189,7 +193,7 @@ fn restrict_to_grant(appends: &mut Vec<Append>) {
     }
 }
 
-const RETRY_IN_ORDER: &str = "an earlier batch of this producer failed; retry the batches in order";
+pub(super) const RETRY_IN_ORDER: &str = "an earlier batch of this producer failed; retry the batches in order";
 const READ_ONLY: &str = "this cluster was restored with --read-only, so its tiered topics take no records; restore it without that flag to write";
 
 #[cfg(test)]

@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use thalweg_model::{MonoTime, NodeId, Offset, PartitionEpoch, ProducerEpoch, Timestamp};
-use thalweg_storage::{LogConfig, LogDir};
+use thalweg_storage::{LogConfig, LogDir, LogDirConfig};
 use thalweg_wire::compression::Compression;
+use thalweg_world::disk::SimDisk;
 
 use super::*;
+use crate::machine::api::retry_order::BatchPosition;
 use crate::machine::image::PartitionImage;
 use crate::machine::transactions::gate::MarkerStamp;
-use crate::partition::ack::Acks;
+use crate::partition::ack::{Acks, SharedRetryOrder};
 use crate::partition::writer::{RequiredAcks, testing};
 use crate::transport::request_budget::BudgetShare;
 
@@ -113,4 +115,30 @@ fn a_late_batch_is_refused_after_its_producer_was_evicted() {
         (code(late), writer.log.producers().transaction_state(ProducerId(1))),
         (ErrorCode::InvalidTxnState, None)
     );
+}
+
+#[test]
+fn a_small_batch_stays_behind_one_that_found_no_space_when_markers_split_the_write() {
+    let disk = SimDisk::new();
+    disk.set_free_bytes(LogDirConfig::default().reserve_bytes + 500_000);
+    let (_dir, writer) = &mut testing::writer_on(disk);
+    writer.registered(&testing::led_by_us(&[NodeId(2)]), None);
+
+    let order = SharedRetryOrder::default();
+    let outcomes = [(0, 600_000), (1, 1)].map(|(sequence, bytes)| {
+        let mut builder = RecordBatchBuilder::new(Compression::None).producer(ProducerId(2), EPOCH, sequence);
+        builder.append(Timestamp(1), None, Some(&vec![0; bytes]), &[]);
+        let batch = builder.build().unwrap();
+        let (acks, mut one) = Acks::with_order(1, Some(Arc::clone(&order)));
+        let mut ack = one.next().unwrap();
+        ack.position = BatchPosition::of(order.lock().unwrap().next_request(), "t", &batch);
+
+        let (partition, memory) = (Arc::clone(writer.partition()), Arc::new(BudgetShare::empty()));
+        drop(marker(writer, 1, 1));
+        writer.enqueue(Append { partition, batch, record_count: 1, required: RequiredAcks::All, ack, memory });
+        acks
+    });
+
+    writer.write(NOW);
+    assert_eq!(outcomes.map(code), [ErrorCode::KafkaStorageError, ErrorCode::NotEnoughReplicas]);
 }
