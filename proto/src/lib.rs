@@ -31,7 +31,7 @@ pub mod v1 {
 
 /// The levels of the feature `thalweg.version` that this program can work at (REPLICATION R4). A new one comes with whatever is
 /// added to commands or records; none was given up yet.
-pub const LEVELS: RangeInclusive<u32> = 1..=14;
+pub const LEVELS: RangeInclusive<u32> = 1..=15;
 
 /// The level at which brokers heed `log.durability`, since the coordinators do.
 pub const LEVEL_OF_ONE_DURABILITY: u32 = 6;
@@ -108,6 +108,10 @@ pub const LEVEL_OF_COMPLETE_LINKS: u32 = 13;
 /// The level at which a link can be a standby, can be reversed after its own promotion, and rewinds the bucket.
 #[doc(hidden)]
 pub const LEVEL_OF_STANDBY: u32 = 14;
+
+/// The level at which a leader hands its partition over before a planned election.
+#[doc(hidden)]
+pub const LEVEL_OF_HANDOVER: u32 = 15;
 
 /// The level of cluster links.
 pub const LEVEL_OF_LINKS: u32 = 12;
