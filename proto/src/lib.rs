@@ -15,6 +15,8 @@ pub mod metadata;
 mod quota;
 mod security;
 #[doc(hidden)]
+pub mod stamp;
+#[doc(hidden)]
 pub mod timeline;
 
 use std::fmt;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use thalweg_model::{ErrorCode, NodeId, TopicId, mutant};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::stamp::LEVEL_OF_STAMPS;
 use thalweg_proto::v1::{BrokerRecord, LogDir, RegisterBrokerRequest, RegisterBrokerResponse};
 
 pub use super::compat::brokers::{begin_shutdown, fence, register, unfence};
@@ -115,6 +116,7 @@ pub(crate) fn register_broker(
         synced_index: if has_synced { context.index } else { 0 },
         resources: None,
         access: stored.and_then(|stored| stored.access),
+        fencing_index: fencing_index(state, context),
     };
     let outcome = accepted(state, &broker);
     let mut records = vec![broker_record(broker)];
@@ -169,7 +171,8 @@ pub(crate) fn fence_broker(state: &State, context: &Context, id: NodeId, epoch: 
     if stored.fenced {
         return (Outcome::Done, Vec::new());
     }
-    let mut records = vec![broker_record(BrokerRecord { fenced: true, ..stored.clone() })];
+    let fencing_index = fencing_index(state, context);
+    let mut records = vec![broker_record(BrokerRecord { fenced: true, fencing_index, ..stored.clone() })];
     records.extend(take_out(state, context, id, &Losses::NONE));
     (Outcome::Done, records)
 }
@@ -181,7 +184,9 @@ pub(crate) fn unfence_broker(state: &State, context: &Context, id: NodeId, epoch
         return (Outcome::Done, Vec::new());
     }
     let served_epoch = if state.feature_level(features::VERSION) < 2 { stored.served_epoch } else { stored.epoch };
-    let mut records = vec![broker_record(BrokerRecord { fenced: false, served_epoch, ..stored.clone() })];
+    let fencing_index = fencing_index(state, context);
+    let mut records =
+        vec![broker_record(BrokerRecord { fenced: false, served_epoch, fencing_index, ..stored.clone() })];
     let eligible = |other| other == id || state.is_eligible(other);
     for (topic, index, partition) in state.partitions_on(id).filter(|(_, _, partition)| partition.leader.is_none()) {
         let rules = rules(state, context, topic, partition, &eligible);
@@ -383,6 +388,10 @@ fn losses_of(stored: &BrokerRecord, request: &RegisterBrokerRequest, dir: &LogDi
 
 fn current(state: &State, id: NodeId, epoch: i64) -> Option<&BrokerRecord> {
     state.broker(id).filter(|stored| stored.epoch == epoch)
+}
+
+fn fencing_index(state: &State, context: &Context) -> u64 {
+    if state.feature_level(features::VERSION) >= LEVEL_OF_STAMPS { context.index } else { 0 }
 }
 
 fn broker_record(broker: BrokerRecord) -> Record {
