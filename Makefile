@@ -180,6 +180,7 @@ lint: test-packages
 	.ci/lint-scripts
 	tests/tidy/citations
 	tests/tidy/shared-build
+	tests/tidy/windows-clone
 	cargo tree --locked --manifest-path fuzz/Cargo.toml >/dev/null
 	tests/releases/chart $(OR_SKIP)
 
