@@ -764,4 +764,4 @@ fn raise(state: &State) -> Kind {
 }
 
 const RAISED_AT: u64 = 150;
-const RELEASED_LEVELS: std::ops::RangeInclusive<u32> = 1..=13;
+const RELEASED_LEVELS: std::ops::RangeInclusive<u32> = 1..=14;
