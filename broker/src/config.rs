@@ -29,6 +29,7 @@ mod memory;
 pub mod network;
 pub(crate) mod oauth;
 pub mod properties;
+pub(crate) mod safeguards;
 pub mod security;
 
 /// One address to listen on.

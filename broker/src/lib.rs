@@ -42,6 +42,8 @@ pub use network::http_gate;
 #[doc(hidden)]
 pub use network::schema_gate::SchemaGate;
 pub use node::broker::Broker;
+#[doc(hidden)]
+pub use node::safeguards::check_safeguards;
 pub use node::topic_metrics;
 pub use partition::disk::log_dirs::{Identity, boot_id, stored_identity};
 pub use readiness::Readiness;

@@ -132,11 +132,60 @@ fn a_new_broker_must_name_the_authorizer_of_a_cluster_that_has_one() {
     assert!(findings.contains("broker 2") && !findings.contains("access settings"), "{findings}");
 
     second.signal(Signal::TERM);
-    second.start("");
+    second.start("--set authorizer.enable=false");
     third.start(&format!("{join} --set authorizer.enable=false"));
     for difference in [r#"authorizer.enable is "false" on broker 2, 3,"#, r#"super.users is "" on broker 2, 3,"#] {
         cli.run_until("doctor", |ran| ran.out.contains(difference));
     }
+}
+
+/// Goal: the check of a restart needs no coordinator. Method: two voters are killed, and each starts alone.
+#[test]
+fn a_restart_drops_the_authorizer_only_if_a_setting_says_so() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let mut nodes = ["1", "2"].map(|name| Machine::new(folder.path(), name));
+    let peers = format!("--coordinator-peers 1@{},2@{}", nodes[0].coordinator, nodes[1].coordinator);
+    let run_and_kill = |nodes: &mut [Machine; 2], setting: &str| {
+        for (id, node) in (1..).zip(nodes.iter_mut()) {
+            node.begin(&format!("--coordinator-id {id} {peers} {setting}"));
+        }
+        nodes.iter_mut().for_each(Machine::until_ready);
+        for node in nodes {
+            node.signal(Signal::KILL);
+        }
+    };
+
+    run_and_kill(&mut nodes, "--set authorizer.enable=true");
+    for (id, node) in (1..).zip(&nodes) {
+        let refusal = node.refused(&format!("--coordinator-id {id} {peers}"));
+        assert!(refusal.contains("authorizer.enable=false"), "{refusal}");
+    }
+
+    run_and_kill(&mut nodes, "--set authorizer.enable=false");
+    run_and_kill(&mut nodes, "");
+}
+
+/// Goal: either the log directory or the metadata is enough to remember the authorizer, and a refusal erases neither.
+#[test]
+fn a_lone_node_must_name_its_authorizer_after_a_restore_and_on_an_emptied_disk() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let mut node = Machine::new(folder.path(), "1");
+    let authorizer = "--set authorizer.enable=true --set super.users=User:ANONYMOUS";
+    let is_refused = |node: &Machine| (0..2).all(|_| node.refused("").contains("authorizer.enable=false"));
+    let backup = folder.path().join("backup");
+    node.start(authorizer);
+    Cli::at(&node.kafka).ok(&format!("cluster backup {}", backup.display()));
+    node.signal(Signal::TERM);
+    assert!(is_refused(&node));
+
+    Cli::nowhere().ok(&format!("cluster restore {} --data-dir {} --yes", backup.display(), node.data_dir.display()));
+    assert!(is_refused(&node));
+    node.start(authorizer);
+    node.signal(Signal::TERM);
+
+    std::fs::remove_dir_all(node.data_dir.join("logs")).expect("a log directory");
+    assert!(is_refused(&node));
+    node.start("--set authorizer.enable=false");
 }
 
 /// Goal: the check needs no running broker and no stored ACL. Method: all nodes are killed, and only the coordinator returns.

@@ -119,6 +119,21 @@ fn a_registry_that_cannot_be_served_stops_the_start_unless_it_is_optional() {
     assert!(node.line().contains(" ready"));
 }
 
+/// Goal: a broker that may yet be refused for a missing authorizer serves no schemas. Method: no coordinator runs.
+#[test]
+fn the_registry_is_closed_until_its_broker_is_admitted() {
+    let (cli, registry) = (Cli::nowhere(), free_addr());
+    let ports = format!("--listen {} --http {} --coordinators {}", free_addr(), free_addr(), free_addr());
+    let _node = cli.start(&format!(
+        "start --data-dir {}/d --roles broker {ports} --schema-registry {registry}",
+        cli.home().display()
+    ));
+    thalweg_tests::until("the port is open", || std::net::TcpStream::connect(&registry).is_ok());
+
+    let (status, refusal) = call(&registry, "GET /subjects", "", "");
+    assert!(status == 503 && refusal.to_string().contains("is starting"), "{status} {refusal}");
+}
+
 /// Method: the one broker restarts with other settings. No ACL is stored.
 #[test]
 fn a_node_without_a_broker_is_never_more_open_than_the_brokers() {
@@ -133,7 +148,7 @@ fn a_node_without_a_broker_is_never_more_open_than_the_brokers() {
     for (flags, expected) in [
         (String::new(), 200),
         (" --set authorizer.enable=true".to_owned(), 403),
-        (format!(",SASL_PLAINTEXT://{}", free_addr()), 403),
+        (format!(",SASL_PLAINTEXT://{} --set authorizer.enable=false", free_addr()), 403),
     ] {
         let mut broker =
             cli.start(&format!("{} --coordinators {grpc} --listen PLAINTEXT://{plaintext}{flags}", start("broker")));

@@ -7,6 +7,12 @@ pub(crate) fn is_enabled(properties: &Properties) -> bool {
     properties.read(keys::AUTHORIZER_ENABLE) || !properties.read(keys::AUTHORIZER_CLASS_NAME).is_empty()
 }
 
+/// `None` if the authorizer is off only because no setting names it.
+pub(crate) fn stated(properties: &Properties) -> Option<bool> {
+    let is_enabled = is_enabled(properties);
+    (is_enabled || properties.is_given(keys::AUTHORIZER_ENABLE)).then_some(is_enabled)
+}
+
 /// The entries of `super.users`. Semicolons separate them, because certificate subjects contain commas.
 pub(crate) fn super_users(value: &str) -> impl Iterator<Item = &str> {
     value.split(';').map(str::trim).filter(|principal| !principal.is_empty())

@@ -53,7 +53,7 @@ impl Protocol {
         }
     }
 
-    fn stated(properties: &Properties, listener: &str) -> Option<Protocol> {
+    pub(super) fn stated(properties: &Properties, listener: &str) -> Option<Protocol> {
         let map = protocol_map(properties.read(keys::LISTENER_SECURITY_PROTOCOL_MAP))
             .expect("values are checked when they are set");
         map.get(&listener.to_ascii_uppercase()).copied().or(Protocol::from_name(listener))
@@ -142,9 +142,8 @@ pub fn authenticates(properties: &Properties, listener: &str) -> bool {
 /// The summary by which the coordinators refuse a new broker that would open a secured cluster.
 #[doc(hidden)]
 pub fn access(properties: &Properties, listeners: &[ListenerConfig]) -> BrokerAccess {
-    let is_enabled = authorizer::is_enabled(properties);
     BrokerAccess {
-        has_authorizer: (is_enabled || properties.is_given(keys::AUTHORIZER_ENABLE)).then_some(is_enabled),
+        has_authorizer: authorizer::stated(properties),
         requires_login: listeners.iter().all(|listener| authenticates(properties, &listener.name)),
     }
 }

@@ -57,6 +57,8 @@ pub struct Image {
     pub(crate) bucket_topics: SharedMap<TopicId, v1::BucketTopicRecord>,
     pub(crate) link_table: LinkTable,
     pub(crate) acls: Arc<AclIndex>,
+    /// The brokers that had an authorizer at their last heartbeat. Empty below level 14.
+    pub(crate) authorizers: Arc<BTreeSet<NodeId>>,
     /// `None` while no quota is set.
     pub(crate) quotas: Option<Arc<QuotaTable>>,
     pub(crate) users: SharedMap<Arc<str>, Arc<Credentials>>,

@@ -51,9 +51,9 @@ impl SchemaGate {
         Ok(SchemaGate { services, http, tokens, pool: CryptoPool::default() })
     }
 
-    /// False until the broker has received the users and ACLs.
+    /// False until the broker has received the users and ACLs, and knows whether it must enforce them.
     pub fn is_ready(&self) -> bool {
-        self.services.next_image().level() > 0
+        self.services.next_image().level() > 0 && !SchemaAccess::is_undecided(&self.services)
     }
 
     /// Reloads the keys of access tokens until it is cancelled.

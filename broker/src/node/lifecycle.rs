@@ -21,7 +21,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{error, warn};
 
 use self::registration::{Registrar, new_dir, registration};
-use super::{bucket_settings, catalog, log_report};
+use super::{bucket_settings, catalog, log_report, safeguards};
 use crate::Readiness;
 use crate::api::services::Services;
 use crate::cluster::catch_up;
@@ -142,6 +142,12 @@ impl BrokerLifecycle {
             reconciler.close().await;
         });
         self.services.reached(answer.index).await;
+
+        safeguards::check_metadata(&self.services)?;
+        let (services, known) = (Arc::clone(&self.services), Arc::clone(&dirs));
+        // Cancelled only at shutdown.
+        let _ = self.tasks.spawn_blocking(move || safeguards::store(&services.config, &known)).await;
+
         self.until_stop(Arc::clone(self).store_cleared_index(Arc::clone(&dirs), answer.index));
         self.services.warn_of_ignored_settings();
         self.until_stop(resources::watch(self.services.replica_manager(), Arc::clone(&dirs)));

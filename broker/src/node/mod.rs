@@ -15,6 +15,7 @@ mod link_metrics;
 mod load_report;
 pub mod log_report;
 pub mod maintenance;
+pub mod safeguards;
 mod sampler;
 mod saturation_metrics;
 pub mod shutdown;

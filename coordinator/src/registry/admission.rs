@@ -78,7 +78,13 @@ impl AccessReports {
     }
 
     fn access(&self, broker: &BrokerRecord) -> Option<BrokerAccess> {
-        self.report(broker).map_or(broker.access, |last| last.access)
+        // A broker that has left out its authorizer setting may register, but then stops without serving.
+        let has_left_it_out = |last: &AccessReport| {
+            last.epoch > broker.served_epoch
+                && last.access.is_some_and(|access| access.has_authorizer.is_none())
+                && broker.access.is_some_and(|access| access.has_authorizer())
+        };
+        self.report(broker).filter(|last| !has_left_it_out(last)).map_or(broker.access, |last| last.access)
     }
 
     fn report(&self, broker: &BrokerRecord) -> Option<&AccessReport> {
@@ -129,6 +135,7 @@ mod tests {
             (Some((7, Some(ACLS))), None, false, [refused, refused]),
             (Some((7, Some(ACLS))), Some(OPEN), true, [refused, refused]),
             (Some((7, Some(OPEN))), Some(ACLS), false, [admitted, admitted]),
+            (Some((8, Some(OPEN))), Some(ACLS), true, [refused, refused]),
             (Some((7, None)), None, false, [admitted, refused]),
             (Some((6, Some(OPEN))), None, false, [waits, waits]),
             (Some((6, Some(OPEN))), Some(ACLS), true, [refused, refused]),

@@ -1,7 +1,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use thalweg_tests::node::binary;
+use thalweg_tests::node::{binary, free_addr};
 use thalweg_tests::{Node, tethered};
 
 use crate::authentication::fixture::{Files, PASSWORD, Secured};
@@ -84,4 +84,28 @@ fn a_profile_keeps_its_password_private_and_for_its_own_brokers() {
     fs::write(&path, fs::read_to_string(&path).unwrap().replace(&format!("{PASSWORD}\""), PASSWORD)).unwrap();
     let ran = cli.run("topic list");
     assert!(ran.code == 2 && !ran.err.contains(PASSWORD), "{ran:?}");
+}
+
+#[test]
+fn a_restart_drops_the_login_of_a_listener_only_if_a_setting_says_so() {
+    let files = Files::new();
+    let tls = [("keystore", "server.pem"), ("key", "server.key"), ("truststore", "ca.pem")]
+        .map(|(key, file)| format!("ssl.{key}.location={}", files.path(file)));
+    for (name, on, off) in [
+        ("SSL", "ssl.client.auth=required", "ssl.client.auth=none"),
+        ("SSL", "listener.name.ssl.ssl.client.auth=required", "ssl.client.auth=none"),
+        ("OUTER", "listener.security.protocol.map=OUTER:SASL_SSL", "listener.security.protocol.map=OUTER:PLAINTEXT"),
+    ] {
+        let run = |setting: Option<&str>| {
+            let settings = Vec::from_iter(tls.iter().map(String::as_str).chain(setting));
+            let listener = format!("{name}://{}", free_addr());
+            Node::try_start_listening(files.path("data").as_ref(), &[&listener], &settings).map(|mut node| node.stop())
+        };
+
+        run(Some(on)).unwrap();
+        let refusal = run(None).unwrap_err();
+        assert!(refusal.contains(off), "{refusal}");
+        run(Some(off)).unwrap();
+        run(None).unwrap();
+    }
 }

@@ -40,6 +40,14 @@ impl SchemaAccess {
         authorizer::is_enabled(properties) || has_logins(properties, listeners)
     }
 
+    /// Whether the broker may yet be refused for lack of an authorizer setting. Nobody may use the registry meanwhile.
+    #[doc(hidden)]
+    pub fn is_undecided(services: &Services) -> bool {
+        let image = services.next_image();
+        let is_admitted = |id| image.brokers.contains_key(&id) && !image.authorizers.contains(&id);
+        authorizer::stated(&services.config.properties).is_none() && !services.registered_id().is_some_and(is_admitted)
+    }
+
     pub(crate) fn new(services: Arc<Services>, principal: String, host: IpAddr) -> SchemaAccess {
         SchemaAccess { services, principal, host: host.to_canonical() }
     }

@@ -82,12 +82,19 @@ impl ImageBuilder {
                 Arc::make_mut(&mut self.image.features).insert(feature.name.clone(), feature.level);
             }
             Kind::Broker(broker) => {
+                let authorizers = Arc::make_mut(&mut self.image.authorizers);
+                if broker.access.is_some_and(|access| access.has_authorizer()) {
+                    authorizers.insert(NodeId(broker.id));
+                } else {
+                    authorizers.remove(&NodeId(broker.id));
+                }
                 if Arc::make_mut(&mut self.image.brokers).insert(NodeId(broker.id), broker_image(broker)).is_none() {
                     touched.edits.insert(Edit::Cluster);
                 }
                 touched.changes.brokers = true;
             }
             Kind::BrokerRemoved(broker) => {
+                Arc::make_mut(&mut self.image.authorizers).remove(&NodeId(broker.id));
                 Arc::make_mut(&mut self.image.brokers).remove(&NodeId(broker.id));
                 touched.edits.insert(Edit::Cluster);
                 touched.changes.brokers = true;

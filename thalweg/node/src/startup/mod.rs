@@ -27,7 +27,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use self::roles::{broker_config, cluster_id, start_coordinator};
+use self::roles::{broker_config, check_safeguards, cluster_id, start_coordinator};
 use crate::node::clock_watch::ClockWatch;
 use crate::node::config::{NodeConfig, Role, log_dirs};
 use crate::node::data_dir::coordinator::CoordinatorDir;
@@ -89,6 +89,7 @@ pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(
     let ControlFlow::Continue(store) = net.block_on(prepare(&mut config, stop_with, &shutdown))? else { return Ok(()) };
     // The node's identity implies some.
     let properties = config.parsed_properties()?;
+    check_safeguards(&config, &properties)?;
     let coordination = config.has_role(Role::Coordinator).then(|| runtime("coordinator", Some(1))).transpose()?;
     let clocks = ClockWatch::new(&config.data_dir, Clock::real());
 

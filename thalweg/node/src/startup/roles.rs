@@ -18,6 +18,15 @@ use tokio::sync::watch;
 use crate::node::config::{CoordinatorSection, NodeConfig, Role, log_dirs};
 use crate::node::joining;
 
+/// Fails if a setting is missing that protected this node's broker in its last run.
+pub fn check_safeguards(config: &NodeConfig, properties: &Properties) -> Result<()> {
+    if !config.has_role(Role::Broker) {
+        return Ok(());
+    }
+    let listeners = config.ordered_listeners(properties)?;
+    thalweg_broker::check_safeguards(&RealDisk, &log_dirs(config), properties, &listeners).map_err(anyhow::Error::msg)
+}
+
 pub async fn start_coordinator(
     config: &NodeConfig,
     store: ReopeningStore,

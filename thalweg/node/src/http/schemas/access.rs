@@ -51,11 +51,19 @@ impl Metadata {
         Some(shared.upgrade().map(|shared| LiveBrokers::of(shared.machine().state())).unwrap_or_default())
     }
 
+    /// Whether this node does not know yet if the registry may be open.
+    pub fn is_undecided(&self) -> bool {
+        self.services().is_some_and(|services| SchemaAccess::is_undecided(services))
+    }
+
     /// `user` is `None` on a console without a login.
     ///
     /// # Errors
     /// The user may not use the registry at all.
     pub fn console_user(&self, user: Option<&str>, host: IpAddr) -> Result<Caller, String> {
+        if self.is_undecided() {
+            return Err(STARTING.to_owned());
+        }
         let Some(services) = self.services() else { return self.anonymous() };
         Ok(Arc::new(ByAcls(SchemaAccess::of_console(Arc::clone(services), user, host)?, None)))
     }
@@ -126,4 +134,5 @@ fn of_broker(operation: Operation) -> Option<SchemaOperation> {
     }
 }
 
+pub const STARTING: &str = "this node is starting; try again";
 pub const NEEDS_BROKER: &str = "this cluster is secured, and a node without a broker cannot check logins; serve and use the schema registry on a broker";

@@ -16,7 +16,7 @@ use thalweg_console::guard;
 use thalweg_schema_registry::Caller;
 use thalweg_security::Secret;
 
-use super::access::{ByAcls, Metadata, NEEDS_BROKER, WithoutLogin};
+use super::access::{ByAcls, Metadata, NEEDS_BROKER, STARTING, WithoutLogin};
 use super::authorizer::AuthorizerCheck;
 use crate::node::http::security::{self, CHALLENGE};
 
@@ -50,9 +50,8 @@ impl Gate {
         if !is_https {
             return Err(Refusal(StatusCode::BAD_REQUEST, 400, "this port needs TLS; use https://".to_owned()));
         }
-        // Clients retry this status, but not a refused login.
         if !gate.is_ready() {
-            return Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, 503, "this node is starting; try again".to_owned()));
+            return Err(starting());
         }
         // The command line compares the cluster id before it sends the cluster's password.
         if request.method == Method::GET && request.uri.path() == "/v1/metadata/id" {
@@ -86,6 +85,10 @@ impl Gate {
 }
 
 async fn admit_without_login(metadata: &Metadata, authorizer: &AuthorizerCheck) -> Result<Caller, Refusal> {
+    if metadata.is_undecided() {
+        return Err(starting());
+    }
+
     // Read first, so that a secured broker among them makes `anonymous` fail.
     let brokers = metadata.remote_brokers();
     let caller = metadata.anonymous().map_err(forbidden)?;
@@ -101,6 +104,11 @@ async fn admit_without_login(metadata: &Metadata, authorizer: &AuthorizerCheck) 
             Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, 503, message))
         }
     }
+}
+
+/// Clients retry this status, but not a refused login.
+fn starting() -> Refusal {
+    Refusal(StatusCode::SERVICE_UNAVAILABLE, 503, STARTING.to_owned())
 }
 
 async fn handle(
