@@ -25,7 +25,7 @@ PROBLEMS = {
     "lost_records": "skipped 99 deleted record(s) of {group}",
 }
 # Groups that must raise no alarm, and their conditions.
-HARMLESS = {"steady": "keeping_up", "quiet": "no_offset", "nightly": "no_members"}
+HARMLESS = {"steady": "keeping_up", "quiet": "no_offset", "nightly": "no_members", "tail": "not_committing"}
 HARMLESS |= dict.fromkeys(["marker", "aborted", "expired"], "keeping_up")
 
 
@@ -79,12 +79,16 @@ class Groups(unittest.TestCase):
             return f"{protocol}-{name}"
 
         self.keep_polling(self.consumer(steady := topic("steady")))
-        self.keep_polling(self.consumer(uncommitted := topic("not_committing"), enable_auto_commit=False))
+        self.keep_polling(self.consumer(tail := topic("tail"), enable_auto_commit=False))
+        partly = self.consumer(uncommitted := topic("not_committing", 2), enable_auto_commit=False)
+        until(lambda: partly.poll(0.1) or len(partly.assignment()) == 2)
+        partly.commit(offsets=[TopicPartition(uncommitted, 1, 0)], asynchronous=False)
+        self.keep_polling(partly)
         self.keep_polling(self.consumer(slow := topic("falling_behind")), pause=0.5)
         self.keep_polling(self.consumer(hot := topic("hot_partition", 3)), pause=0.5)
         self.addCleanup(self.having_read_one(stuck := topic("stuck")).close)
         self.having_read_one(deserted := topic("no_members")).close()
-        self.fed += [steady, uncommitted, slow, hot, stuck, deserted]
+        self.fed += [steady, tail, uncommitted, slow, hot, stuck, deserted]
 
         blocker = self.having_read_one(blocked := topic("waiting_for_member", 2), "blocker")
         self.keep_polling(self.consumer(blocked))

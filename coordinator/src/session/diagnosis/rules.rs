@@ -2,7 +2,7 @@
 //!
 //! Source: Burrow's evaluation rules (stalled, rewound, and a lag that grows over a window), and Klag's hot partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::group::Condition;
 use thalweg_model::{MonoTime, Offset};
@@ -56,7 +56,7 @@ impl<'a> Facts<'a> {
                 .or_else(|| self.outside_log())
                 .or_else(|| self.waiting_for_leader(&is_held))
                 .or_else(|| self.stuck())
-                .or_else(|| self.not_committing())
+                .or_else(|| self.partly_committing())
                 .or_else(|| self.rewound())
                 .or_else(|| self.falling_behind(&is_held))
                 .or_else(|| self.past_loss())
@@ -174,13 +174,21 @@ impl<'a> Facts<'a> {
         })
     }
 
+    /// Healthy readers may never commit, such as a console consumer or a sink that stores its own offsets. A missing offset is
+    /// therefore a problem only in a topic where the group has others.
+    fn partly_committing(&self) -> Option<GroupDiagnosis> {
+        let topics = BTreeSet::from_iter(self.read().filter(|one| one.offset.is_some()).map(|one| one.topic));
+        self.not_committing(|topic| topics.contains(topic))
+    }
+
     /// A member that starts at the end has nothing to commit until records arrive.
-    fn not_committing(&self) -> Option<GroupDiagnosis> {
+    fn not_committing(&self, is_selected: impl Fn(&str) -> bool) -> Option<GroupDiagnosis> {
         self.worst(Condition::NotCommitting, |one, log| {
             // Records from just before the assignment are reported after it.
             let start = log.end_before(self.now, self.settled_ms - REPORT_DELAY_MS);
             let waiting_ms = log.waiting_ms(self.now, start).min(self.settled_ms);
-            (one.offset.is_none() && waiting_ms >= self.patience_ms()).then_some((one.lag()?, waiting_ms))
+            (one.offset.is_none() && is_selected(one.topic) && waiting_ms >= self.patience_ms())
+                .then_some((one.lag()?, waiting_ms))
         })
     }
 
@@ -262,6 +270,7 @@ impl<'a> Facts<'a> {
         let found = (unknown.or_else(|| self.membership.is_rebalancing.then(|| plain(Condition::Rebalancing))))
             .or_else(|| self.worst(Condition::WaitingForTransaction, behind_transaction))
             .or_else(|| self.worst(Condition::CatchingUp, behind))
+            .or_else(|| self.not_committing(|_| true))
             .or_else(|| self.worst(Condition::NoOffset, uncommitted));
         GroupDiagnosis { is_problem: false, ..found.unwrap_or_else(|| plain(Condition::KeepingUp)) }
     }

@@ -23,6 +23,8 @@ struct Scene {
     is_held: bool,
     /// The group also reads a second partition, which has no leader.
     has_leaderless: bool,
+    /// The group also reads a partition of this topic, and has no offset there.
+    uncommitted_topic: Option<&'static str>,
     events: Vec<GroupEvent>,
 }
 
@@ -65,9 +67,16 @@ impl Scene {
             commits: self.progress.windows("g", "t").and_then(|windows| windows.get(&0)),
         };
         let leaderless = self.has_leaderless.then_some(PartitionFacts { index: 1, log: None, ..partition });
+        let uncommitted = self.uncommitted_topic.map(|topic| PartitionFacts {
+            topic,
+            index: 2,
+            offset: None,
+            commits: None,
+            ..partition
+        });
         let facts = Facts {
             now,
-            partitions: [partition].into_iter().chain(leaderless).collect(),
+            partitions: [partition].into_iter().chain(leaderless).chain(uncommitted).collect(),
             membership: &membership,
             events: self.events.iter().map(|event| (event.age_ms, event)).collect(),
             settled_ms: self.second.cast_signed() * 1_000,
@@ -91,6 +100,21 @@ fn a_hang_shows_within_30_s_unless_the_group_usually_commits_that_rarely() {
     }
     scene.pass(120);
     assert_eq!(scene.diagnose().condition, "stuck");
+}
+
+#[test]
+fn a_topic_without_any_offset_is_no_problem_and_hides_none() {
+    for (topic, commit_count, expected) in
+        [("u", 50, ("not_committing", false)), ("t", 50, ("not_committing", true)), ("u", 25, ("falling_behind", true))]
+    {
+        let mut scene = Scene { uncommitted_topic: Some(topic), ..Scene::default() };
+        for _ in 0..20 {
+            scene.pass(5);
+            scene.commit(commit_count);
+        }
+        let found = scene.diagnose();
+        assert_eq!((found.condition.as_str(), found.is_problem), expected, "{topic}, {commit_count}");
+    }
 }
 
 #[test]

@@ -177,6 +177,9 @@ fn remedy(condition: Condition, found: &Diagnosis, commands: &Commands) -> Optio
             "that client hangs, fails on a record or does not commit; read its log, and the record with {}",
             commands.line(&format!("topic consume {topic} -p {partition} -o {} -c 1", found.offset))
         ),
+        Condition::NotCommitting if !found.is_problem => {
+            "this is normal for a client that keeps its own position; if it should commit, read its log".to_owned()
+        }
         Condition::NotCommitting => {
             "read that client's log; it must poll, and commit or set enable.auto.commit".to_owned()
         }
