@@ -11,8 +11,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, Direction, IteratorMode,
-    Options, ReadOptions, SnapshotWithThreadMode, WriteBatch,
+    BlockBasedOptions, Cache, ChecksumType, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, Direction,
+    IteratorMode, Options, ReadOptions, SnapshotWithThreadMode, WriteBatch,
 };
 use thalweg_coordinator::store::{Batch, FileFault, KvStore, Op, Snapshots, Space, View, Visit, create_dir_durable};
 
@@ -250,6 +250,9 @@ fn space_options(cache: &Cache, write_buffer_bytes: usize) -> Options {
     let mut options = Options::default();
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
+    // RocksDB's defaults change between its versions, and an earlier release must read these tables after a rollback.
+    blocks.set_format_version(TABLE_FORMAT_VERSION);
+    blocks.set_checksum_type(ChecksumType::XXH3);
     options.set_block_based_table_factory(&blocks);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_write_buffer_size(write_buffer_bytes);
@@ -271,6 +274,7 @@ fn io_error(cause: &rocksdb::Error) -> io::Error {
     io::Error::new(kind, text)
 }
 
+const TABLE_FORMAT_VERSION: i32 = 7;
 const MEMORY_BYTES_DEFAULT: usize = 64 << 20;
 /// RocksDB starts a new `LOG` file at this size, and keeps the previous one.
 const INFO_LOG_BYTES_MAX: usize = 1 << 20;

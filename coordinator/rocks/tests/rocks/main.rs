@@ -3,6 +3,7 @@
 mod bounds;
 mod cluster;
 mod damage;
+mod format;
 mod raft_suite;
 mod restart;
 mod shortage;
