@@ -1,5 +1,6 @@
 //! The Kafka protocol, request by request. Most tests also run against Apache Kafka with `BROKERS=host:port`.
 
+mod batch_order;
 mod connection;
 mod fetch;
 mod listeners;

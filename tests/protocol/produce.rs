@@ -8,7 +8,7 @@ use thalweg_tests::calls::{
     Fetch, append, create_topic, init_producer_id, metadata, produce, produce_at, produce_request, read_from, text,
     topic_name,
 };
-use thalweg_tests::{Batch, Conn, ErrorCode, Node, target, unique};
+use thalweg_tests::{Batch, Conn, ErrorCode, Node, target, unique, until_value};
 
 fn code(error: ErrorCode) -> i16 {
     error.code()
@@ -430,6 +430,11 @@ fn outcome(conn: &mut Conn, topic: &str, batch: Bytes) -> (i16, i64) {
     (answer.error_code, answer.base_offset)
 }
 
+/// A new leader asks for a retry before it decides on a gap.
+fn outcome_of_retries(conn: &mut Conn, topic: &str, batch: &Bytes) -> (i16, i64) {
+    until_value("a verdict", || outcome(conn, topic, batch.clone()), |got| got.0 != code(ErrorCode::NotEnoughReplicas))
+}
+
 /// Case 25: a duplicate of one of the last five batches is acknowledged with its first offset and not stored again.
 #[test]
 fn a_duplicate_of_the_last_five_batches_gets_its_first_offset() {
@@ -469,41 +474,6 @@ fn a_sequence_gap_is_out_of_order() {
     assert_eq!(outcome(&mut conn, &topic, sequenced(id, epoch, 2, &["c"])), (0, 2));
 }
 
-/// librdkafka takes the success of a later batch as an acknowledgement of the earlier ones.
-#[test]
-fn later_batches_do_not_overtake_a_refused_first_batch() {
-    let Some(node) = Node::own(&[]) else { return };
-    let mut conn = node.conn();
-    let (id, epoch) = init_producer_id(&mut conn);
-    let mut send = |sequence| outcome(&mut conn, "t", sequenced(id, epoch, sequence, &["x"]));
-    assert_eq!(send(0), (code(ErrorCode::UnknownTopicOrPartition), -1));
-    assert_eq!(create_topic(&mut node.conn(), "t", 1, &[]).error_code, 0);
-
-    assert_eq!([1, 2].map(&mut send), [(code(ErrorCode::NotEnoughReplicas), -1); 2]);
-    assert_eq!([0, 1, 2].map(&mut send), [(0, 0), (0, 1), (0, 2)]);
-}
-
-/// On error 45, librdkafka takes a new epoch for all partitions, and their retried batches are then stored twice.
-#[test]
-fn a_gap_behind_a_refused_batch_is_retriable_once() {
-    let Some(node) = Node::own(&[]) else { return };
-    let (mut conn, mut other) = (node.conn(), node.conn());
-    let (id, epoch) = init_producer_id(&mut conn);
-    let batch = |sequence| sequenced(id, epoch, sequence, &["x"]);
-    for topic in ["gap", "filled"] {
-        assert_eq!(outcome(&mut conn, topic, batch(1)).0, code(ErrorCode::UnknownTopicOrPartition));
-        assert_eq!(create_topic(&mut other, topic, 1, &[]).error_code, 0);
-        assert_eq!(outcome(&mut other, topic, batch(0)), (0, 0));
-    }
-
-    assert_eq!(outcome(&mut conn, "gap", batch(2)).0, code(ErrorCode::NotEnoughReplicas));
-    assert_eq!(outcome(&mut conn, "gap", batch(2)).0, code(ErrorCode::OutOfOrderSequenceNumber));
-
-    // The retry took another path, as it does through another leader.
-    assert_eq!(outcome(&mut other, "filled", batch(1)), (0, 1));
-    assert_eq!(outcome(&mut conn, "filled", batch(2)), (0, 2));
-}
-
 /// Sequences wrap from 2^31 - 1 to 0, also inside a batch. An unknown producer may start anywhere.
 #[test]
 fn sequences_wrap_to_zero_and_an_unknown_producer_starts_anywhere() {
@@ -511,12 +481,12 @@ fn sequences_wrap_to_zero_and_an_unknown_producer_starts_anywhere() {
     let mut conn = target.conn();
     let topic = target.topic(&mut conn);
     let (id, epoch) = init_producer_id(&mut conn);
-    assert_eq!(outcome(&mut conn, &topic, sequenced(id, epoch, i32::MAX - 1, &["a"])), (0, 0));
+    assert_eq!(outcome_of_retries(&mut conn, &topic, &sequenced(id, epoch, i32::MAX - 1, &["a"])), (0, 0));
     assert_eq!(outcome(&mut conn, &topic, sequenced(id, epoch, i32::MAX, &["b", "c", "d"])), (0, 1));
     assert_eq!(outcome(&mut conn, &topic, sequenced(id, epoch, i32::MAX, &["b", "c", "d"])), (0, 1));
     assert_eq!(outcome(&mut conn, &topic, sequenced(id, epoch, 2, &["e"])), (0, 4));
     let (id, epoch) = init_producer_id(&mut conn);
-    assert_eq!(outcome(&mut conn, &topic, sequenced(id, epoch, i32::MAX, &["f"])), (0, 5));
+    assert_eq!(outcome_of_retries(&mut conn, &topic, &sequenced(id, epoch, i32::MAX, &["f"])), (0, 5));
     assert_eq!(outcome(&mut conn, &topic, sequenced(id, epoch, 0, &["g"])), (0, 6));
 }
 
@@ -578,7 +548,7 @@ fn producer_state_survives_a_kill_and_a_stop() {
         for i in 0..5 {
             assert_eq!(outcome(&mut conn, "t", sequenced(id, epoch, i, &["x"])), (0, i64::from(i)), "clean: {clean}");
         }
-        let gap = outcome(&mut conn, "t", sequenced(id, epoch, 6, &["x"]));
+        let gap = outcome_of_retries(&mut conn, "t", &sequenced(id, epoch, 6, &["x"]));
         assert_eq!(gap.0, code(ErrorCode::OutOfOrderSequenceNumber));
         assert_ne!(init_producer_id(&mut conn).0, id, "an id is given once");
         assert_eq!(read_from(&mut conn, "t", 0).len(), 5);

@@ -191,8 +191,7 @@ pub mod handlers {
             memory: BudgetShare,
             appends: &mut Vec<Append>,
         ) -> Result<PendingProduce, CloseReason> {
-            let started =
-                crate::api::data::produce::start(services, cx.to_current(), body, memory, appends, None, None);
+            let started = crate::api::data::produce::start(services, cx.to_current(), body, memory, appends, None);
             Ok(futures_util::FutureExt::now_or_never(started).expect("without a history it never waits")?)
         }
     }

@@ -42,10 +42,8 @@ use crate::api::services::Services;
 use crate::api::state::codec_pool::CodecHistory;
 use crate::cluster::unreachable;
 use crate::config::keys;
-use crate::machine::api::schema_ids::Validator;
 use crate::machine::api::stale_answers::StaleAnswers;
 use crate::machine::partition::sync_budget::RecentBytes;
-use crate::partition::ack::SharedRetryOrder;
 use crate::partition::worker::{Append, RequiredAcks};
 use crate::transport::frame_reader::{Frame, Input, broken};
 use crate::transport::request_budget::ByteBudget;
@@ -67,9 +65,7 @@ pub struct Connection {
     throttle: Throttle,
     recent_bytes: RecentBytes,
     stale: StaleAnswers,
-    validator: Validator,
     codecs: CodecHistory,
-    retry_order: SharedRetryOrder,
     /// The next request, which must wait until `pending` is empty.
     held: Option<Frame>,
     /// Set if the client is a follower's replica fetcher.
@@ -93,9 +89,7 @@ impl Connection {
             throttle: Throttle::default(),
             recent_bytes: RecentBytes::default(),
             stale: StaleAnswers::default(),
-            validator: Validator::default(),
             codecs: CodecHistory::default(),
-            retry_order: SharedRetryOrder::default(),
             held: None,
             follower: None,
             last_active: Instant::now(),
@@ -298,8 +292,7 @@ impl Connection {
         let muted_until = self.throttle.charge_request(&self.services, &cx, frame.bytes.len());
 
         if cx.header.api == Api::Produce {
-            let (history, order) = (Some(&mut self.codecs), Some(Arc::clone(&self.retry_order)));
-            let starting = produce::start(&self.services, cx, &body, frame.share, appends, history, order);
+            let starting = produce::start(&self.services, cx, &body, frame.share, appends, Some(&mut self.codecs));
             let mut produce = tokio::select! {
                 biased;
                 started = starting => started?,
@@ -319,7 +312,7 @@ impl Connection {
 
     /// Passes the batches of the requests just started to their logs, in order. Waits while a write budget is full.
     async fn append(&mut self, appends: Vec<Append>) -> Result<(), Ended> {
-        let appends = produce::verify(&self.services, &mut self.validator, appends).await;
+        let appends = produce::verify(&self.services, appends).await;
 
         let Some(last) = self.pending.last_produce() else { return Ok(()) };
         let deadline = last.admission_deadline;

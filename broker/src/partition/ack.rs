@@ -1,18 +1,19 @@
 //! Completes a waiting produce request.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
 use thalweg_model::{ErrorCode, Offset, Timestamp};
+use thalweg_wire::batch::BatchHeader;
 
 use super::disk::budget::Reservation;
+use super::partitions::Partition;
 use super::replication::budget::CommitShare;
 use super::txn_write::TxnWrite;
 use super::wakeups;
-use crate::machine::api::retry_order::{BatchPosition, RetryOrder};
+use crate::machine::partition::batch_order::Attempt;
 
 /// The result of appending one partition's batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,16 +47,12 @@ impl AppendOutcome {
     }
 }
 
-/// A connection shares this with the partitions' writers, because both refuse batches.
-pub(crate) type SharedRetryOrder = Arc<Mutex<RetryOrder>>;
-
 /// Collects the outcomes of one request's batches.
 #[derive(Debug)]
 pub struct Acks {
     left: AtomicUsize,
     outcomes: Mutex<Vec<Option<AppendOutcome>>>,
     waker: AtomicWaker,
-    order: Option<SharedRetryOrder>,
 }
 
 /// The handle that reports one batch's outcome. Dropping it without an outcome reports a timeout.
@@ -65,7 +62,7 @@ pub struct Ack {
     index: usize,
     answered: bool,
     /// Set for a client's idempotent batch.
-    pub(crate) position: Option<BatchPosition>,
+    attempt: Option<(Attempt, Arc<Partition>)>,
     /// Set for a transactional batch or a marker.
     pub(crate) transactional: Option<Box<TxnWrite>>,
     /// On the last of the batches that were admitted together, until it is written.
@@ -77,15 +74,10 @@ pub struct Ack {
 impl Acks {
     /// Returns the collector, and an [`Ack`] for each of `count` partitions in order.
     pub fn new(count: usize) -> (Arc<Acks>, impl Iterator<Item = Ack>) {
-        Acks::with_order(count, None)
-    }
-
-    pub(crate) fn with_order(count: usize, order: Option<SharedRetryOrder>) -> (Arc<Acks>, impl Iterator<Item = Ack>) {
         let acks = Arc::new(Acks {
             left: AtomicUsize::new(count),
             outcomes: Mutex::new(vec![None; count]),
             waker: AtomicWaker::new(),
-            order,
         });
         let handles = (0..count).map({
             let acks = Arc::clone(&acks);
@@ -93,17 +85,13 @@ impl Acks {
                 acks: Arc::clone(&acks),
                 index,
                 answered: false,
-                position: None,
+                attempt: None,
                 transactional: None,
                 reservation: None,
                 commit_share: None,
             }
         });
         (acks, handles)
-    }
-
-    pub(crate) fn retry_order(&self) -> Option<MutexGuard<'_, RetryOrder>> {
-        Some(self.order.as_ref()?.lock().expect("no code panics while it holds this lock"))
     }
 
     pub fn is_done(&self) -> bool {
@@ -146,21 +134,29 @@ impl Ack {
         if let Some(mut share) = self.commit_share.take() {
             share.is_committed = !outcome.error.is_error();
         }
-        if outcome.error.is_retriable()
-            && let Some((position, mut order)) = self.retry_order()
-        {
-            order.note_failure(position);
+        self.report(outcome);
+    }
+
+    /// If `batch` is idempotent, its partition learns of a retriable failure, wherever that happens (REPLICATION P2).
+    pub(crate) fn keep_in_order(&mut self, partition: &Arc<Partition>, batch: &[u8], client_port: u16) {
+        let Ok(header) = BatchHeader::read_partial(batch) else { return };
+        let BatchHeader { producer_id, producer_epoch: epoch, base_sequence: sequence, .. } = header;
+        if producer_id.is_some() && sequence >= 0 {
+            self.attempt = Some((Attempt { producer_id, epoch, sequence, client_port }, Arc::clone(partition)));
+        }
+    }
+
+    pub(super) fn attempt(&self) -> Option<Attempt> {
+        self.attempt.as_ref().map(|(attempt, _)| *attempt)
+    }
+
+    fn report(&self, outcome: AppendOutcome) {
+        // Java splits a batch that is too large, and sends the parts with the same sequences.
+        let is_retried = outcome.error.is_retriable() || outcome.error == ErrorCode::MessageTooLarge;
+        if is_retried && let Some((attempt, partition)) = &self.attempt {
+            partition.batch_order().refused(*attempt);
         }
         self.acks.answer(self.index, outcome);
-    }
-
-    /// See [`RetryOrder::take_earlier_failure`].
-    pub(crate) fn take_earlier_failure(&self) -> bool {
-        self.retry_order().is_some_and(|(position, mut order)| order.take_earlier_failure(position))
-    }
-
-    fn retry_order(&self) -> Option<(BatchPosition, MutexGuard<'_, RetryOrder>)> {
-        Some((self.position?, self.acks.retry_order()?))
     }
 }
 
@@ -168,7 +164,7 @@ impl Drop for Ack {
     fn drop(&mut self) {
         if !self.answered {
             // A stopping worker drops its writers. The batch may be in the log, so the producer must retry with the same sequence.
-            self.acks.answer(self.index, AppendOutcome::failed(ErrorCode::RequestTimedOut));
+            self.report(AppendOutcome::failed(ErrorCode::RequestTimedOut));
         }
     }
 }

@@ -21,6 +21,7 @@ use super::replication::follower_watch::FollowerWatches;
 use super::replication::integrity::{DamagedReplica, Integrity};
 use super::tier::state::TierState;
 use crate::cluster::connectivity::Connectivity;
+use crate::machine::partition::batch_order::BatchOrder;
 use crate::machine::partition::traffic::{LeaderRates, Rate};
 
 /// One replica. Its log belongs to a worker thread; what is here may be read from any thread without locks.
@@ -62,6 +63,8 @@ pub struct Partition {
     pub(crate) compaction: CompactionState,
     pub(crate) tier: TierState,
     pub(crate) holds: Holds,
+    /// Not in the writer, because connections refuse batches too. A batch in sequence never takes the lock.
+    batch_order: Mutex<BatchOrder>,
     /// That of the [`Partitions`] that it was added to.
     integrity: OnceLock<Arc<Integrity>>,
     /// As `integrity`.
@@ -147,6 +150,7 @@ impl Partition {
             compaction: CompactionState::default(),
             tier: TierState::default(),
             holds: Holds::default(),
+            batch_order: Mutex::default(),
             integrity: OnceLock::new(),
             connectivity: OnceLock::new(),
         }
@@ -158,6 +162,10 @@ impl Partition {
 
     pub(crate) fn integrity(&self) -> &Integrity {
         self.integrity.get_or_init(Arc::default)
+    }
+
+    pub(super) fn batch_order(&self) -> MutexGuard<'_, BatchOrder> {
+        self.batch_order.lock().expect("no code panics while it holds this lock")
     }
 
     pub(super) fn connectivity(&self) -> &Connectivity {

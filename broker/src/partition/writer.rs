@@ -32,6 +32,7 @@ mod following;
 mod guard;
 mod leading;
 mod link;
+mod ordering;
 mod rewind;
 #[cfg(test)]
 mod testing;
@@ -214,6 +215,7 @@ impl PartitionWriter {
             Change::News => {}
             Change::Leads { epoch, goes_on, must_flush } => {
                 self.unfollow();
+                self.partition.batch_order().began_leading(now);
                 if !goes_on {
                     self.fail_waiters(ErrorCode::NotLeaderOrFollower);
                 }

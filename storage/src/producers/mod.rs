@@ -155,6 +155,20 @@ impl ProducerState {
         self.producers.get(&id).is_some_and(|producer| self.is_certain(producer))
     }
 
+    /// Whether [`ProducerState::check`] may accept a batch at `sequence` although this replica has not seen the batch before it.
+    #[doc(hidden)]
+    pub fn may_accept_gap(&self, id: ProducerId, epoch: ProducerEpoch, sequence: i32) -> bool {
+        let adjoins = |stored: &StoredBatch| {
+            sequence == stored.first_sequence() || sequence == add_sequence(stored.last_sequence, 1)
+        };
+        let can_judge = |producer: &Producer| {
+            self.is_certain(producer)
+                || epoch < producer.epoch
+                || (epoch == producer.epoch && producer.batches.iter().any(adjoins))
+        };
+        sequence > 0 && !self.producers.get(&id).is_some_and(|producer| can_judge(producer))
+    }
+
     pub(crate) fn is_certain(&self, producer: &Producer) -> bool {
         producer.was_certain && (producer.last_touch >= self.gap_end || mutant!("producer-gap"))
     }
@@ -487,6 +501,20 @@ mod tests {
         log.produce(1, 0, 7, 1).unwrap();
         log.produce(2, 0, 1, 1).unwrap();
         assert!(!is_accepted(&log, 1, 0, 9));
+    }
+
+    #[test]
+    fn only_an_unknown_or_uncertain_producer_can_leave_a_gap() {
+        let mut log = Log::new();
+        let gaps = |log: &Log| [0, 4, 6, 7].map(|at| log.state.may_accept_gap(ProducerId(1), ProducerEpoch(0), at));
+        assert_eq!(gaps(&log), [false, true, true, true]);
+
+        log.produce(1, 0, 4, 2).unwrap();
+        assert_eq!(gaps(&log), [false; 4]);
+
+        log.end += 10;
+        log.produce(2, 0, 0, 1).unwrap();
+        assert_eq!(gaps(&log), [false, false, false, true]);
     }
 
     #[test]

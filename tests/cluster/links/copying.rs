@@ -54,7 +54,9 @@ fn batches_and_transactions_are_copied_unchanged_and_their_producers_end_with_th
     pair.assert_same_log("t", 6);
 
     pair.new.ok("link promote old --force --yes");
-    let offset = append(&mut target, "t", Batch::values(&["new"]).producer(7, 0, 4).encode());
+    let batch = Batch::values(&["new"]).producer(7, 0, 4).encode();
+    assert_eq!(produce(&mut target, "t", batch.clone()).error_code, NOT_ENOUGH_REPLICAS, "the producer is forgotten");
+    let offset = append(&mut target, "t", batch);
     assert_eq!(offset, 14, "after the abort and the clearing, and not a repeat");
     assert_eq!(committed(&mut target, "t", 6, 15), ["committed", "plain", "new"]);
 }

@@ -1,5 +1,6 @@
 """Conversations about records and their offsets."""
 
+from about_transactions import ask_until
 from batches import NOW, batch
 from conversations import ask_variants, conversation
 
@@ -68,7 +69,7 @@ def idempotence(s, v):
 
     def send(label, sequence, values=(b"a", b"b"), epoch=epoch, pid=pid, partition=0):
         records = batch(values, producer_id=pid, producer_epoch=epoch, sequence=sequence)
-        s.ask("Produce", v, {"acks": -1, "timeoutMs": 30000, "topicData": [
+        ask_until(s, "Produce", v, {"acks": -1, "timeoutMs": 30000, "topicData": [
             {"name": topic, "partitionData": [{"index": partition, "records": records}]}]}, label)
 
     send("first", 0), send("again", 0), send("next", 2), send("next again", 2), send("gap", 7), send("next after gap", 4)

@@ -7,7 +7,7 @@ from batches import batch
 from conversations import conversation
 
 # The coordinator is loading, is not available, has moved, or still writes the previous markers.
-TRANSIENT = {14, 15, 16, 51}
+TRANSIENT = {14, 15, 16, 19, 51}
 TRANSACTIONAL = 0x10
 
 

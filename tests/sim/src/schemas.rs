@@ -1,14 +1,14 @@
 //! Simulates an idempotent producer and the leader of a topic that validates schemas (invariant 53).
 //!
-//! The validator is the production machine. The registry is a list, of which the leader's copy has a prefix. The log checks
-//! sequences as the storage does: a producer that it does not know may begin anywhere.
+//! The validation and the order of batches are the production machines. The registry is a list, of which the leader's copy has a
+//! prefix. The log checks sequences as the storage does: a producer that it does not know may begin anywhere.
 
 use std::collections::VecDeque;
 
-use thalweg_broker::machine::api::schema_ids::{Freshness, Produced, SchemaId, Validator, Verdict};
+use thalweg_broker::machine::api::schema_ids::{Freshness, Produced, SchemaId, Verdict};
+use thalweg_broker::machine::partition::batch_order::{Attempt, BatchOrder, Gap};
 use thalweg_model::topic_config::SchemaValidation;
-use thalweg_model::{LeaderEpoch, MonoTime, ProducerEpoch, ProducerId, Timestamp};
-use thalweg_wire::batch::BatchHeader;
+use thalweg_model::{MonoTime, ProducerEpoch, ProducerId, Timestamp};
 use thalweg_wire::compression::Compression;
 use thalweg_wire::records::{RecordBatchBuilder, UnpackedBatch};
 
@@ -23,32 +23,36 @@ pub fn run(seed: u64, mut trace: Option<&mut Vec<String>>) -> Result<usize, Viol
     let (mut rng, mut scenario) = (Rng::new(seed).fork(), Scenario::default());
     for producer in 0..PRODUCER_COUNT {
         let batches = Vec::from_iter((0..BATCH_COUNT).map(|number| scenario.batch(&mut rng, producer, number)));
-        // The log takes `expected` next. The producer has no acknowledgement from `first` on.
-        let (mut expected, mut first, mut in_flight) = (None, 0, VecDeque::new());
+        // The producer has no acknowledgement from `first` on.
+        let (mut first, mut in_flight) = (0, VecDeque::new());
         for step in 0.. {
             if in_flight.is_empty() {
                 in_flight.extend(first..BATCH_COUNT);
             }
             let Some(number) = in_flight.pop_front() else { break };
             let is_healed = step >= FAULTY_STEP_COUNT;
-            let (batch, verdict) = (&batches[number], scenario.decide(&mut rng, &batches[number], is_healed));
+            let batch = &batches[number];
+            let mut verdict = scenario.decide(&mut rng, batch, is_healed);
+            if verdict == Verdict::Accept && number != first && scenario.must_retry(batch, first > 0) {
+                verdict = Verdict::Postpone;
+            }
+
             if let Some(trace) = &mut trace {
                 trace.push(format!("schemas: producer {producer}, batch {number}: {verdict:?}"));
             }
             match verdict {
                 Verdict::Accept => {
                     ensure(batch.first_bad_index.is_none(), "a record without its schema is accepted")?;
-                    if expected.is_none_or(|expected| expected == number) {
-                        ensure(number == first, "a batch overtakes a postponed one")?;
-                        (expected, first) = (Some(number + 1), number + 1);
-                        scenario.appended_count += 1;
-                    }
+                    ensure(number == first, "a batch overtakes a postponed one, or gets a sequence error")?;
+                    first += 1;
+                    scenario.appended_count += 1;
                 }
                 Verdict::Refuse { record_index, .. } => {
                     ensure(batch.first_bad_index == Some(record_index), "a registered schema is refused")?;
                     break;
                 }
                 Verdict::Postpone | Verdict::CatchUp => {
+                    scenario.order.refused(batch.attempt);
                     ensure(step < FAULTY_STEP_COUNT + BATCH_COUNT, "a batch stays postponed")?;
                 }
             }
@@ -63,20 +67,22 @@ struct Scenario {
     /// By schema id.
     subjects: Vec<&'static str>,
     copied_count: usize,
-    validator: Validator,
+    order: BatchOrder,
     appended_count: usize,
 }
 
 struct Batch {
     bytes: Vec<u8>,
+    attempt: Attempt,
     first_bad_index: Option<i32>,
 }
 
 impl Scenario {
     /// Also registers schemas, as a serializer does just before it sends.
     fn batch(&mut self, rng: &mut Rng, producer: i64, number: usize) -> Batch {
-        let builder = RecordBatchBuilder::new(Compression::None);
-        let mut builder = builder.producer(ProducerId(producer), ProducerEpoch(0), number as i32 * RECORD_COUNT);
+        let (producer_id, epoch, sequence) = (ProducerId(producer), ProducerEpoch(0), number as i32 * RECORD_COUNT);
+        let attempt = Attempt { producer_id, epoch, sequence, client_port: 0 };
+        let mut builder = RecordBatchBuilder::new(Compression::None).producer(producer_id, epoch, sequence);
         let mut first_bad_index = None;
         for index in 0..RECORD_COUNT {
             if self.subjects.is_empty() || rng.chance(200) {
@@ -97,7 +103,7 @@ impl Scenario {
             builder.append(Timestamp(0), text, value, &[("__value_schema_id", header), ("trace", text)]);
             first_bad_index = first_bad_index.or((!is_good).then_some(index));
         }
-        Batch { bytes: builder.build().expect("a small batch").to_vec(), first_bad_index }
+        Batch { bytes: builder.build().expect("a small batch").to_vec(), attempt, first_bad_index }
     }
 
     /// As the broker's driver. Meanwhile the copy may advance, or start from nothing.
@@ -115,7 +121,14 @@ impl Scenario {
         }
     }
 
-    fn ask(&mut self, batch: &Batch, freshness: Freshness) -> Verdict {
+    fn must_retry(&mut self, batch: &Batch, is_known: bool) -> bool {
+        let now = MonoTime::ZERO.plus_ms(self.now_ms);
+        let gap = if is_known { Gap::Rejected { has_written_to_leader: true } } else { Gap::Accepted };
+        self.order.expire(now);
+        self.order.must_retry(now, batch.attempt, gap)
+    }
+
+    fn ask(&self, batch: &Batch, freshness: Freshness) -> Verdict {
         let copy = &self.subjects[..self.copied_count];
         let lookup = |subject: &str, id| {
             let position = match id {
@@ -127,11 +140,9 @@ impl Scenario {
         let produced = Produced {
             topic: "t",
             validation: SchemaValidation { keys: false, values: true },
-            leadership: (0, LeaderEpoch(0)),
-            header: BatchHeader::read(&batch.bytes).expect("a whole batch"),
             records: &UnpackedBatch::open(&batch.bytes).expect("a whole batch"),
         };
-        self.validator.decide(MonoTime::ZERO.plus_ms(self.now_ms), &produced, freshness, &lookup)
+        produced.decide(freshness, &lookup)
     }
 }
 

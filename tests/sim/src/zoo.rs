@@ -330,7 +330,7 @@ pub const ZOO: &[Mutant] = &[
     one(&["schema-under-subject"], "a record's schema is under its topic's subject", Seed(Schemas)),
     one(&["schema-catches-up"], "only a current copy of the registry refuses an id", Seed(Schemas)),
     one(&["schema-unknown-is-retriable"], "a broker that cannot check an id refuses nothing", Seed(Schemas)),
-    one(&["schema-keeps-order"], "no batch overtakes one whose id could not be checked", Seed(Schemas)),
+    one(&["producer-keeps-order"], "no batch overtakes one that must be retried (P2)", Seed(Schemas)),
     one(&["producer-log-time"], "record timestamps expire no producer (P3)", Seed(Producers)).breaks(&[28]),
     one(&["producer-idle-since-write"], "time before a write does not count as idle (P3)", Seed(Producers))
         .breaks(&[28]),

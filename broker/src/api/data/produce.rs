@@ -46,10 +46,8 @@ use crate::api::state::codec_pool::CodecHistory;
 use crate::api::transactions::verification;
 use crate::machine::api::offsets_topic::READ_ONLY;
 use crate::machine::api::refusals::is_producer_fault;
-use crate::machine::api::retry_order::BatchPosition;
-use crate::machine::api::schema_ids::Validator;
 use crate::machine::partition::sync_budget::admission_time;
-use crate::partition::ack::{Acks, AppendOutcome, SharedRetryOrder};
+use crate::partition::ack::{Acks, AppendOutcome};
 use crate::partition::partitions::{LocalTopic, Partition};
 use crate::partition::txn_write::{TxnBatch, TxnWrite};
 use crate::partition::worker::{Append, RequiredAcks};
@@ -96,7 +94,6 @@ pub(crate) async fn start(
     memory: BudgetShare,
     appends: &mut Vec<Append>,
     history: Option<&mut CodecHistory>,
-    order: Option<SharedRetryOrder>,
 ) -> Result<PendingProduce, CloseReason> {
     services.metrics.count_api(Api::Produce);
     let request: ProduceRequest = cx.decode(body)?;
@@ -108,8 +105,7 @@ pub(crate) async fn start(
     };
 
     let count: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
-    let (acks, mut ack_handles) = Acks::with_order(count, order);
-    let number = acks.retry_order().map_or(0, |mut order| order.next_request());
+    let (acks, mut ack_handles) = Acks::new(count);
     let memory = Arc::new(memory);
     appends.reserve(count.min(RESERVED_APPENDS_MAX));
     let mut checker = Checker::new(services, cx.version(), history);
@@ -131,10 +127,6 @@ pub(crate) async fn start(
         let mut seen = (count > 1).then(|| seen.entry(topic.name.clone()).or_default());
         for data in topic.partition_data {
             let Some(mut ack) = ack_handles.next() else { break };
-            let sent_name = if cx.version() < TOPIC_ID_VERSION_MIN { topic.name.as_str() } else { "" };
-            let key = (sent_name, topic.topic_id, data.index);
-            ack.position = data.records.as_ref().and_then(|batch| BatchPosition::of(number, key, batch));
-
             if let Some(code) = refusal {
                 ack.answer(AppendOutcome::failed(code));
                 continue;
@@ -151,7 +143,13 @@ pub(crate) async fn start(
                 (None, _) => Err(AppendOutcome::failed(ErrorCode::InvalidRequiredAcks)),
                 (Some(_), None) => Err(AppendOutcome::failed(services.absent(&topic.name, PartitionIndex(data.index)))),
                 (Some(required), Some(partition)) => {
-                    checker.check(partition, data.records.unwrap_or_default()).await.and_then(|(batch, header)| {
+                    let batch = data.records.unwrap_or_default();
+                    // With acks 0 a producer retries nothing.
+                    if required != RequiredAcks::None {
+                        ack.keep_in_order(partition, &batch, cx.connection.peer.port());
+                    }
+
+                    checker.check(partition, batch).await.and_then(|(batch, header)| {
                         ack.transactional = transaction.write_of(&header, cx.version())?;
                         // A commit must not include records that a new leader lacks.
                         let is_raised = header.is_transactional() && required == RequiredAcks::Leader;
@@ -196,15 +194,15 @@ pub(crate) fn expects_response(cx: &RequestContext, body: &Bytes) -> bool {
 }
 
 /// Passes the broker's own batches to their logs, in order.
-pub(crate) async fn append(services: &Services, validator: &mut Validator, appends: Vec<Append>) {
-    let appends = verify(services, validator, appends).await;
+pub(crate) async fn append(services: &Services, appends: Vec<Append>) {
+    let appends = verify(services, appends).await;
     services.workers().append(appends).await;
 }
 
 /// Refuses the batches that fail the checks of schemas and transactions, and returns the others.
-pub(crate) async fn verify(services: &Services, validator: &mut Validator, mut appends: Vec<Append>) -> Vec<Append> {
+pub(crate) async fn verify(services: &Services, mut appends: Vec<Append>) -> Vec<Append> {
     if appends.iter().any(|append| append.partition.schema_validation().is_on()) {
-        appends = Box::pin(schema_ids::validate(services, validator, appends)).await;
+        appends = Box::pin(schema_ids::validate(services, appends)).await;
     }
     if appends.iter().any(|append| append.ack.transactional.is_some()) {
         // Boxed, so that other connections do not carry its state.

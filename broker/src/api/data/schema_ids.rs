@@ -1,12 +1,12 @@
-//! Holds back the batches of topics that validate schemas until [`Validator`] has decided.
+//! Holds back the batches of topics that validate schemas until each has a [`Verdict`].
 //!
 //! The connection reads no further request while the registry catches up, which keeps its batches in order.
 
 use std::sync::Weak;
 use std::time::Duration;
 
-use thalweg_model::{ErrorCode, LeaderEpoch};
-use thalweg_wire::batch::{BatchError, BatchHeader};
+use thalweg_model::ErrorCode;
+use thalweg_wire::batch::BatchError;
 use thalweg_wire::compression::Compression;
 use thalweg_wire::error::ToErrorCode;
 use thalweg_wire::records::UnpackedBatch;
@@ -16,7 +16,7 @@ use super::produce::codec_of;
 use crate::api::services::Services;
 use crate::api::state::codec_pool::CodecHistory;
 use crate::api::state::registered_ids::RegisteredIds;
-use crate::machine::api::schema_ids::{Freshness, Produced, Validator, Verdict};
+use crate::machine::api::schema_ids::{Freshness, Produced, Verdict};
 use crate::partition::ack::AppendOutcome;
 use crate::partition::worker::Append;
 
@@ -29,15 +29,14 @@ impl Services {
 }
 
 /// Returns the appends that may proceed, in order, and answers the others.
-pub(super) async fn validate(services: &Services, validator: &mut Validator, appends: Vec<Append>) -> Vec<Append> {
+pub(super) async fn validate(services: &Services, appends: Vec<Append>) -> Vec<Append> {
     let registry = services.registered_ids.get().and_then(Weak::upgrade);
     let (mut freshness, mut accepted) = (Freshness::Unchecked, Vec::with_capacity(appends.len()));
     for append in appends {
-        let mut verdict = decide(services, validator, &append, freshness, registry.as_deref()).await;
+        let mut verdict = decide(services, &append, freshness, registry.as_deref()).await;
         if matches!(verdict, Ok(Verdict::CatchUp)) {
-            validator.expire(services.clock.mono());
             freshness = catch_up(registry.as_deref()).await;
-            verdict = decide(services, validator, &append, freshness, registry.as_deref()).await;
+            verdict = decide(services, &append, freshness, registry.as_deref()).await;
         }
         match verdict {
             Ok(Verdict::Accept) => accepted.push(append),
@@ -59,7 +58,6 @@ pub(super) async fn validate(services: &Services, validator: &mut Validator, app
 /// Unpacks the batch each time, so that a waiting connection holds no memory beyond its request.
 async fn decide(
     services: &Services,
-    validator: &mut Validator,
     Append { partition, batch, .. }: &Append,
     freshness: Freshness,
     registry: Option<&dyn RegisteredIds>,
@@ -69,15 +67,9 @@ async fn decide(
         return Ok(Verdict::Accept);
     }
     let mut job = || -> Result<Verdict, BatchError> {
-        let produced = Produced {
-            topic: partition.topic.as_str(),
-            validation,
-            leadership: (partition.number, partition.leader_epoch().unwrap_or(LeaderEpoch::NONE)),
-            header: BatchHeader::read(batch)?,
-            records: &UnpackedBatch::open(batch)?,
-        };
+        let produced = Produced { topic: partition.topic.as_str(), validation, records: &UnpackedBatch::open(batch)? };
         let lookup = |subject: &str, id| registry.is_some_and(|registry| registry.contains(subject, id));
-        Ok(validator.decide(services.clock.mono(), &produced, freshness, &lookup))
+        Ok(produced.decide(freshness, &lookup))
     };
     if codec_of(batch) == Compression::None {
         return job();

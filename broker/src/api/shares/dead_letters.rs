@@ -21,7 +21,6 @@ use crate::api::services::Services;
 use crate::api::state::codec_pool::CodecHistory;
 use crate::cluster::rpc::{in_time, kafka_code};
 use crate::config::{group_keys, keys};
-use crate::machine::api::schema_ids::Validator;
 use crate::machine::image::Image;
 use crate::machine::share::partition::DeadLetter;
 use crate::partition::ack::{Acks, AppendOutcome};
@@ -238,7 +237,7 @@ async fn append(services: &Services, topic: &str, index: PartitionIndex, batch: 
     let (ack, memory) = (duties.next()?, Arc::new(BudgetShare::empty()));
     let append =
         Append { partition, batch, record_count: header.record_count, required: RequiredAcks::All, ack, memory };
-    produce::append(services, &mut Validator::default(), vec![append]).await;
+    produce::append(services, vec![append]).await;
     let _ = tokio::time::timeout(WRITE_TIMEOUT, std::future::poll_fn(|context| acks.poll_done(context))).await;
     acks.take(ErrorCode::RequestTimedOut).pop()
 }

@@ -10,6 +10,5 @@ pub(crate) mod history;
 pub(crate) mod offsets_topic;
 pub(crate) mod quota;
 pub(crate) mod refusals;
-pub(crate) mod retry_order;
 pub mod schema_ids;
 pub(crate) mod stale_answers;

@@ -3,28 +3,16 @@
 //! The node's copy of the registry may lag. It suffices to accept a batch, but only a copy that caught up after the batch
 //! arrived can refuse an id.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
+use thalweg_model::mutant;
 use thalweg_model::topic_config::SchemaValidation;
-use thalweg_model::{LeaderEpoch, MonoTime, ProducerId, mutant};
-use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::records::{RecordFields, UnpackedBatch};
-
-/// One for each connection.
-#[derive(Debug, Default)]
-pub struct Validator {
-    /// By [`Produced::leadership`] and producer: the batch that must be sent again first, and until when that holds.
-    postponed: BTreeMap<(u64, LeaderEpoch, ProducerId), (BatchHeader, MonoTime)>,
-}
 
 #[derive(Clone, Copy)]
 pub struct Produced<'a> {
     pub topic: &'a str,
     pub validation: SchemaValidation,
-    /// The replica's number on this broker, and the epoch in which it leads.
-    pub leadership: (u64, LeaderEpoch),
-    pub header: BatchHeader,
     pub records: &'a UnpackedBatch<'a>,
 }
 
@@ -58,22 +46,12 @@ pub enum SchemaId {
 /// Whether the copy has the id under the subject.
 pub type Lookup<'a> = &'a dyn Fn(&str, SchemaId) -> bool;
 
-impl Validator {
-    pub fn decide(&mut self, now: MonoTime, batch: &Produced<'_>, freshness: Freshness, lookup: Lookup<'_>) -> Verdict {
-        let key = (batch.leadership.0, batch.leadership.1, batch.header.producer_id);
-        // Else: 1. a producer's first batch is postponed; 2. the copy catches up; 3. the log takes the second batch, because an
-        // unknown producer may begin at any sequence; 4. the retry of the first is out of order.
-        if let Some((earlier, until)) = self.postponed.get(&key) {
-            if now < *until && follows(&batch.header, earlier) && !mutant!("schema-keeps-order") {
-                return Verdict::Postpone;
-            }
-            self.postponed.remove(&key);
-        }
-        let Some((record_index, side, fault)) = first_fault(batch, lookup) else { return Verdict::Accept };
+impl Produced<'_> {
+    pub fn decide(&self, freshness: Freshness, lookup: Lookup<'_>) -> Verdict {
+        let Some((record_index, side, fault)) = first_fault(self, lookup) else { return Verdict::Accept };
         match (fault, freshness) {
             (Fault::Unregistered(_), Freshness::Unchecked) if !mutant!("schema-catches-up") => Verdict::CatchUp,
             (Fault::Unregistered(_), Freshness::Unreachable) if !mutant!("schema-unknown-is-retriable") => {
-                self.postponed.insert(key, (batch.header, now.plus_ms(ORDER_KEPT_MS)));
                 Verdict::Postpone
             }
             (Fault::Unregistered(_) | Fault::NoId | Fault::BadHeader, _) => {
@@ -82,17 +60,6 @@ impl Validator {
             }
         }
     }
-
-    /// Forgets the batches that were never sent again.
-    pub fn expire(&mut self, now: MonoTime) {
-        self.postponed.retain(|_, (_, until)| now < *until);
-    }
-}
-
-fn follows(batch: &BatchHeader, earlier: &BatchHeader) -> bool {
-    batch.producer_id.is_some()
-        && batch.producer_epoch == earlier.producer_epoch
-        && batch.base_sequence > earlier.base_sequence
 }
 
 #[derive(Clone, Copy)]
@@ -190,5 +157,3 @@ impl fmt::Display for SchemaId {
 }
 
 const KNOWN_COUNT_MAX: usize = 16;
-/// Clients close a connection whose request has waited this long. Without an end, a retry on another connection would block this one.
-const ORDER_KEPT_MS: u64 = 60_000;

@@ -1,5 +1,6 @@
 //! Decisions about a local log: flushes, acknowledgements, compaction and its byte rates.
 
+pub mod batch_order;
 pub(crate) mod commit_budget;
 pub(crate) mod flush_route;
 pub mod hold;

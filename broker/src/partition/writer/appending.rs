@@ -1,9 +1,8 @@
 //! A leader's appends: admits the enqueued batches, writes them, and parks their acknowledgements.
 
 use smallvec::SmallVec;
-use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, Offset};
-use thalweg_storage::{AppendError, AppendInfo, AppendOrigin, ProducedBatch, ProducerError};
-use thalweg_wire::batch::BatchHeader;
+use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime};
+use thalweg_storage::{AppendError, AppendInfo, AppendOrigin};
 
 use super::{Append, Moment, PartitionWriter, RequiredAcks, Written};
 use crate::partition::ack::AppendOutcome;
@@ -47,6 +46,14 @@ impl PartitionWriter {
         moment: Moment,
         written: &mut Written,
     ) {
+        // After a failed write, the producer state may have batches that the log lacks.
+        while !appends.is_empty()
+            && let Err(error) = self.log.restore_producers()
+        {
+            self.conclude(appends.remove(0), Err(error));
+        }
+        self.refuse_overtaking(appends);
+
         let batches: SmallVec<[&[u8]; 8]> = appends.iter().map(|append| &append.batch[..]).collect();
         let results = self.log.append_batches(&batches, moment.wall, epoch, AppendOrigin::Client);
         self.count_unsynced(&batches);
@@ -113,36 +120,7 @@ impl PartitionWriter {
             let mut refused: Vec<Append> = refused;
             refuse_all(&mut refused, error);
         }
-
-        // Each refusal is noted before the next batch is examined, so it holds back that batch too.
-        for append in appends.extract_if(.., |append| self.overtakes_retry(append)) {
-            append.ack.answer(AppendOutcome::failed_because(ErrorCode::NotEnoughReplicas, RETRY_IN_ORDER.to_owned()));
-        }
         Some(epoch)
-    }
-
-    /// Whether the batch must be refused, because its producer has to retry an earlier one (REPLICATION P2).
-    pub(super) fn overtakes_retry(&self, append: &Append) -> bool {
-        append.ack.take_earlier_failure() && self.may_leave_gap(&append.batch)
-    }
-
-    /// Whether the log may lack the producer's previous batch.
-    fn may_leave_gap(&self, batch: &[u8]) -> bool {
-        let Ok(header) = BatchHeader::read_partial(batch) else { return false };
-        let batch = ProducedBatch {
-            producer_id: header.producer_id,
-            producer_epoch: header.producer_epoch,
-            base_sequence: header.base_sequence,
-            base_offset: Offset::ZERO,
-            last_offset: Offset(header.last_offset_delta.into()),
-            max_timestamp: header.max_timestamp,
-            transactional: header.is_transactional(),
-            marker: None,
-        };
-
-        let producers = self.log.producers();
-        !producers.knows_sequence(batch.producer_id)
-            || matches!(producers.check(&batch), Err(ProducerError::OutOfOrderSequence { .. }))
     }
 
     /// Fails the batch, or parks its acknowledgement until the offset that its `acks` requires.
@@ -159,7 +137,7 @@ impl PartitionWriter {
                 if matches!(error, AppendError::LogDirOffline) {
                     self.fail();
                 }
-                append.ack.answer(AppendOutcome::failed_because(error_map::append(&error), error.to_string()));
+                self.refuse(append.ack, error_map::append(&error), error.to_string());
                 return;
             }
         };
@@ -193,7 +171,6 @@ fn restrict_to_grant(appends: &mut Vec<Append>) {
     }
 }
 
-pub(super) const RETRY_IN_ORDER: &str = "an earlier batch of this producer failed; retry the batches in order";
 const READ_ONLY: &str = "this cluster was restored with --read-only, so its tiered topics take no records; restore it without that flag to write";
 
 #[cfg(test)]

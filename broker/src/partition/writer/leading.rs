@@ -53,6 +53,7 @@ impl PartitionWriter {
         self.partition.publish_replica_lag(self.replica.leader().map_or(0, |leader| leader.replica_lag(ends)));
 
         self.verifications.expire(now);
+        self.partition.batch_order().expire(now);
         self.inbox.shrink_to_fit();
         self.by_counted.rest();
         self.by_high_watermark.rest();

@@ -6,7 +6,6 @@ use thalweg_model::{ErrorCode, LeaderEpoch, ProducerId};
 use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::records::{ControlRecord, RecordBatchBuilder};
 
-use super::appending::RETRY_IN_ORDER;
 use super::{Append, Moment, PartitionWriter, Written};
 use crate::machine::transactions::gate::{BatchVerdict, TxnGate};
 use crate::partition::ack::AppendOutcome;
@@ -62,8 +61,6 @@ impl PartitionWriter {
             }
             let gate = self.gate(producer_id);
             let checked = match append.ack.transactional.as_deref() {
-                // An earlier batch can fail in this loop, after this one was admitted.
-                _ if self.overtakes_retry(&append) => Err((ErrorCode::NotEnoughReplicas, RETRY_IN_ORDER)),
                 Some(&TxnWrite::Marker(marker)) => {
                     changed.insert(producer_id);
                     run.extend(self.encode_marker(append, &marker, epoch, moment));
@@ -81,7 +78,7 @@ impl PartitionWriter {
             };
             match checked {
                 Ok(()) => run.push(append),
-                Err((code, message)) => append.ack.answer(AppendOutcome::failed_because(code, message.to_owned())),
+                Err((code, message)) => self.refuse(append.ack, code, message.to_owned()),
             }
         }
         self.write_run(&mut run, epoch, moment, written);

@@ -9,10 +9,9 @@ use thalweg_wire::compression::Compression;
 use thalweg_world::disk::SimDisk;
 
 use super::*;
-use crate::machine::api::retry_order::BatchPosition;
 use crate::machine::image::PartitionImage;
 use crate::machine::transactions::gate::MarkerStamp;
-use crate::partition::ack::{Acks, SharedRetryOrder};
+use crate::partition::ack::Acks;
 use crate::partition::writer::{RequiredAcks, testing};
 use crate::transport::request_budget::BudgetShare;
 
@@ -124,21 +123,23 @@ fn a_small_batch_stays_behind_one_that_found_no_space_when_markers_split_the_wri
     let (_dir, writer) = &mut testing::writer_on(disk);
     writer.registered(&testing::led_by_us(&[NodeId(2)]), None);
 
-    let order = SharedRetryOrder::default();
-    let outcomes = [(0, 600_000), (1, 1)].map(|(sequence, bytes)| {
+    let enqueue = |writer: &mut PartitionWriter, (sequence, bytes)| {
         let mut builder = RecordBatchBuilder::new(Compression::None).producer(ProducerId(2), EPOCH, sequence);
         builder.append(Timestamp(1), None, Some(&vec![0; bytes]), &[]);
         let batch = builder.build().unwrap();
-        let (acks, mut one) = Acks::with_order(1, Some(Arc::clone(&order)));
+        let (acks, mut one) = Acks::new(1);
         let mut ack = one.next().unwrap();
-        ack.position = BatchPosition::of(order.lock().unwrap().next_request(), "t", &batch);
+        ack.keep_in_order(writer.partition(), &batch, 1);
 
         let (partition, memory) = (Arc::clone(writer.partition()), Arc::new(BudgetShare::empty()));
         drop(marker(writer, 1, 1));
         writer.enqueue(Append { partition, batch, record_count: 1, required: RequiredAcks::All, ack, memory });
         acks
-    });
+    };
 
-    writer.write(NOW);
-    assert_eq!(outcomes.map(code), [ErrorCode::KafkaStorageError, ErrorCode::NotEnoughReplicas]);
+    for _ in 0..5 {
+        let outcomes = [(0, 600_000), (1, 1)].map(|batch| enqueue(writer, batch));
+        writer.write(NOW);
+        assert_eq!(outcomes.map(code), [ErrorCode::KafkaStorageError, ErrorCode::NotEnoughReplicas]);
+    }
 }

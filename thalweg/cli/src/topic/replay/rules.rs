@@ -6,14 +6,13 @@ use std::collections::BTreeMap;
 use axum::http::Method;
 use serde_json::Value;
 use thalweg_admin::failure::Failure;
-use thalweg_broker::machine::api::schema_ids::{Freshness, Produced, SchemaId, Validator, Verdict};
+use thalweg_broker::machine::api::schema_ids::{Freshness, Produced, SchemaId, Verdict};
 use thalweg_client::admin::{ConfigResource, ConfigSource};
 use thalweg_client::{Client, ClientError, ErrorCode, ProducerRecord};
+use thalweg_model::Timestamp;
 use thalweg_model::topic_config::{CodecConfig, SchemaValidation};
-use thalweg_model::{LeaderEpoch, MonoTime, Timestamp};
 use thalweg_schema::naming::Guid;
 use thalweg_schema_registry::client::{Client as Registry, Error as RegistryError};
-use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::compression::Compression;
 use thalweg_wire::records::{RecordBatchBuilder, UnpackedBatch, first_record_above};
 
@@ -83,10 +82,8 @@ impl<'a> Rules<'a> {
                     unknown.replace(known.is_none().then(|| (subject.to_owned(), id)));
                     known == Some(&true)
                 };
-                let (header, records) =
-                    (BatchHeader::read(batch).map_err(unencodable)?, &UnpackedBatch::open(batch).map_err(unencodable)?);
-                let produced = Produced { topic, validation, leadership: (0, LeaderEpoch::NONE), header, records };
-                (Validator::default().decide(MonoTime::ZERO, &produced, Freshness::Current, &lookup), unknown.take())
+                let records = &UnpackedBatch::open(batch).map_err(unencodable)?;
+                (Produced { topic, validation, records }.decide(Freshness::Current, &lookup), unknown.take())
             };
             match (verdict, unknown) {
                 (_, Some((subject, id))) => {
