@@ -127,7 +127,7 @@ impl Connection {
     }
 
     /// Runs until the client disconnects, breaks the protocol or is idle for too long, or until `stop`. After `stop`,
-    /// started requests are still answered, except long polls such as Fetch.
+    /// started requests are still answered, except long polls such as Fetch, and the connection is drained.
     pub async fn run(mut self, stop: CancellationToken) {
         let user = self.session.as_ref().and_then(|session| session.user.as_deref());
         let caller = match self.broker.as_ref().and_then(|subject| subject.broker()) {
@@ -150,7 +150,7 @@ impl Connection {
             }
         };
 
-        if let Err(ended) = outcome {
+        if let Err(ended) = &outcome {
             let client = caller.client_name(self.client_id.as_deref().unwrap_or_default(), self.info.peer);
             ended.report(&self.services, &self.info, &client);
         }
@@ -163,6 +163,10 @@ impl Connection {
                 () = stop.cancelled() => {}
                 () = unreachable::look_after(&services, follower.id) => {}
             }
+        } else if matches!(outcome, Ok(()) | Err(Ended::Busy)) && !self.input.has_ended() {
+            // Returns their share of the request budget first.
+            drop((self.input, self.held));
+            Box::pin(self.stream.drain()).await;
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use thalweg_world::send::{self, Part, Sent};
-use tokio::io::Interest;
+use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 
 use super::tls::TlsSession;
@@ -71,6 +71,24 @@ impl Socket {
             Some(tls) => tls.send(&self.tcp, parts).await,
         }
     }
+
+    /// Half-closes the connection, and discards input until the peer closes too, for at most [`DRAIN_TIME_MAX`].
+    ///
+    /// Unread input turns a plain close into a reset. The kernel then drops what it has not sent, and clients drop what they have not
+    /// read. A producer would send stored records again.
+    pub async fn drain(mut self) {
+        let draining = async {
+            if let Some(tls) = self.tls.take() {
+                tls.end_output(&self.tcp).await?;
+            }
+            self.tcp.shutdown().await?;
+            // An idle connection allocates no buffer.
+            self.tcp.readable().await?;
+            tokio::io::copy(&mut self.tcp, &mut tokio::io::sink()).await
+        };
+        // The connection ends whatever the outcome.
+        let _ = tokio::time::timeout(DRAIN_TIME_MAX, draining).await;
+    }
 }
 
 impl Source for Socket {
@@ -104,3 +122,5 @@ impl Drop for Socket {
         }
     }
 }
+
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(1);

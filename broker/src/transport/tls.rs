@@ -156,6 +156,12 @@ impl TlsSession {
         let _ = state.try_flush(tcp);
     }
 
+    /// Sends close_notify behind all data. The caller limits its time.
+    pub async fn end_output(&self, tcp: &TcpStream) -> io::Result<()> {
+        self.state().connection.send_close_notify();
+        self.flush(tcp).await
+    }
+
     async fn write(&self, tcp: &TcpStream, plaintext: &[u8]) -> io::Result<()> {
         self.state().connection.writer().write_all(plaintext)?;
         self.flush(tcp).await
