@@ -2,11 +2,10 @@
 
 import json
 import re
-import subprocess
 from pathlib import Path
 
-from cluster import KAFKA, NODES, RAFT, Cluster, Network, Node, run
-from harness.nodes import ROOT
+from cluster import KAFKA, NODES, Cluster, Network, Node, run
+from kafka_nodes import KafkaNodes
 
 from .limits import Limit
 
@@ -32,10 +31,7 @@ class System(Cluster):
 
     def command(self, node: Node) -> list[str]:
         return ["env", f"LD_PRELOAD={self.directory.parent}/disk.so", f"DISK_LEDGER={self.directory}/{node.number}.ledger",
-                f"DISK_SYNC_MS={self.limit.sync_ms}", f"DISK_BYTES_PER_SECOND={self.limit.disk_bytes_per_second}", *self.program(node)]
-
-    def program(self, node: Node) -> list[str]:
-        raise NotImplementedError
+                f"DISK_SYNC_MS={self.limit.sync_ms}", f"DISK_BYTES_PER_SECOND={self.limit.disk_bytes_per_second}", *super().command(node)]
 
     def term(self) -> int:
         """Of the coordinators' leader."""
@@ -67,34 +63,18 @@ class Thalweg(System):
         self.until(lambda: all(self.metric(number, "thalweg_fenced") == 0 for number in NODES), "the nodes do not serve")
         self.tool("user", "create", USER, "--password-file", f"{self.directory.parent}/password")
 
-    def program(self, node: Node) -> list[str]:
-        return Cluster.command(self, node)
-
     def term(self) -> int:
         def highest() -> float:
             return max(self.metric(number, "thalweg_coordinator_raft_term") or 0 for number in NODES)
         return int(self.until(highest, "no node tells its term"))
 
 
-class Kafka(System):
+class Kafka(System, KafkaNodes):
     name = "Kafka"
-    version: str
-    class_path: str
 
-    @classmethod
-    def fetch(cls) -> None:
-        output = subprocess.check_output([ROOT / "benches/peers/fetch", "kafka"], text=True)
-        cls.version, cls.class_path = output.splitlines()[-1].split("\t")
-
-    def config_file(self, node: Node) -> Path:
-        return self.directory / f"{node.number}.properties"
-
-    def config(self, node: Node) -> str:
-        properties = self.properties | {
-            "process.roles": "broker,controller", "node.id": node.number, "log.dirs": node.home / "logs",
-            "controller.quorum.voters": ",".join(f"{peer.number}@{peer.host}:{RAFT}" for peer in self.nodes.values()),
-            "listeners": ",".join([*self.listeners(node), f"CONTROLLER://{node.host}:{RAFT}"]),
-            "controller.listener.names": "CONTROLLER", "offsets.topic.num.partitions": 3,
+    def settings(self, node: Node) -> dict[str, object]:
+        properties = super().settings(node) | {
+            "offsets.topic.num.partitions": 3,
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL",
             "listener.name.sasl_ssl.plain.sasl.jaas.config":
                 f'org.apache.kafka.common.security.plain.PlainLoginModule required user_{USER}="{PASSWORD}";',
@@ -102,25 +82,7 @@ class Kafka(System):
         if self.limit.sync_ms or self.limit.disk_bytes_per_second:
             # Otherwise it would never wait for the modelled disk.
             properties["log.flush.interval.messages"] = 1
-        return "".join(f"{key}={value}\n" for key, value in properties.items())
-
-    def configure(self) -> None:
-        super().configure()
-        for node in self.nodes.values():
-            run(["java", "-cp", self.class_path, "kafka.tools.StorageTool", "format", "-t", "overloadoverloadoverlA",
-                 "-c", str(self.config_file(node))])
-
-    def program(self, node: Node) -> list[str]:
-        return ["java", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
-                "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"'{self.class_path}'", "kafka.Kafka", str(self.config_file(node))]
-
-    def coordinator_leader(self) -> int | None:
-        leader = self.newest_election()[1]
-        return leader if leader in NODES and self.is_running(leader) else None
+        return properties
 
     def term(self) -> int:
         return self.newest_election()[0]
-
-    def newest_election(self) -> tuple[int, int]:
-        states = [json.loads(file.read_text()) for file in self.directory.glob("*/logs/__cluster_metadata-0/quorum-state")]
-        return max((state["leaderEpoch"], state["leaderId"]) for state in states)
