@@ -131,7 +131,8 @@ else
 	cargo test --doc
 	CHAOS_BIN_DIR=$(abspath $(TARGET)/debug) tests/run --script 'tests/clients/run thalweg kcat confluent-kafka' \
 	    --script 'tests/compat/real-work --lines $(REAL_WORK_LINES)' --script 'tests/cli/export-under-kills --records $(EXPORT_RECORDS)' \
-	    --script 'tests/compat/evolving-columns --seeds 6' --script 'python3 tests/harness/test_tier.py'
+	    --script 'tests/compat/evolving-columns --seeds 6' --script 'python3 tests/harness/test_tier.py' \
+	    --script 'python3 tests/chaos/disruption/test_counting.py'
 endif
 
 # These keep the processor busy. With the usual number at once, secured clusters lose their leaders again and again.
@@ -234,6 +235,14 @@ chaos-overload: all-packages build
 
 bench-overload: all-packages $(RELEASE_BUILD)
 	THALWEG_BIN="$(RELEASE_BIN)" tests/chaos/overload --seconds 60 --write docs/reference/benchmarks.md
+
+# These need root, a JDK, Maven and Go.
+.PHONY: chaos-disruptions bench-disruptions
+chaos-disruptions: all-packages build
+	tests/chaos/disruptions --system thalweg --planned --warm-up 0 $(OR_SKIP)
+
+bench-disruptions: all-packages $(RELEASE_BUILD)
+	THALWEG_BIN="$(RELEASE_BIN)" tests/chaos/disruptions --results $(TARGET)/disruptions.json --write docs/reference/benchmarks.md
 
 chaos-long: all-packages test-jobs
 	tests/chaos/moves --megabytes $(MOVES_MEGABYTES)

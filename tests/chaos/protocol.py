@@ -86,6 +86,27 @@ def brokers(address: Address) -> tuple[str, dict[int, str]]:
     return response.string(), hosts
 
 
+def reassign(address: Address, targets: dict[Partition, list[int]]) -> None:
+    """Asks for these replicas. Only the metadata tells which partitions get them."""
+    def compact(items: list[bytes]) -> bytes:
+        assert len(items) < 127, "the length must fit one byte"
+        return bytes([len(items) + 1]) + b"".join(items)
+
+    no_tags, topics = b"\0", {}
+    for (topic, index), replicas in targets.items():
+        topics.setdefault(topic, []).append(struct.pack(">i", index) + compact([struct.pack(">i", node) for node in replicas]) + no_tags)
+    body = compact([compact([letter.encode() for letter in topic]) + compact(moves) + no_tags for topic, moves in topics.items()])
+    call(address, frame(45, 0, no_tags + struct.pack(">i", TIMEOUT_S * 1000) + body + no_tags))
+
+
+def elect_preferred(address: Address) -> None:
+    """Asks for the preferred leader of every partition. Only the metadata tells which partitions get it."""
+    # Version 0 has no error code for the whole request, such as NOT_CONTROLLER.
+    response = call(address, frame(43, 1, struct.pack(">bii", 0, -1, TIMEOUT_S * 1000)))
+    response.number("i")
+    response.check_error()
+
+
 def init_producer(address: Address, transactional_id: str | None, timeout_ms: int = 900_000) -> ProducerId:
     response = call(address, frame(22, 1, string(transactional_id) + struct.pack(">i", timeout_ms)))
     response.number("i")

@@ -37,12 +37,12 @@ func main() {
 	flag.Parse()
 	commands := map[string]func(context.Context){
 		"transactions": transactions, "fill": fill, "clean": clean, "verify": verify,
-		"create": create, "stock": stock, "remove": remove, "pause": pause, "soak": soak,
+		"create": create, "stock": stock, "remove": remove, "soak": soak,
 		"share-queue": shareQueue, "amqp-queue": amqpQueue,
 	}
 	command := commands[flag.Arg(0)]
 	if command == nil || *broker == "" || *topic == "" {
-		log.Fatal("usage: -broker HOST:PORT -topic NAME [flags] create|stock|remove|pause|soak|transactions|fill|clean|verify|share-queue|amqp-queue")
+		log.Fatal("usage: -broker HOST:PORT -topic NAME [flags] create|stock|remove|soak|transactions|fill|clean|verify|share-queue|amqp-queue")
 	}
 	limit := 90*time.Second + *lead + *duration*time.Duration(*windowCount)
 	if slices.Contains([]string{"fill", "clean", "verify"}, flag.Arg(0)) {
@@ -91,11 +91,11 @@ func consume(ctx context.Context, count int64, visit func(*kgo.Record)) {
 	}
 }
 
-// onBatch is a hook that gets the node id of each acknowledged batch.
-type onBatch func(node int32)
+// onBatch is a hook that is called for each acknowledged batch.
+type onBatch func()
 
-func (f onBatch) OnProduceBatchWritten(broker kgo.BrokerMetadata, _ string, _ int32, _ kgo.ProduceBatchMetrics) {
-	f(broker.NodeID)
+func (f onBatch) OnProduceBatchWritten(kgo.BrokerMetadata, string, int32, kgo.ProduceBatchMetrics) {
+	f()
 }
 
 // percentileMs is NaN if there are no times.

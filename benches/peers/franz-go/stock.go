@@ -219,7 +219,7 @@ func startOwnProducers(ctx context.Context) (pause func(bool), stop func()) {
 		kgo.ProducerLinger(5 * time.Millisecond), kgo.ProducerBatchCompression(kgo.NoCompression())}
 	delivered := checkDelivery
 	if *recordRate > 0 {
-		options = append(options, kgo.WithHooks(onBatch(func(int32) { batches.Add(1) })))
+		options = append(options, kgo.WithHooks(onBatch(func() { batches.Add(1) })))
 		delivered = func(record *kgo.Record, err error) {
 			check(err)
 			acknowledgements.add(slices.Values([]*kgo.Record{record}))

@@ -6,7 +6,6 @@ mod cli;
 mod compaction;
 mod consume;
 mod control;
-mod failover;
 mod figures;
 mod growth;
 mod latency;
@@ -58,7 +57,6 @@ use crate::stats::Series;
 pub enum Experiment {
     Stock,
     Replicas,
-    Failover,
     Start,
     Readers,
     Syscalls,
@@ -98,12 +96,11 @@ pub enum Experiment {
 
 impl Experiment {
     /// Those that have a section of the same name on one of the benchmark pages.
-    pub const DOCUMENTED: [Experiment; 22] = {
+    pub const DOCUMENTED: [Experiment; 21] = {
         use Experiment::*;
         [
             Stock,
             Replicas,
-            Failover,
             Start,
             Readers,
             Transactions,
@@ -149,7 +146,7 @@ impl Experiment {
     pub fn shared_node_count(self) -> Option<usize> {
         use Experiment::*;
         let uses_one = matches!(self, Stock | Readers | Transactions | Queue | Replay | Throughput);
-        uses_one.then_some(1).or(matches!(self, Replicas | Failover).then_some(3))
+        uses_one.then_some(1).or((self == Replicas).then_some(3))
     }
 
     /// What the peers' folder is asked for.
@@ -177,7 +174,6 @@ impl Experiment {
         match self {
             Experiment::Stock => stock::one_node(bench, pairs.get(bench, node()?, 1)?, report),
             Experiment::Replicas => stock::three_nodes(bench, pairs.get(bench, node()?, 3)?, report),
-            Experiment::Failover => failover::run(bench, pairs.get(bench, node()?, 3)?, report),
             Experiment::Start => start::run(bench, node()?, report),
             Experiment::Readers => readers::run(bench, pairs.get(bench, node()?, 1)?, report),
             Experiment::Syscalls => syscalls::run(bench, node()?, report),

@@ -1,0 +1,93 @@
+"""The rows of the table. Each begins with balanced leaders and flowing records. Afterwards, the trial heals the cluster."""
+
+import signal
+import time
+from collections.abc import Callable
+from typing import NamedTuple
+
+from cluster import NODES, Broken
+
+from .trial import Trial
+
+Act = Callable[[Trial], None]
+ELECTION_COUNT, REASSIGNMENT_COUNT = 6, 3
+
+
+class Row(NamedTuple):
+    name: str
+    title: str
+    # Nothing fails, so Thalweg must harm no record.
+    is_planned: bool
+    act: Act
+
+
+ROWS: dict[str, Row] = {}
+
+
+def row(name: str, title: str, is_planned: bool) -> Callable[[Act], Act]:
+    def register(act: Act) -> Act:
+        ROWS[name] = Row(name, title, is_planned, act)
+        return act
+    return register
+
+
+@row("steady", "no change for 5 s", is_planned=True)
+def change_nothing(_: Trial) -> None:
+    time.sleep(5)
+
+
+@row("elections", f"{ELECTION_COUNT} preferred elections", is_planned=True)
+def elect(trial: Trial) -> None:
+    for _ in range(ELECTION_COUNT):
+        with trial.leaders.moving() as layout:
+            trial.leaders.reassign({tp: [*successors(now.leader), now.leader] for tp, now in layout.items()})
+            trial.leaders.elect_preferred()
+        trial.settle()
+
+
+@row("plan", f"a plan of {REASSIGNMENT_COUNT} reassignments", is_planned=True)
+def reassign(trial: Trial) -> None:
+    for _ in range(REASSIGNMENT_COUNT):
+        with trial.leaders.moving() as layout:
+            trial.leaders.reassign({tp: successors(now.leader) for tp, now in layout.items()})
+        trial.settle()
+
+
+@row("restart", "a rolling restart", is_planned=True)
+def restart_each(trial: Trial) -> None:
+    for node in NODES:
+        with trial.leaders.moving(away_from=node):
+            trial.cluster.stop(node)
+        if trial.cluster.nodes[node].process.returncode == -signal.SIGKILL:
+            raise Broken(f"node {node} did not stop after SIGTERM")
+
+        trial.cluster.start(node)
+        trial.leaders.until_in_sync()
+        trial.settle()
+
+
+@row("kill", "a killed process", is_planned=False)
+def kill(trial: Trial) -> None:
+    lose(trial, trial.following_coordinator(), signal.SIGKILL)
+
+
+@row("kill-coordinator", "a killed process that leads the coordinators", is_planned=False)
+def kill_coordinator(trial: Trial) -> None:
+    lose(trial, trial.leading_coordinator(), signal.SIGKILL)
+
+
+@row("freeze", "a frozen process", is_planned=False)
+def freeze(trial: Trial) -> None:
+    lose(trial, trial.following_coordinator(), signal.SIGSTOP)
+
+
+def lose(trial: Trial, node: int, how: signal.Signals) -> None:
+    with trial.leaders.moving(away_from=node):
+        trial.cluster.signal(node, how)
+    trial.endure()
+
+
+def successors(node: int) -> list[int]:
+    """The other nodes, beginning with the next."""
+    index = NODES.index(node)
+    return [*NODES[index + 1:], *NODES[:index]]
