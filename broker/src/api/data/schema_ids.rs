@@ -66,7 +66,7 @@ async fn decide(
     if !validation.is_on() {
         return Ok(Verdict::Accept);
     }
-    let mut job = || -> Result<Verdict, BatchError> {
+    let job = || -> Result<Verdict, BatchError> {
         let produced = Produced { topic: partition.topic.as_str(), validation, records: &UnpackedBatch::open(batch)? };
         let lookup = |subject: &str, id| registry.is_some_and(|registry| registry.contains(subject, id));
         Ok(produced.decide(freshness, &lookup))
