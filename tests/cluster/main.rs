@@ -1,6 +1,7 @@
 //! Clusters of real nodes: replication, joining, moves, health and recovery.
 
 mod coordinator_liveness;
+mod fencing;
 mod follower_fetch;
 mod health;
 mod joining;

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, thread};
 
-use kafka_protocol::messages::{ListGroupsRequest, MetadataRequest};
-use thalweg_tests::calls::{create_topic, produce};
-use thalweg_tests::{Batch, Cli, Cluster, until};
+use kafka_protocol::messages::{ListGroupsRequest, MetadataRequest, ProduceResponse};
+use thalweg_tests::calls::{create_topic, produce_request};
+use thalweg_tests::conn::decode_whole;
+use thalweg_tests::{Batch, Cli, Cluster, Conn, until};
 
 #[test]
 fn a_broker_that_is_far_behind_says_so_stops_serving_and_comes_back() {
@@ -21,7 +22,7 @@ fn a_broker_that_is_far_behind_says_so_stops_serving_and_comes_back() {
     fs::write(&config, text.replace(coordinator, &relay(coordinator, &is_frozen))).unwrap();
     cluster.restart(0);
     let cli = Cli::at(&cluster.addrs());
-    let writes = || produce(&mut cluster.conn(), "t", Batch::values(&["v"]).encode()).error_code == 0;
+    let writes = || accepts_a_record(cluster.conn());
     assert_eq!(create_topic(&mut cluster.conn(), "t", 1, &[]).error_code, 0);
     until("the broker serves", writes);
 
@@ -44,6 +45,14 @@ fn a_broker_that_is_far_behind_says_so_stops_serving_and_comes_back() {
     assert_eq!(creation.join().unwrap().error_code, 0);
     until("the broker serves again", || writes() && get(http, "/health/ready").contains("200 OK"));
     until("the lag is gone", || lag_seconds(http) == 0);
+}
+
+/// The broker closes a connection that is older than its fencing or its return.
+fn accepts_a_record(mut conn: Conn) -> bool {
+    const HEADER_BYTES: usize = 4;
+    conn.send(8, &produce_request(-1, "t", &[(0, Some(Batch::values(&["v"]).encode()))]));
+    let response = conn.receive_frame().map(|frame| decode_whole::<ProduceResponse>(frame.slice(HEADER_BYTES..), 8, 0));
+    response.is_some_and(|response| response.responses[0].partition_responses[0].error_code == 0)
 }
 
 fn quoted_after<'a>(text: &'a str, marker: &str) -> &'a str {

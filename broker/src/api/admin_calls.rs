@@ -13,9 +13,12 @@ use tracing::warn;
 use super::group_gateway::code_and_message;
 use super::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
+use crate::cluster::stamp::StampedChannel;
 
 /// Why a change is not made: the code and a sentence for people.
 pub type Refusal = (ErrorCode, String);
+
+type Admin = AdminClient<StampedChannel>;
 
 /// Changes configurations, each resource on its own; answers when this broker has brought the changes about.
 ///
@@ -25,7 +28,7 @@ pub async fn alter_configs(
     services: &Services,
     request: v1::AlterConfigsRequest,
 ) -> Result<Vec<v1::AlteredConfig>, Refusal> {
-    let send = |mut admin: AdminClient<Channel>, request| async move { admin.alter_configs(request).await };
+    let send = |mut admin: Admin, request| async move { admin.alter_configs(request).await };
     let response = call(services, request, send).await?;
     services.applied(response.index).await;
     Ok(response.resources)
@@ -36,7 +39,7 @@ pub async fn alter_configs(
 /// # Errors
 /// As [`alter_configs`].
 pub async fn create_topics(services: &Services, topics: Vec<v1::NewTopic>) -> Result<Vec<v1::CreatedTopic>, Refusal> {
-    let send = |mut admin: AdminClient<Channel>, request| async move { admin.create_topics(request).await };
+    let send = |mut admin: Admin, request| async move { admin.create_topics(request).await };
     Ok(call(services, v1::CreateTopicsRequest { topics, ..Default::default() }, send).await?.topics)
 }
 
@@ -48,7 +51,7 @@ pub async fn create_partitions(
     services: &Services,
     request: v1::CreatePartitionsRequest,
 ) -> Result<Vec<v1::GrownTopic>, Refusal> {
-    let send = |mut admin: AdminClient<Channel>, request| async move { admin.create_partitions(request).await };
+    let send = |mut admin: Admin, request| async move { admin.create_partitions(request).await };
     let response = call(services, request, send).await?;
     services.applied(response.index).await;
     Ok(response.topics)
@@ -62,7 +65,7 @@ pub async fn alter_reassignments(
     services: &Services,
     request: v1::AlterReassignmentsRequest,
 ) -> Result<Vec<v1::ReassignedPartition>, Refusal> {
-    let send = |mut admin: AdminClient<Channel>, request| async move { admin.alter_reassignments(request).await };
+    let send = |mut admin: Admin, request| async move { admin.alter_reassignments(request).await };
     let response = call(services, request, send).await?;
     refused(response.error.as_ref())?;
     services.applied(response.index).await;
@@ -77,7 +80,7 @@ pub async fn elect_leaders(
     services: &Services,
     request: v1::ElectLeadersRequest,
 ) -> Result<Vec<v1::ElectedPartition>, Refusal> {
-    let send = |mut admin: AdminClient<Channel>, request| async move { admin.elect_leaders(request).await };
+    let send = |mut admin: Admin, request| async move { admin.elect_leaders(request).await };
     let response = call(services, request, send).await?;
     refused(response.error.as_ref())?;
     services.applied(response.index).await;
@@ -89,7 +92,7 @@ pub async fn elect_leaders(
 /// # Errors
 /// As [`alter_configs`]; the reason for which the coordinators refuse.
 pub async fn operate(services: &Services, request: v1::OperateRequest) -> Result<(), Refusal> {
-    let send = |admin: AdminClient<Channel>, request| async move {
+    let send = |admin: Admin, request| async move {
         // A plan of a large cluster is long.
         admin.max_encoding_message_size(ANSWER_BYTES_MAX).operate(request).await
     };
@@ -105,7 +108,7 @@ pub async fn operate(services: &Services, request: v1::OperateRequest) -> Result
 /// As [`alter_configs`]; it is lower than now, or some node cannot do it (95); the coordinators are too old to be asked (35).
 pub async fn raise_level(services: &Services, level: u32, validate_only: bool) -> Result<(), Refusal> {
     let request = v1::RaiseLevelRequest { level, validate_only };
-    let send = |mut admin: AdminClient<Channel>, request| async move { admin.raise_level(request).await };
+    let send = |mut admin: Admin, request| async move { admin.raise_level(request).await };
     let response = call(services, request, send).await?;
     refused(response.error.as_ref())?;
     services.applied(response.index).await;
@@ -131,7 +134,7 @@ pub(super) fn refused(error: Option<&v1::KafkaError>) -> Result<(), Refusal> {
 async fn call<Q, A, F, Fut>(services: &Services, request: Q, send: F) -> Result<A, Refusal>
 where
     Q: Clone,
-    F: Fn(AdminClient<Channel>, Request<Q>) -> Fut,
+    F: Fn(Admin, Request<Q>) -> Fut,
     Fut: Future<Output = Result<Response<A>, Status>>,
 {
     let attempt = |channel| {

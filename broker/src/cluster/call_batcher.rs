@@ -7,11 +7,13 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use thalweg_proto::stamp::Stamp;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::coordinator_client::CoordinatorError;
+use super::stamp;
 
 /// Collects items of any number of tasks. A lone item leaves at once; no item waits for more than the call before it, and
 /// [`GATHERED_WITHIN`] or what is left of that one's [`Pace`].
@@ -62,6 +64,8 @@ struct State<T, R> {
 
 struct Waiting<T, R> {
     item: T,
+    /// The submitter's. Only items with the same stamp share a call.
+    stamp: Option<Stamp>,
     answer: oneshot::Sender<Result<R, CoordinatorError>>,
 }
 
@@ -99,7 +103,7 @@ impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
         let (answer, answered) = oneshot::channel();
         {
             let mut state = self.shared.state();
-            state.waiting.push_back(Waiting { item, answer });
+            state.waiting.push_back(Waiting { item, stamp: stamp::current(), answer });
             if state.driver.is_none() {
                 let drive = drive(Arc::clone(&self.shared));
                 state.driver = Some(tokio::spawn(drive).abort_handle());
@@ -184,11 +188,12 @@ impl<T, R> Shared<T, R> {
     /// What the next call carries; empty only if nothing waits, and then the driver counts as gone.
     fn next_batch(&self) -> Vec<Waiting<T, R>> {
         let mut state = self.state();
-        let mut batch = Vec::new();
+        let mut batch: Vec<Waiting<T, R>> = Vec::new();
         let mut bytes = 0;
         state.is_urgent = false;
         while let Some(next) = state.waiting.front()
             && batch.len() < self.items_max
+            && batch.first().is_none_or(|first| first.stamp == next.stamp)
         {
             bytes += (self.size_bytes)(&next.item);
             if !batch.is_empty() && bytes > self.bytes_max {
@@ -211,13 +216,13 @@ async fn drive<T, R>(shared: Arc<Shared<T, R>>) {
     loop {
         abandoned.shared.keep_pace().await;
         let batch = abandoned.shared.next_batch();
-        if batch.is_empty() {
+        let Some(stamp) = batch.first().map(|first| first.stamp) else {
             abandoned.armed = false;
             return;
-        }
+        };
         let (items, answers): (Vec<_>, Vec<_>) =
             batch.into_iter().map(|waiting| (waiting.item, waiting.answer)).unzip();
-        let results = match (abandoned.shared.send)(items).await {
+        let results = match stamp::scope(stamp, (abandoned.shared.send)(items)).await {
             Ok(results) if results.len() != answers.len() => Err(CoordinatorError::Refused {
                 reason: format!("{} answers to {} items", results.len(), answers.len()),
             }),

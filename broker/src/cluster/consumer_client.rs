@@ -7,7 +7,6 @@ use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_proto::v1::consumer_groups_client::ConsumerGroupsClient;
 use thalweg_proto::v1::streams_groups_client::StreamsGroupsClient;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use super::call_batcher::{BatchCall, Batcher};
@@ -15,6 +14,7 @@ use super::coordinator_client::{CoordinatorClient, CoordinatorError, Lane};
 use super::group_client::{
     ANSWER_BYTES_MAX, BATCH_BYTES_MAX, HEARTBEAT_PACE, HEARTBEATS_MAX, PATIENCE, SHORT_CALL_MAX, to_client,
 };
+use super::stamp::StampedChannel;
 
 /// One per broker. An error is the code for the Kafka client.
 pub(crate) struct ConsumerCalls {
@@ -93,11 +93,11 @@ impl ConsumerCalls {
     }
 }
 
-fn consumers(channel: Channel) -> ConsumerGroupsClient<Channel> {
+fn consumers(channel: StampedChannel) -> ConsumerGroupsClient<StampedChannel> {
     ConsumerGroupsClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
 }
 
-fn streams(channel: Channel) -> StreamsGroupsClient<Channel> {
+fn streams(channel: StampedChannel) -> StreamsGroupsClient<StampedChannel> {
     StreamsGroupsClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
 }
 
@@ -105,7 +105,7 @@ async fn call<Q: Clone, A, Fut>(
     coordinators: &CoordinatorClient,
     lane: Lane,
     request: Q,
-    send: impl Fn(Channel, Request<Q>) -> Fut,
+    send: impl Fn(StampedChannel, Request<Q>) -> Fut,
 ) -> Result<A, CoordinatorError>
 where
     Fut: Future<Output = Result<Response<A>, Status>>,

@@ -1,18 +1,21 @@
 //! Calls the leading coordinator, and follows redirects to it.
 
 use std::collections::{BTreeSet, HashMap};
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use thalweg_model::ErrorCode;
 use thalweg_node_tls::{NodeTls, REVOKED_KEY};
 use thalweg_proto::headers;
+use thalweg_proto::stamp::read_fencing_index;
 use thiserror::Error;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use tracing::warn;
 
 use super::rpc::{confirm_leader, in_time};
+use super::stamp::{FencingIndex, StampedChannel};
 
 /// The coordinators of this broker's cluster. One per broker; calls of any number of tasks share its connections.
 #[derive(Debug)]
@@ -20,6 +23,8 @@ pub struct CoordinatorClient {
     seeds: Vec<String>,
     /// Set before the first call, if the node has an identity.
     pub(crate) tls: OnceLock<Arc<NodeTls>>,
+    /// Wrapped so that this released type keeps its auto traits.
+    pub(crate) fencing: AssertUnwindSafe<FencingIndex>,
     state: Mutex<State>,
 }
 
@@ -62,7 +67,7 @@ pub(crate) enum Lane {
 /// Why a call to the coordinators has no answer.
 #[derive(Clone, Debug, Error)]
 pub enum CoordinatorError {
-    /// Nobody answered as the leader in time; the call had no effect.
+    /// Nobody answered as the leader in time, or this broker was fenced; the call had no effect.
     #[error("no coordinator leads: {reason}")]
     Unavailable { reason: String },
     /// The answer was lost; whether the call had an effect is not known.
@@ -100,7 +105,7 @@ impl CoordinatorError {
 impl CoordinatorClient {
     /// `seeds` as `host:port`; at least one.
     pub fn new(seeds: Vec<String>) -> CoordinatorClient {
-        CoordinatorClient { seeds, tls: OnceLock::new(), state: Mutex::default() }
+        CoordinatorClient { seeds, tls: OnceLock::new(), fencing: AssertUnwindSafe::default(), state: Mutex::default() }
     }
 
     /// Runs a call against the leader, following redirections and waiting out elections for as long as `patience`.
@@ -108,28 +113,30 @@ impl CoordinatorClient {
     /// The call itself gets no deadline here (a join lasts minutes): give it one inside `call` where it should have one.
     /// It is repeated only where it certainly had no effect. Dropping the future cancels the call.
     ///
+    /// It is for reads and for the node's own changes: it carries no client's stamp.
+    ///
     /// # Errors
     /// See [`CoordinatorError`].
-    pub async fn call<T, F, Fut>(&self, patience: Duration, call: F) -> Result<T, CoordinatorError>
+    pub async fn call<T, F, Fut>(&self, patience: Duration, mut call: F) -> Result<T, CoordinatorError>
     where
         F: FnMut(Channel) -> Fut,
         Fut: Future<Output = Result<tonic::Response<T>, Status>>,
     {
-        self.call_on(Lane::Cluster, patience, call).await
+        self.call_on(Lane::Cluster, patience, move |stamped| call(stamped.0)).await
     }
 
-    /// [`CoordinatorClient::call`] for an operator's change, which must not be applied twice.
+    /// [`CoordinatorClient::call_on`] for an operator's change, which must not be applied twice.
     ///
     /// A read finds the leader first. Else: 1. the leader hangs, or its connection breaks unnoticed; 2. the change goes to it;
     /// 3. the answer counts as lost, so the change cannot go to the successor.
     pub(crate) async fn call_change<T, F, Fut>(&self, patience: Duration, call: F) -> Result<T, CoordinatorError>
     where
-        F: FnMut(Channel) -> Fut,
+        F: FnMut(StampedChannel) -> Fut,
         Fut: Future<Output = Result<tonic::Response<T>, Status>>,
     {
         let began = tokio::time::Instant::now();
         Box::pin(self.call_read(patience, confirm_leader)).await?;
-        self.call(patience.saturating_sub(began.elapsed()), call).await
+        self.call_on(Lane::Cluster, patience.saturating_sub(began.elapsed()), call).await
     }
 
     /// [`CoordinatorClient::call`] for a call without an effect, which is also repeated after a lost answer.
@@ -152,7 +159,7 @@ impl CoordinatorClient {
         }
     }
 
-    /// [`CoordinatorClient::call`] on the connection of `lane`.
+    /// [`CoordinatorClient::call`] on the connection of `lane`, with the stamp of the client that this task serves.
     pub(crate) async fn call_on<T, F, Fut>(
         &self,
         lane: Lane,
@@ -160,15 +167,16 @@ impl CoordinatorClient {
         mut call: F,
     ) -> Result<T, CoordinatorError>
     where
-        F: FnMut(Channel) -> Fut,
+        F: FnMut(StampedChannel) -> Fut,
         Fut: Future<Output = Result<tonic::Response<T>, Status>>,
     {
         let deadline = tokio::time::Instant::now() + patience;
         let mut backoff = BACKOFF_FIRST;
         loop {
             let (address, channel) = self.pick(lane)?;
-            let status = match call(channel).await {
+            let status = match call(StampedChannel(channel)).await {
                 Ok(response) => {
+                    self.fencing.learn(response.metadata());
                     if let Some(Ok(addresses)) =
                         response.metadata().get(headers::COORDINATORS).map(|text| text.to_str())
                     {
@@ -179,6 +187,7 @@ impl CoordinatorClient {
                 }
                 Err(status) => status,
             };
+            self.fencing.learn(status.metadata());
             let verdict = verdict(&status);
             self.learn(&address, &verdict);
             let are_all_strangers = self.note_stranger(&address, matches!(verdict, Verdict::OtherCluster));
@@ -187,6 +196,7 @@ impl CoordinatorClient {
                     return Err(CoordinatorError::Foreign { reason: status.message().to_owned() });
                 }
                 Verdict::Redirect { .. } | Verdict::NotSent | Verdict::OtherCluster => {}
+                Verdict::Fenced => return Err(CoordinatorError::Unavailable { reason: reason(&status) }),
                 Verdict::Lost => return Err(CoordinatorError::Unknown { reason: reason(&status) }),
                 Verdict::Refused | Verdict::Unusable => {
                     return Err(CoordinatorError::Refused { reason: reason(&status) });
@@ -293,7 +303,7 @@ impl CoordinatorClient {
                     }
                 }
             }
-            Verdict::Refused | Verdict::Foreign => {}
+            Verdict::Fenced | Verdict::Refused | Verdict::Foreign => {}
         }
     }
 }
@@ -306,6 +316,8 @@ enum Verdict {
     /// The connection could not be made.
     NotSent,
     Lost,
+    /// The call's stamp was refused. Only the client may repeat the request.
+    Fenced,
     Refused,
     /// Refused by a server that may be no coordinator of this cluster, so the next call goes elsewhere.
     Unusable,
@@ -321,6 +333,7 @@ fn verdict(status: &Status) -> Verdict {
         return Verdict::Redirect { leader: address.filter(|address| !address.is_empty()) };
     }
     match status.code() {
+        Code::Aborted if read_fencing_index(status.metadata()).is_some() => Verdict::Fenced,
         Code::FailedPrecondition if status.message().contains(headers::OTHER_CLUSTER) => Verdict::OtherCluster,
         Code::FailedPrecondition => Verdict::Foreign,
         Code::PermissionDenied if status.metadata().contains_key(REVOKED_KEY) => Verdict::Foreign,

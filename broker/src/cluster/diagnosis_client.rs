@@ -5,11 +5,11 @@ use std::time::Duration;
 use thalweg_proto::v1::group_diagnoses_client::GroupDiagnosesClient;
 use thalweg_proto::v1::{BoundsReport, DiagnoseGroupsRequest, DiagnoseGroupsResponse, TimelineUpdate};
 use tonic::Request;
-use tonic::transport::Channel;
 
 use super::context::ClusterContext;
 use super::coordinator_client::{CoordinatorError, Lane};
 use super::group_client::ANSWER_BYTES_MAX;
+use super::stamp::StampedChannel;
 
 pub(crate) async fn report(
     cluster: &ClusterContext,
@@ -27,7 +27,7 @@ pub(crate) async fn diagnose(
     cluster.coordinators.call_on(Lane::Groups, ELECTION_WAIT, call).await
 }
 
-fn client(channel: Channel) -> GroupDiagnosesClient<Channel> {
+fn client(channel: StampedChannel) -> GroupDiagnosesClient<StampedChannel> {
     GroupDiagnosesClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
 }
 

@@ -7,13 +7,13 @@ use std::time::Duration;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_proto::v1::group_client::GroupClient;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use tracing::{debug, warn};
 
 use super::call_batcher::{Batcher, Pace};
 use super::context::ClusterContext;
 use super::coordinator_client::{CoordinatorClient, CoordinatorError, Lane};
+use super::stamp::StampedChannel;
 
 /// Forwards the calls of all group members that use this broker. There is one per broker.
 ///
@@ -142,7 +142,7 @@ impl GroupCalls {
     async fn short<Q, A, F, Fut>(&self, request: Q, send: F) -> Result<A, ErrorCode>
     where
         Q: Clone,
-        F: Fn(GroupClient<Channel>, Request<Q>) -> Fut,
+        F: Fn(GroupClient<StampedChannel>, Request<Q>) -> Fut,
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
         let call = call(&self.coordinators, self.patience, request, Lane::Groups, send);
@@ -152,7 +152,7 @@ impl GroupCalls {
     async fn open<Q, A, F, Fut>(&self, request: Q, send: F) -> Result<A, ErrorCode>
     where
         Q: Clone,
-        F: Fn(GroupClient<Channel>, Request<Q>) -> Fut,
+        F: Fn(GroupClient<StampedChannel>, Request<Q>) -> Fut,
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
         let call = call(&self.coordinators, self.patience, request, Lane::Rebalances, send);
@@ -165,7 +165,7 @@ async fn send_heartbeats(
     patience: Duration,
     request: v1::HeartbeatRequest,
 ) -> Result<Vec<v1::KafkaError>, CoordinatorError> {
-    let send = |mut client: GroupClient<Channel>, request| async move { client.heartbeat(request).await };
+    let send = |mut client: GroupClient<StampedChannel>, request| async move { client.heartbeat(request).await };
     Ok(call(&coordinators, patience, request, Lane::Batches, send).await?.errors)
 }
 
@@ -175,10 +175,10 @@ async fn send_commits(
     has_lease: HasLease,
     request: v1::CommitRequest,
 ) -> Result<Vec<v1::GroupCommitResult>, CoordinatorError> {
-    // Each attempt needs the lease. Else: 1. this broker pauses with a commit in its socket; 2. it is fenced, and the client
-    // commits later offsets through another broker; 3. it resumes, and the old commit replaces them.
+    // Below level 15, stamps refuse no late commit, so each attempt needs the lease. Else: 1. this broker pauses with a commit in its
+    // socket; 2. it is fenced, and the client commits later offsets elsewhere; 3. it resumes, and the old commit replaces them.
     let has_lease = &has_lease;
-    let send = |mut client: GroupClient<Channel>, request| async move {
+    let send = |mut client: GroupClient<StampedChannel>, request| async move {
         if has_lease() { Ok(client.commit(request).await?.map(Some)) } else { Ok(Response::new(None)) }
     };
     let response = call(&coordinators, patience, request, Lane::Batches, send).await?;
@@ -196,7 +196,7 @@ async fn call<Q, A, F, Fut>(
 ) -> Result<A, CoordinatorError>
 where
     Q: Clone,
-    F: Fn(GroupClient<Channel>, Request<Q>) -> Fut,
+    F: Fn(GroupClient<StampedChannel>, Request<Q>) -> Fut,
     Fut: Future<Output = Result<Response<A>, Status>>,
 {
     let attempt = |channel| {

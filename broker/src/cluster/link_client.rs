@@ -9,6 +9,7 @@ use thalweg_proto::v1::links_client::LinksClient;
 use thalweg_proto::v1::{KafkaError, LinkChange, LinkResults};
 
 use super::context::ClusterContext;
+use super::coordinator_client::Lane;
 use super::rpc::{in_time, kafka_code};
 
 /// Makes one attempt, and returns when this broker's image shows the outcome, or has failed to for ten seconds.
@@ -24,7 +25,7 @@ pub(crate) async fn change(cluster: &ClusterContext, link_id: &[u8], kind: Kind)
         ..LinkChange::default()
     }
     .with(kind);
-    let call = cluster.coordinators.call(ELECTION_WAIT, |channel| {
+    let call = cluster.coordinators.call_on(Lane::Cluster, ELECTION_WAIT, |channel| {
         let (mut client, request) =
             (LinksClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX), request.clone());
         in_time(CALL_TIMEOUT, async move { client.change_link(request).await })

@@ -22,6 +22,7 @@ pub mod rpc;
 pub(crate) mod saturation;
 pub mod schema_client;
 pub(crate) mod share_client;
+pub(crate) mod stamp;
 pub(crate) mod tier;
 pub(crate) mod txn_client;
 pub mod unreachable;

@@ -13,11 +13,11 @@ use thalweg_proto::v1::{
 };
 use thalweg_proto::{LEVEL_OF_SCHEMAS, SCHEMAS_NEED_LEVEL};
 use tokio::time::{sleep, timeout};
-use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
 
 use super::coordinator_client::{CoordinatorClient, CoordinatorError, Lane, reason};
 use super::rpc::in_time;
+use super::stamp::StampedChannel;
 
 /// It opens no connection before its first call. An error is a message, and means that no leader responded.
 #[derive(Clone)]
@@ -59,14 +59,14 @@ impl SchemaClient {
         if self.is_below_level() {
             return Ok(SchemaPosition::default());
         }
-        let call = |mut client: SchemasClient<Channel>| async move {
+        let call = |mut client: SchemasClient<StampedChannel>| async move {
             client.read_position(ReadSchemaPositionRequest {}).await
         };
         Ok(self.call(READ_TIMEOUT, call).await?.unwrap_or_default())
     }
 
     pub async fn change(&self, change: SchemaChange) -> Result<SchemaChangeResult, String> {
-        let call = |mut client: SchemasClient<Channel>| {
+        let call = |mut client: SchemasClient<StampedChannel>| {
             let change = change.clone();
             async move { client.change(change).await }
         };
@@ -85,7 +85,7 @@ impl SchemaClient {
     async fn call<T, Fut>(
         &self,
         limit: Duration,
-        mut call: impl FnMut(SchemasClient<Channel>) -> Fut,
+        mut call: impl FnMut(SchemasClient<StampedChannel>) -> Fut,
     ) -> Result<Option<T>, String>
     where
         Fut: Future<Output = Result<Response<T>, Status>>,
@@ -114,7 +114,7 @@ impl Following {
         }
         if self.updates.is_none() && !self.client.is_below_level() {
             let after = self.after;
-            let open = move |mut client: SchemasClient<Channel>| async move { client.follow(after).await };
+            let open = move |mut client: SchemasClient<StampedChannel>| async move { client.follow(after).await };
             self.updates = self.client.call(READ_TIMEOUT, open).await?;
         }
         let Some(updates) = &mut self.updates else {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use thalweg_proto::stamp::Stamp;
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -35,7 +36,7 @@ pub(super) struct Admission {
 
 impl Admission {
     /// Starts the connection's task or closes it. Never waits for a peer.
-    pub async fn take(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr) {
+    pub async fn take(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr, stamp: Stamp) {
         // It fails if the peer is gone already.
         let Ok(local) = stream.set_nodelay(true).and_then(|()| stream.local_addr()) else { return };
         let (services, address) = (&self.services, peer.ip().to_canonical());
@@ -52,6 +53,7 @@ impl Admission {
         let arrived = services.arrivals.arrive(&info);
         let input = Input::new(services.config.properties.read(keys::SOCKET_REQUEST_MAX_BYTES), self.budget.clone());
         let mut connection = Connection::new(stream, Arc::clone(services), info, input);
+        connection.stamp = Some(stamp);
         let this = Arc::clone(self);
         self.tracker.spawn(async move {
             this.services.metrics.connections.inc();

@@ -8,6 +8,7 @@
 //! is sent.
 
 mod alone;
+mod fencing;
 
 use std::io;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use thalweg_model::NodeId;
 use thalweg_model::limits::prefix;
+use thalweg_proto::stamp::Stamp;
 use thalweg_security::subject::Subject;
 use thalweg_wire::Api;
 use thalweg_wire::header::{self, Header};
@@ -40,7 +42,7 @@ use crate::api::dispatch;
 use crate::api::request::{ConnectionInfo, Reply, RequestContext};
 use crate::api::services::Services;
 use crate::api::state::codec_pool::CodecHistory;
-use crate::cluster::unreachable;
+use crate::cluster::{stamp, unreachable};
 use crate::config::keys;
 use crate::machine::api::stale_answers::StaleAnswers;
 use crate::machine::partition::sync_budget::RecentBytes;
@@ -52,6 +54,8 @@ use crate::transport::socket::{Socket, Source, abandoned};
 /// Serves one connection until either side ends it.
 pub struct Connection {
     stream: Socket,
+    /// Set by the listener, before the first request.
+    pub(super) stamp: Option<Stamp>,
     /// `None` on a PLAINTEXT listener.
     session: Option<Box<Session>>,
     /// The subject of the peer's node certificate, which replaces a session.
@@ -79,6 +83,7 @@ impl Connection {
         let idle_max = services.config.properties.read(keys::CONNECTIONS_MAX_IDLE_MS);
         Connection {
             stream: Socket::new(stream),
+            stamp: None,
             session: None,
             broker: None,
             services,
@@ -127,7 +132,8 @@ impl Connection {
     }
 
     /// Runs until the client disconnects, breaks the protocol or is idle for too long, or until `stop`. After `stop`,
-    /// started requests are still answered, except long polls such as Fetch, and the connection is drained.
+    /// started requests are still answered, except long polls such as Fetch, and the connection is drained. A fencing of
+    /// the broker ends it in the same way.
     pub async fn run(mut self, stop: CancellationToken) {
         let user = self.session.as_ref().and_then(|session| session.user.as_deref());
         let caller = match self.broker.as_ref().and_then(|subject| subject.broker()) {
@@ -139,14 +145,17 @@ impl Connection {
         let revoked = OptionFuture::from(revoked.map(|(subject, tls)| Box::pin(tls.revoked(*subject))));
         let busy = Arc::clone(&self.throttle.busy);
         let mut withdrawals = self.services.disks.withdrawals();
+        let stop = stop.child_token();
         let outcome = {
-            let serving = std::pin::pin!(caller.clone().scope(self.serve(&stop)));
+            let outdated = fencing::stop_when_outdated(Arc::clone(&self.services), self.stamp, &stop);
+            let serving = std::pin::pin!(caller.clone().scope(stamp::scope(self.stamp, self.serve(&stop))));
             tokio::select! {
                 biased;
                 Some(()) = revoked => Err(Ended::Revoked),
                 outcome = busy.measure(serving) => outcome,
                 // Otherwise a request that waits for the disk keeps its client from the new leader until it times out.
                 Ok(()) = withdrawals.changed() => Err(Ended::Withdrawn),
+                never = outdated => match never {},
             }
         };
 
@@ -179,6 +188,9 @@ impl Connection {
             if self.pending.is_empty()
                 && let Some(frame) = self.held.take()
             {
+                if self.is_late_write(key(&frame.bytes)) {
+                    return Ok(());
+                }
                 match self.pending.admits(key(&frame.bytes)) {
                     true => {
                         let mut appends = Vec::new();
@@ -277,7 +289,7 @@ impl Connection {
             return Err(Ended::SessionExpired);
         }
 
-        if self.pending.admits(key(&frame.bytes)) {
+        if self.pending.admits(key(&frame.bytes)) && !self.is_late_write(key(&frame.bytes)) {
             return self.begin(frame, appends).await;
         }
 

@@ -3,10 +3,15 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::retry_on_intr;
+use rustix::net::{RecvFlags, recv};
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::TcpListener;
+use thalweg_proto::stamp::Stamp;
+use thalweg_wire::Api;
+use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
@@ -27,6 +32,7 @@ use crate::transport::request_budget::ByteBudget;
 pub struct BoundListener {
     pub config: Arc<ListenerConfig>,
     socket: TcpListener,
+    bound_at: Instant,
     pub local: SocketAddr,
     /// `None`: PLAINTEXT.
     authenticator: Option<Arc<Authenticator>>,
@@ -66,7 +72,7 @@ impl BoundListener {
         socket.set_nonblocking(true)?;
         let socket = TcpListener::from_std(socket.into())?;
         let local = socket.local_addr()?;
-        Ok(BoundListener { config: Arc::new(config), socket, local, authenticator: None })
+        Ok(BoundListener { config: Arc::new(config), socket, bound_at: Instant::now(), local, authenticator: None })
     }
 
     /// Accepts until `stop`; each connection is a task of `tracker`.
@@ -95,33 +101,81 @@ impl BoundListener {
             tracker,
             stop: stop.clone(),
         });
+        stop.run_until_cancelled(self.accept_all(&admission)).await;
+    }
+
+    /// Gives each connection a stamp that was known before the connection was made.
+    ///
+    /// The stamp at the time of `accept` would not do: 1. the broker pauses, and the kernel queues a connection with a request;
+    /// 2. the broker is fenced; 3. it resumes and learns of that; 4. it accepts the connection as a new one.
+    async fn accept_all(&self, admission: &Arc<Admission>) {
+        let fencing = &admission.services.coordinators.fencing;
+        let mut stamp = Stamp { broker_id: admission.services.node_id().0, fencing_index: fencing.latest() };
+        // A client that must log in has sent no request yet.
+        if self.authenticator.is_none() && self.bound_at.elapsed() >= LONG_START {
+            let unregistered = Stamp { fencing_index: 0, ..stamp };
+            self.accept_queued(admission, |stream| if has_only_greeted(stream) { stamp } else { unregistered }).await;
+        }
+
+        loop {
+            tokio::select! {
+                biased;
+                () = fencing.until_past(stamp) => {
+                    let next_index = fencing.latest();
+                    self.accept_queued(admission, |_| stamp).await;
+                    stamp.fencing_index = next_index;
+                }
+                (stream, peer) = self.accept() => admission.take(stream, peer, stamp).await,
+            }
+        }
+    }
+
+    /// Accepts at least the connections that are in the kernel's queue now.
+    async fn accept_queued(&self, admission: &Arc<Admission>, stamp_of: impl Fn(&TcpStream) -> Stamp) {
+        for _ in 0..=BACKLOG {
+            // Asks the kernel, because the runtime may not have polled the socket since a pause.
+            let mut queue = [PollFd::new(&self.socket, PollFlags::IN)];
+            if retry_on_intr(|| poll(&mut queue, Some(&Timespec::default()))) == Ok(0) {
+                return;
+            }
+            let (stream, peer) = self.accept().await;
+            let stamp = stamp_of(&stream);
+            admission.take(stream, peer, stamp).await;
+        }
+    }
+
+    async fn accept(&self) -> (TcpStream, SocketAddr) {
         let mut backoff = BACKOFF_FIRST;
         loop {
-            let accepted = tokio::select! {
-                biased;
-                () = stop.cancelled() => return,
-                accepted = self.socket.accept() => accepted,
-            };
-            match accepted {
-                Ok((stream, peer)) => {
-                    backoff = BACKOFF_FIRST;
-                    admission.take(stream, peer).await;
-                }
+            match self.socket.accept().await {
+                Ok(accepted) => return accepted,
                 // The peer was gone before we came to it.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     // Most likely out of file descriptors: accepting again at once would only spin.
                     warn!(%error, listener = %self.config.name, "cannot accept connections, waiting");
-                    tokio::select! {
-                        () = stop.cancelled() => return,
-                        () = tokio::time::sleep(backoff) => backoff = (backoff * 2).min(BACKOFF_MAX),
-                    }
+                    tokio::time::sleep(backoff).await;
+                    backoff = (backoff * 2).min(BACKOFF_MAX);
                 }
             }
         }
     }
 }
 
+/// Whether the client has sent at most one ApiVersions or Metadata request. Its changes then follow our response, and are new.
+fn has_only_greeted(stream: &TcpStream) -> bool {
+    let mut buffer = [0_u8; GREETING_BYTES_MAX];
+    let Ok((count, _)) = recv(stream, &mut buffer[..], RecvFlags::PEEK) else { return true };
+    let Some((size, frame)) = buffer[..count].split_first_chunk() else { return false };
+    let api = frame.first_chunk().and_then(|code| Api::from_code(i16::from_be_bytes(*code)));
+    count < buffer.len()
+        && u32::from_be_bytes(*size) as usize == frame.len()
+        && matches!(api, Some(Api::ApiVersions | Api::Metadata))
+}
+
+/// No client gives up a request during a shorter start.
+const LONG_START: Duration = Duration::from_secs(3);
+const GREETING_BYTES_MAX: usize = 4 << 10;
 const BACKLOG: i32 = 1_024;
 const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);

@@ -47,6 +47,7 @@ pub(crate) mod revocations;
 pub(crate) mod schemas;
 mod security;
 pub(crate) mod shares;
+pub(crate) mod stamps;
 pub mod state;
 pub(crate) mod streams;
 mod tiering;

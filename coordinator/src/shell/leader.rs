@@ -1,6 +1,7 @@
 //! Runs the session machine while this node leads.
 
 mod group_log;
+mod open_calls;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use futures_util::{FutureExt, StreamExt};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::stamp::Stamp;
 use thalweg_proto::v1::{AdmitCoordinator, Endpoint};
 use thalweg_world::Clock;
 use thalweg_world::names;
@@ -21,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use self::group_log::GroupLog;
+use self::open_calls::OpenCalls;
 use super::membership::members::{Members, MembersError};
 use super::membership::voter_manager::Staffing;
 use super::membership::{drains, rebalancing, retirement};
@@ -31,6 +34,7 @@ use super::raft::types::{Answers, CoordinatorNode};
 use crate::error::ProposeError;
 use crate::metrics::CoordinatorMetrics;
 use crate::registry::features::command;
+use crate::registry::stamps::Standing;
 use crate::registry::{Machine, configs, features};
 use crate::session::events::{Call, Effect, Event, Reply};
 use crate::session::{Life, ProposalId, Session, Ticket};
@@ -40,10 +44,21 @@ use crate::settings::CoordinatorSettings;
 struct Asked {
     ticket: Ticket,
     call: Call,
+    stamp: Option<Stamp>,
     reply: oneshot::Sender<Answer>,
 }
 
-type Answer = Result<Reply, ProposeError>;
+type Answer = Result<Reply, CallError>;
+
+/// Why a call has no reply.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CallError {
+    #[error(transparent)]
+    Failed(#[from] ProposeError),
+    /// The call has had no effect.
+    #[error("the broker that forwarded the call was fenced")]
+    Fenced(Standing),
+}
 
 /// A read of the session and the registries between two steps.
 type Read = Box<dyn FnOnce(&Session, &Machine) + Send>;
@@ -68,21 +83,28 @@ impl Sessions {
     /// # Errors
     /// This node does not lead, or ceased to while the call waited; then its outcome is not known.
     pub(crate) async fn call(&self, call: Call) -> Result<Reply, ProposeError> {
-        let Some(entrance) = self.entrance.borrow().clone() else {
-            return Err(ProposeError::NotLeader { leader: None });
-        };
+        self.forward(call, None).await.map_err(|error| match error {
+            CallError::Failed(cause) => cause,
+            // Only a call with a stamp is refused so.
+            CallError::Fenced(_) => ProposeError::Unknown,
+        })
+    }
+
+    /// [`Sessions::call`] with the stamp of the client's connection, if the call has one.
+    pub(crate) async fn forward(&self, call: Call, stamp: Option<Stamp>) -> Result<Reply, CallError> {
+        let entrance = self.entrance.borrow().clone().ok_or(ProposeError::NotLeader { leader: None })?;
         let can_be_repeated = call.can_be_repeated();
         let ticket = Ticket(self.tickets.fetch_add(1, Ordering::Relaxed));
         let (reply, answer) = oneshot::channel();
-        let asked = Asked { ticket, call, reply };
+        let asked = Asked { ticket, call, stamp, reply };
         entrance.calls.send(asked).await.map_err(|_| ProposeError::NotLeader { leader: None })?;
         let mut withdrawal = Withdrawal { ticket: Some(ticket), notices: entrance.notices };
         let answer = answer.await;
         withdrawal.ticket = None;
         match answer {
             Ok(answer) => answer,
-            Err(_) if can_be_repeated => Err(ProposeError::NotLeader { leader: None }),
-            Err(_) => Err(ProposeError::Unknown),
+            Err(_) if can_be_repeated => Err(ProposeError::NotLeader { leader: None }.into()),
+            Err(_) => Err(ProposeError::Unknown.into()),
         }
     }
 
@@ -117,7 +139,7 @@ impl Sessions {
 impl Asked {
     /// It has not been looked at, so it can safely be asked elsewhere.
     fn turn_away(self) {
-        drop(self.reply.send(Err(ProposeError::NotLeader { leader: None })));
+        drop(self.reply.send(Err(ProposeError::NotLeader { leader: None }.into())));
     }
 }
 
@@ -301,10 +323,10 @@ impl LeaderRunner {
     ) {
         let mut session =
             blocking(|| Session::restore(self.settings.clone(), &self.shared.machine(), self.clock.mono()));
-        let mut replies: BTreeMap<Ticket, oneshot::Sender<Answer>> = BTreeMap::new();
+        let mut replies = OpenCalls::default();
         let mut proposed: FuturesUnordered<BoxFuture<'_, Proposed>> = FuturesUnordered::new();
         let mut probes: FuturesUnordered<BoxFuture<'_, Option<Life>>> = FuturesUnordered::new();
-        let mut calls = Vec::new();
+        let mut calls: Vec<Asked> = Vec::new();
         let mut events = Vec::new();
         let mut reads = Vec::new();
         let mut group_log = GroupLog::default();
@@ -335,7 +357,7 @@ impl LeaderRunner {
                 1.. = noticed.recv_many(&mut events, CALLS_MAX) => {
                     for event in &events {
                         if let Event::Withdrawn(ticket) = event {
-                            replies.remove(ticket);
+                            replies.remove(*ticket);
                         }
                     }
                 }
@@ -353,34 +375,27 @@ impl LeaderRunner {
                         calls.drain(..).for_each(Asked::turn_away);
                         return;
                     }
-                    for Asked { ticket, call, reply } in calls.drain(..) {
-                        // The producer may have retried elsewhere and begun its next transaction.
-                        if reply.is_closed() && matches!(call, Call::Transaction(_)) {
-                            continue;
-                        }
-                        events.push(Event::Call(ticket, call));
-                        // A withdrawal travels on another channel and may have overtaken its call.
-                        if reply.is_closed() {
-                            events.push(Event::Withdrawn(ticket));
-                        } else {
-                            replies.insert(ticket, reply);
-                        }
-                    }
                 }
                 () = tokio::time::sleep(timer) => events.push(Event::Tick),
                 Some(read) = pending_reads.recv() => reads.push(read),
             }
+
+            let now = self.clock.mono();
+            let standing_of = |stamp: Stamp| self.shared.standing(now, stamp.broker_id);
+            replies.withdraw_outdated(standing_of, &mut events);
+            calls.drain(..).for_each(|call| replies.open(call, standing_of, &mut events));
+
             let (mut proposals, mut commands) = (Vec::new(), Vec::new());
-            let is_busy = replies.len().max(events.len()) > QUICK_STEP_MAX;
+            let is_busy = replies.count().max(events.len()) > QUICK_STEP_MAX;
             let mut paced = Vec::new();
             let is_long = is_busy || session.may_take_long(self.clock.mono(), self.shared.machine().state(), &events);
             for effect in blocking_if(is_long, || self.step(&mut session, &mut events)) {
                 match effect {
                     Effect::Reply(ticket, reply @ (Reply::Join(_) | Reply::Sync(_) | Reply::Leave(_))) if is_busy => {
-                        paced.extend(replies.remove(&ticket).map(|waiting| (waiting, reply)));
+                        paced.extend(replies.remove(ticket).map(|waiting| (waiting, reply)));
                     }
                     Effect::Reply(ticket, reply) => {
-                        if let Some(waiting) = replies.remove(&ticket) {
+                        if let Some(waiting) = replies.remove(ticket) {
                             // Whoever asked may have gone away.
                             drop(waiting.send(Ok(reply)));
                         }

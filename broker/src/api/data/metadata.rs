@@ -27,6 +27,7 @@ use crate::api::admin_calls::ANSWER_BYTES_MAX;
 use crate::api::authorized_operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
+use crate::cluster::coordinator_client::Lane;
 use crate::cluster::rpc::kafka_code;
 use crate::cluster::unreachable;
 use crate::config::keys;
@@ -151,7 +152,7 @@ async fn create(services: &Services, cx: &RequestContext, missing: BTreeSet<&str
         timeout_ms: CREATE_TIMEOUT_MS,
         ..Default::default()
     };
-    let call = services.coordinators.call(CREATE_PATIENCE, |channel| {
+    let call = services.coordinators.call_on(Lane::Cluster, CREATE_PATIENCE, |channel| {
         let request = request.clone();
         let mut client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
         async move { client.create_topics(request).await }

@@ -9,3 +9,4 @@ mod permissions;
 mod same_cluster;
 pub mod server;
 pub mod services;
+mod stamped;

@@ -41,6 +41,7 @@ use super::services::clocks::ClockService;
 use super::services::diagnoses::DiagnosisService;
 use super::services::raft::RaftPeers;
 use super::services::recovery::RecoveryService;
+use super::stamped::Stamped;
 use super::{fair_stream, handshakes};
 
 pub async fn serve(
@@ -65,6 +66,7 @@ pub async fn serve(
         .http2_keepalive_timeout(Some(PING_INTERVAL))
         .layer(tower::layer::layer_fn(Authorized))
         .layer(tower::layer::layer_fn(move |inner| SameCluster { inner, me: Arc::clone(&me) }))
+        .layer(tower::layer::layer_fn(Stamped))
         .add_service(RaftServer::new(peers).max_decoding_message_size(RAFT_BYTES_MAX))
         .add_service(RegistryServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(ReplicasServer::new(services.clone()).max_decoding_message_size(limit))

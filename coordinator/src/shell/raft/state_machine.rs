@@ -8,7 +8,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{EntryPayload, OptionalSend};
 use prost::Message;
-use thalweg_model::Timestamp;
+use thalweg_model::{MonoTime, NodeId, Timestamp};
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::metadata::{CommandBatch, Record};
 use thalweg_proto::v1::Applied;
@@ -26,6 +26,7 @@ use crate::metrics::TransactionMetrics;
 use crate::registry::admission::AccessReports;
 use crate::registry::context::{Context, Seed};
 use crate::registry::hash::StateHash;
+use crate::registry::stamps::{Stamps, Standing};
 use crate::registry::state::{ReplayError, State, is_for_brokers};
 use crate::registry::{Machine, Progress, features, keys};
 use crate::store::{Batch, KvStore, SnapshotFile, Space, View, retry_blocking};
@@ -40,6 +41,7 @@ pub struct Shared {
     pub(super) responses: super::responses::Responses,
     pub(crate) disk_reports: super::disk_reports::DiskReports,
     pub(crate) access_reports: std::sync::Mutex<AccessReports>,
+    stamps: std::sync::Mutex<Stamps>,
     pub(crate) turns: super::turns::Turns,
     /// Set by the process that hosts this coordinator. Wrapped because this type was released as unwind safe.
     pub(crate) diagnostics: std::panic::AssertUnwindSafe<std::sync::OnceLock<Diagnostics>>,
@@ -56,6 +58,16 @@ impl Shared {
     /// The registries as of now, for a long read. Later entries neither change the view nor wait for it.
     pub(crate) fn view(&self) -> Machine {
         self.machine().clone()
+    }
+
+    /// Take it after [`Shared::machine`], never before.
+    pub(crate) fn stamps(&self) -> std::sync::MutexGuard<'_, Stamps> {
+        self.stamps.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn standing(&self, now: MonoTime, broker_id: i32) -> Standing {
+        let machine = self.machine();
+        self.stamps().standing(now, machine.state().broker(NodeId(broker_id)))
     }
 }
 
@@ -95,6 +107,7 @@ impl StateMachine {
                 disk_reports: Default::default(),
                 responses: Default::default(),
                 access_reports: Default::default(),
+                stamps: Default::default(),
                 turns: Default::default(),
                 diagnostics: Default::default(),
                 machine: RwLock::new(machine),

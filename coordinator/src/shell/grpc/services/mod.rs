@@ -36,13 +36,14 @@ use thalweg_world::Clock;
 use tonic::{Code, Status};
 
 use super::connections::Connections;
+use super::stamped;
 use crate::error::ProposeError;
 use crate::registry::error;
 use crate::registry::features::command;
 use crate::registry::outcome::Outcome;
 use crate::session::events::{Call, Reply};
 use crate::settings::CoordinatorSettings;
-use crate::shell::leader::Sessions;
+use crate::shell::leader::{CallError, Sessions};
 use crate::shell::membership::members::Members;
 use crate::shell::raft::proposer::{Batcher, Raft, Settled, confirm_lead};
 use crate::shell::raft::state_machine::Shared;
@@ -63,10 +64,22 @@ pub struct Services {
 
 impl Services {
     async fn ask(&self, call: Call) -> Result<Reply, Status> {
-        self.sessions.call(call).await.map_err(|cause| self.status(cause))
+        self.sessions.forward(call, stamped::current()).await.map_err(|error| match error {
+            CallError::Failed(cause) => self.status(cause),
+            CallError::Fenced(standing) => stamped::refusal(standing),
+        })
     }
 
     async fn propose(&self, kind: thalweg_proto::metadata::command::Kind) -> Result<Settled, Status> {
+        // Commands keep their order from here on, so a retry after a later fencing cannot overtake this one.
+        if let Some(stamp) = stamped::current() {
+            // A new leader may not have applied the fencing yet.
+            self.barrier().await?;
+            let standing = self.shared.standing(self.clock.mono(), stamp.broker_id);
+            if !standing.admits(stamp) {
+                return Err(stamped::refusal(standing));
+            }
+        }
         self.batcher.submit(command(kind)).await.map_err(|cause| self.status(cause))
     }
 

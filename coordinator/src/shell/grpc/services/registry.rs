@@ -8,6 +8,7 @@ use thalweg_model::NodeId;
 use thalweg_proto::headers;
 use thalweg_proto::headers::access_of;
 use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::stamp::write_fencing_index;
 use thalweg_proto::v1::registry_server::Registry;
 use thalweg_proto::v1::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterIsrRequest, AlterIsrResponse, BrokerHeartbeatRequest,
@@ -67,6 +68,12 @@ impl Registry for Services {
         let connection = request.extensions().get::<Connection>().cloned();
         let life = Life { id: NodeId(request.get_ref().broker_id), epoch: request.get_ref().broker_epoch };
         let access = request.get_ref().access;
+        if request.get_ref().want_shutdown
+            && let Some(broker) = self.shared.machine().state().broker(life.id).filter(|one| one.epoch == life.epoch)
+        {
+            self.shared.stamps().note_stop(broker, self.clock.mono().plus_ms(self.settings.broker_lease_ms.into()));
+        }
+
         match self.ask(Call::BrokerHeartbeat(request.into_inner())).await? {
             Reply::BrokerHeartbeat(answer) => {
                 let is_known = answer.error.as_ref().is_none_or(|error| error.code == 0);
@@ -76,6 +83,9 @@ impl Registry for Services {
                 }
 
                 let mut response = Response::new(answer);
+                if is_known && let Some(index) = self.shared.standing(self.clock.mono(), life.id.0).fencing_index {
+                    write_fencing_index(response.metadata_mut(), index);
+                }
                 let membership = self.members.membership();
                 let addresses: Vec<&str> = membership.nodes().map(|(_, node)| node.address.as_str()).collect();
                 // The broker reaches a lone coordinator already, and may be unable to use its advertised address.
