@@ -3,9 +3,8 @@
 import random
 
 from about_records import fetch_body
-from about_transactions import ask_until, error_codes
 from batches import batch
-from conversations import conversation
+from conversations import ask_until, conversation, error_codes
 
 # The cluster resource stays open, because Kafka's own connections are anonymous too.
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

@@ -3,8 +3,7 @@
 import time
 
 from about_groups import commit_body, join_body, stable
-from about_transactions import ask_until
-from conversations import ask_variants, conversation
+from conversations import ask_until, ask_variants, conversation
 
 GROUP_RESOURCE = 32
 

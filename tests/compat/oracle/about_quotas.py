@@ -2,8 +2,7 @@
 
 import itertools
 
-from about_transactions import ask_until
-from conversations import conversation
+from conversations import ask_until, conversation
 
 RATE, PERCENT, HIGH = "producer_byte_rate", "request_percentage", 1e12
 

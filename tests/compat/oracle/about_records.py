@@ -1,8 +1,7 @@
 """Conversations about records and their offsets."""
 
-from about_transactions import ask_until
 from batches import NOW, batch
-from conversations import ask_variants, conversation
+from conversations import ask_until, ask_variants, conversation
 
 
 @conversation("Produce", versions=[3, 7, 12])

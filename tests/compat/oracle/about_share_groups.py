@@ -4,9 +4,8 @@ import time
 
 from about_consumer_groups import Member, configure, list_own, settle
 from about_groups import commit_body, join_body, stable
-from about_transactions import ask_until
 from batches import batch
-from conversations import ask_variants, conversation
+from conversations import ask_until, ask_variants, conversation
 from mutate import STRANGER
 
 MEMBER_ID = "bWVtYmVyLW9mLW9yYWNsZQ"

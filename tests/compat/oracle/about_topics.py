@@ -2,8 +2,7 @@
 
 from uuid import UUID
 
-from about_transactions import ask_until
-from conversations import ask_variants, conversation
+from conversations import ask_until, ask_variants, conversation
 from mutate import NOT_UTF8, STRANGER
 
 

@@ -1,35 +1,10 @@
 """Conversations about transactions, in the original protocol and in version 2 (KIP-890)."""
 
-import time
-
 from about_records import fetch_body
 from batches import batch
-from conversations import conversation
+from conversations import ask_until, conversation, error_codes
 
-# The coordinator is loading, is not available, has moved, or still writes the previous markers.
-TRANSIENT = {14, 15, 16, 19, 51}
 TRANSACTIONAL = 0x10
-
-
-def error_codes(value):
-    if isinstance(value, list):
-        return set().union(*map(error_codes, value))
-    if isinstance(value, dict):
-        return {code for name, code in value.items() if name.endswith("rrorCode")} | error_codes(list(value.values()))
-    return set()
-
-
-def ask_until(s, api, version, body, label, is_final=lambda response: True):
-    """Retries as a client does, and records only the last response. Without a label it records nothing."""
-    deadline = time.monotonic() + 20
-    while True:
-        response = s.ask(api, version, body, label)
-        is_done = response is None or not error_codes(response) & TRANSIENT and is_final(response) or time.monotonic() > deadline
-        if not (is_done and label):
-            s.transcript.pop()
-        if is_done:
-            return response
-        time.sleep(0.02)
 
 
 class Producer:
