@@ -6,15 +6,16 @@ mod checks;
 mod cluster;
 mod standby;
 
-use cluster::{Release, Released, string};
+use cluster::{Release, Released, array, string};
 use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest, TransactionalId};
 use thalweg_tests::node::free_addr;
-use thalweg_tests::{Conn, registry, until_value};
+use thalweg_tests::{Cli, Conn, registry, until_value};
 
 const FIRST: Release = Release { commit: "a486749", level: 7 };
 const SECOND: Release = Release { commit: "147c77e", level: 11 };
 const THIRD: Release = Release { commit: "40f7143", level: 12 };
 const FOURTH: Release = Release { commit: "935f664", level: 13 };
+const FIFTH: Release = Release { commit: "b8d919b5", level: 14 };
 
 #[test]
 fn one_stopped_node_of_a486749_opens() {
@@ -119,6 +120,51 @@ fn the_delayed_job_of_935f664_is_delivered() {
     cluster.start();
     cluster.until_ok("group alter workers --unset share.retry.delay.ms");
     assert_eq!(cluster.until_ok("topic consume jobs -G workers --share -e"), "delayed\n");
+}
+
+#[test]
+fn one_stopped_node_of_b8d919b5_opens() {
+    opens_whole(FIFTH, "one-node-stopped");
+}
+
+#[test]
+fn one_killed_node_of_b8d919b5_opens() {
+    opens_whole(FIFTH, "one-node-killed");
+}
+
+#[test]
+fn three_stopped_nodes_of_b8d919b5_open() {
+    opens_whole(FIFTH, "three-nodes-stopped");
+}
+
+#[test]
+fn three_killed_nodes_of_b8d919b5_open() {
+    opens_whole(FIFTH, "three-nodes-killed");
+}
+
+#[test]
+fn the_bucket_of_b8d919b5_alone_restores_its_topics_and_schemas() {
+    let mut cluster = Released::unpack(FIFTH, "one-node-killed");
+    cluster.restore();
+    cluster.start();
+    cluster.check_restored();
+}
+
+/// Goal: the upgrade itself cannot drop the authorizer, although that release recorded it only in the metadata.
+#[test]
+fn a_broker_of_b8d919b5_that_had_an_authorizer_must_name_it() {
+    let cluster = Released::unpack(FIFTH, "one-node-killed");
+    let flags = Vec::from_iter(array(&cluster.expected["secured_node"]).iter().map(string)).join(" ");
+    let line = cluster.located(&format!("start --data-dir DIR/secured {flags} --log-level warn"));
+    let cli = Cli::nowhere();
+
+    for _ in 0..2 {
+        let mut node = cli.start(&line);
+        assert_eq!(node.line(), "", "it has started");
+        let ran = node.end();
+        assert!(ran.code == 1 && ran.err.contains("authorizer.enable=false"), "{ran:?}");
+    }
+    assert!(cli.start(&format!("{line} --set authorizer.enable=false")).line().contains("ready"));
 }
 
 #[test]

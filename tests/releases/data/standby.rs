@@ -1,10 +1,10 @@
 //! A standby that was healthy under its release stays healthy through the upgrade.
 
 use thalweg_tests::node::free_addr;
-use thalweg_tests::{Cli, registry, until_value};
+use thalweg_tests::{Cli, registry, until, until_value};
 
-use crate::data::cluster::{Released, string};
-use crate::data::{FOURTH, THIRD};
+use crate::data::cluster::{Released, array, string};
+use crate::data::{FIFTH, FOURTH, THIRD};
 
 /// Method: the source is upgraded first, and gets a schema and settings that level 12 cannot copy.
 #[test]
@@ -65,4 +65,23 @@ fn a_reversed_link_of_935f664_only_warns_of_a_difference_until_it_is_made_a_stan
     standby.until_ok("cluster health");
     standby.cli.ok("link update back --standby");
     standby.cli.run_until("cluster health", |ran| ran.code == 1 && ran.out.contains("link back lacks"));
+}
+
+/// Method: the source got `retention.bytes` as a standby. After its promotion, it changed another key and deleted a group.
+#[test]
+fn a_failover_under_b8d919b5_is_failed_back_with_only_the_later_changes() {
+    let mut cluster = Released::unpack(FIFTH, "one-node-killed");
+    cluster.start();
+    let has_setting = |key: &str, value: &str| {
+        let described = cluster.json("topic describe swapped");
+        array(&described[0]["configs"]).iter().any(|config| config["name"] == key && config["value"] == value)
+    };
+    assert!(cluster.until_ok("group list").contains("retired"));
+
+    cluster.until_ok(&cluster.located("link reverse from-source --yes --set-aside DIR/saved"));
+    until("the changed setting follows", || has_setting("max.message.bytes", "400000"));
+    until("the group is deleted", || !cluster.until_ok("group list").contains("retired"));
+    assert!(!has_setting("retention.bytes", "2000000000"));
+    cluster.until_ok("link promote from-source");
+    cluster.check();
 }
