@@ -3,6 +3,7 @@
 mod coordinator_liveness;
 mod fencing;
 mod follower_fetch;
+mod handover;
 mod health;
 mod joining;
 mod links;

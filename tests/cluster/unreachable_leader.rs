@@ -55,7 +55,7 @@ fn followers_that_cannot_reach_their_leader_leave_the_isr_or_take_over() {
     until("the former follower sends consumers to the leader", || read_replica() == 1);
 }
 
-fn create_led_by_first(conn: &mut Conn, name: &str, min_isr: &str) {
+pub fn create_led_by_first(conn: &mut Conn, name: &str, min_isr: &str) {
     let config = CreatableTopicConfig::default().with_name(text("min.insync.replicas")).with_value(Some(text(min_isr)));
     let topic = CreatableTopic::default()
         .with_name(topic_name(name))

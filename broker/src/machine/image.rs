@@ -30,6 +30,7 @@ use self::edits::Edits;
 use self::links::LinkTable;
 use super::api::authorizer::AclIndex;
 use super::api::quota::QuotaTable;
+use super::replication::handover::Request;
 use super::replication::loss_guard::AcceptedLoss;
 use crate::config::{Network, properties};
 
@@ -51,6 +52,8 @@ pub struct Image {
     pub(super) group_key_counts: SharedMap<String, usize>,
     /// The leader epoch of each partition's last unclean election.
     pub(crate) accepted_losses: SharedMap<(TopicId, PartitionIndex), LeaderEpoch>,
+    /// The partitions whose record names a successor. [`PartitionImage`] is a released type, and cannot gain the field.
+    pub(crate) handovers: RedBlackTreeSetSync<(TopicId, PartitionIndex)>,
     pub(crate) heads: SharedMap<(TopicId, PartitionIndex), Arc<v1::BucketHead>>,
     pub(crate) bucket: v1::BucketRecord,
     /// Deleted topics that may still have objects.
@@ -189,6 +192,15 @@ impl Image {
             Some(epoch) => AcceptedLoss::At(*epoch),
             None if self.level() >= thalweg_proto::LEVEL_OF_REPAIR => AcceptedLoss::Never,
             None => AcceptedLoss::Unknown,
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn handover_request(&self, topic: TopicId, index: PartitionIndex) -> Request {
+        match self.handovers.contains(&(topic, index)) {
+            true => Request::Now,
+            false if self.level() >= thalweg_proto::LEVEL_OF_HANDOVER => Request::AtStop,
+            false => Request::Unsupported,
         }
     }
 

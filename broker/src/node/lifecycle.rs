@@ -1,5 +1,6 @@
 //! The broker's lifecycle: recovery, registration, the metadata feed, heartbeats and controlled shutdown.
 
+mod controlled_shutdown;
 mod feed_watch;
 mod heartbeats;
 mod liveness;

@@ -129,6 +129,11 @@ impl Acks {
 }
 
 impl Ack {
+    /// Whether the request has been answered without this batch's outcome.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.acks.outcomes.lock().expect("no code panics while it holds this lock").is_empty()
+    }
+
     pub fn answer(mut self, outcome: AppendOutcome) {
         self.answered = true;
         if let Some(mut share) = self.commit_share.take() {

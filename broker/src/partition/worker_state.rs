@@ -32,7 +32,7 @@ pub(super) struct WorkerState {
     writers: Writers,
     /// Partitions with batches to be written.
     touched: Vec<u64>,
-    /// The deadlines of postponed flushes, with their partition numbers.
+    /// The deadlines of postponed flushes and held batches, with their partition numbers.
     due: BTreeSet<(MonoTime, u64)>,
 }
 
@@ -153,7 +153,9 @@ impl WorkerState {
 
         let mut touched = std::mem::take(&mut self.touched);
         for number in touched.drain(..) {
-            if let Some(writer) = self.writers.get_mut(&number) {
+            if let Some(writer) = self.writers.get_mut(&number)
+                && writer.pass_handover(moment)
+            {
                 let written = writer.write(moment);
                 let metrics = &self.env.metrics;
                 writer.partition().count_in(written.bytes);
@@ -239,8 +241,12 @@ impl WorkerState {
         // Each partition is handled once, so that one that is due again at once cannot starve the mailbox.
         let later = self.due.split_off(&(now.plus(Duration::from_nanos(1)), 0));
         for (_, number) in std::mem::replace(&mut self.due, later) {
-            self.after(number, now, handle);
+            match self.writers.get(&number).and_then(|writer| writer.held_due(now)) {
+                Some(_) => self.touched.push(number),
+                None => self.after(number, now, handle),
+            }
         }
+        self.settle(handle);
     }
 
     /// Takes all of the worker's partitions offline, after a panic.
@@ -253,13 +259,16 @@ impl WorkerState {
         self.writers.clear();
     }
 
-    /// Starts the flush that a partition needs now, or records its flush deadline.
+    /// Starts the flush that a partition needs now, and records its deadlines.
     fn after(&mut self, number: u64, now: MonoTime, handle: &Arc<WorkerHandle>) {
         let Some(writer) = self.writers.get_mut(&number) else { return };
         if let Some(ticket) = writer.wanted_flush(now) {
             let owner = Arc::clone(handle) as Arc<dyn FlushOwner>;
             self.env.flushers.submit(&writer.partition().dir, Flush { number, ticket, owner });
         } else if let Some(due) = writer.flush_due() {
+            self.due.insert((due, number));
+        }
+        if let Some(due) = writer.held_due(now) {
             self.due.insert((due, number));
         }
         writer.leave_budget_unless_flushing(now);

@@ -20,6 +20,7 @@ use crate::machine::image::PartitionImage;
 use crate::machine::partition::tombstones::TombstoneGuard;
 use crate::machine::partition::waiters::Waiters;
 use crate::machine::replication::follower::Follower;
+use crate::machine::replication::handover::Handover;
 use crate::machine::replication::leader::Leader;
 use crate::machine::replication::replica::{Change, LogEnds, Replica, ReplicaSettings};
 use crate::machine::transactions::verifications::Verifications;
@@ -30,6 +31,7 @@ mod compacting;
 mod flushing;
 mod following;
 mod guard;
+mod handover;
 mod leading;
 mod link;
 mod ordering;
@@ -86,6 +88,8 @@ pub struct PartitionWriter {
     /// Acknowledgements with `acks=all`.
     by_high_watermark: Waiters<(Ack, AppendOutcome)>,
     inbox: Vec<Append>,
+    /// Batches that wait for the end of a handover. They came before those in `inbox`.
+    held: Vec<Append>,
     verifications: Verifications,
     flush_under_way: bool,
     unsynced: UnsyncedBytes,
@@ -143,6 +147,7 @@ impl PartitionWriter {
             by_counted: Waiters::default(),
             by_high_watermark: Waiters::default(),
             inbox: Vec::new(),
+            held: Vec::new(),
             verifications: Verifications::default(),
             flush_under_way: false,
             flush_due: None,
@@ -191,6 +196,10 @@ impl PartitionWriter {
         // Even if the high watermark did not move, because a duplicate batch may wait for an offset below it.
         for (ack, outcome) in self.by_high_watermark.pass(self.replica.high_watermark()) {
             ack.answer(outcome);
+        }
+
+        if matches!(self.replica.handover(), Handover::Draining { .. }) {
+            self.consider_handover(self.env.clock.mono(), false);
         }
     }
 
@@ -340,7 +349,7 @@ impl PartitionWriter {
 
     /// Fails all queued and waiting appends with `error`, and returns the log.
     pub fn into_log(mut self, error: ErrorCode) -> PartitionLog {
-        for append in self.inbox.drain(..) {
+        for append in self.held.drain(..).chain(self.inbox.drain(..)) {
             append.ack.answer(AppendOutcome::failed(error));
         }
 

@@ -103,6 +103,10 @@ fn told(manager: &ReplicaManager, one: &Outgoing, code: ErrorCode) -> ProposalAn
     let tp = one.partition.tp();
     let isr = format!("[{}]", Vec::from_iter(one.proposal.isr.iter().map(|member| member.id.0.to_string())).join(", "));
     match code {
+        ErrorCode::None if one.proposal.isr.iter().all(|member| member.id != manager.node_id()) => {
+            debug!(%tp, candidates = %isr, "the coordinators have decided a handover");
+            ProposalAnswer::Decided
+        }
         ErrorCode::None => {
             info!(%tp, %isr, leader_epoch = %one.proposal.leader_epoch, "in-sync replicas change");
             count(manager, one);

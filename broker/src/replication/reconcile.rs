@@ -260,6 +260,7 @@ impl Reconciler {
             let registration = registered.clone();
             let compacts = image.level() >= thalweg_proto::LEVEL_OF_COMPACTION;
             let accepted_loss = image.accepted_loss(partition.topic_id, partition.index);
+            let handover = image.handover_request(partition.topic_id, partition.index);
             let link = registered.leader.filter(|leader| *leader != node).map(|leader| self.fetchers.link(leader));
             let manager = Arc::clone(&self.manager);
             let configuration = configurations.get(&partition.topic).cloned();
@@ -287,6 +288,7 @@ impl Reconciler {
                     if compacts {
                         writer.check_election(accepted_loss, &registration);
                     }
+                    writer.set_handover_request(handover);
                     writer.registered(&registration, link);
                     if is_configured {
                         writer.configured();

@@ -155,13 +155,16 @@ fn withdrawals(state: &State) -> Vec<Reassignment> {
     let is_closed = |id: NodeId| state.broker(id).is_some_and(|broker| broker.draining || broker.cordoned);
     let withdraw = |((topic, index), partition): ((TopicId, i32), &Partition)| {
         let mut replaced = partition.removing.clone();
+        replaced.retain(|id| !partition.adding.contains(id));
         replaced.sort_by_key(|id| partition.isr.contains(id));
         let kept = |id: NodeId| if partition.adding.contains(&id) && is_closed(id) { replaced.pop() } else { Some(id) };
         let replicas = partition.target().into_iter().filter_map(kept).map(|id| id.0).collect();
         Some(Reassignment { topic: state.topic_name(topic)?.to_owned(), partition: index, replicas, cancel: false })
     };
     // Without a leader, even an unfinished copy may be the best that is left.
-    let arriving = held(state, |id, partition| partition.adding.contains(&id) && partition.leader.is_some());
+    let arriving = held(state, |id, partition| {
+        partition.adding.contains(&id) && !partition.removing.contains(&id) && partition.leader.is_some()
+    });
     arriving.into_iter().filter_map(withdraw).take(STEPS_MAX).collect()
 }
 

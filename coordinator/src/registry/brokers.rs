@@ -14,7 +14,7 @@ use super::context::Context;
 use super::election::{Partition, Rules, without};
 use super::outcome::Outcome;
 use super::state::{State, record_of_partition, topic_id};
-use super::{durability, error, features, min_isr, ok, refusals, replicas, tokens};
+use super::{durability, error, features, handover, min_isr, ok, refusals, replicas, tokens};
 
 /// What a registration says about the records that the broker held before. From the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -195,9 +195,9 @@ pub(crate) fn unfence_broker(state: &State, context: &Context, id: NodeId, epoch
     (Outcome::Done, records)
 }
 
-/// A controlled stop: leadership moves away; ISRs that can spare the broker let it go (REPLICATION 3.4).
+/// Begins a controlled shutdown: the broker leaves the ISRs that can spare it (REPLICATION 3.4).
 ///
-/// Where nobody else in sync could lead it leads on: a follower that comes in by then takes over.
+/// It keeps each lead until its handover. Below that level, it keeps only those that no other ISR member can take.
 pub(crate) fn begin_broker_shutdown(
     state: &State,
     context: &Context,
@@ -210,20 +210,25 @@ pub(crate) fn begin_broker_shutdown(
     }
     let mut records = vec![broker_record(BrokerRecord { shutting_down: true, ..stored.clone() })];
     let eligible = |other| other != id && state.is_eligible(other);
+    let succession = handover::succession(state);
     for (topic, index, partition) in state.partitions_on(id).filter(|(_, _, partition)| partition.isr.contains(&id)) {
+        if partition.kept_leader(succession) == Some(id) && !mutant!("handover-before-stop") {
+            continue;
+        }
+
         let rules = rules(state, context, topic, partition, &eligible);
         let rest = without(&partition.isr, id);
         if partition.leader == Some(id) && !rest.iter().any(|other| eligible(*other)) {
             continue;
         }
         let isr = if rest.len() >= rules.min_isr { rest } else { partition.isr.clone() };
-        records.extend(changed(topic, index, partition, partition.change(&isr, rules).ok()));
+        records.extend(changed(topic, index, partition, partition.change_with(&isr, &[], rules, succession).ok()));
     }
     (Outcome::Done, records)
 }
 
-/// Whether a broker that is to stop should wait for this partition: another live replica may come into sync, and until then
-/// the partition would lose its leader, or fall below its minimum.
+/// Whether a stopping broker should wait for this partition. Either its handover is not complete, or the partition would lose its
+/// leader or fall below min ISR while another live replica may still come into sync.
 pub fn needs(state: &State, context: &Context, topic: TopicId, partition: &Partition, id: NodeId) -> bool {
     if !partition.isr.contains(&id) {
         return false;
@@ -233,8 +238,8 @@ pub fn needs(state: &State, context: &Context, topic: TopicId, partition: &Parti
     let min_isr = rules(state, context, topic, partition, &is_eligible).min_isr;
     let is_spared = partition.leader != Some(id) && rest.len() >= min_isr;
     let may_come = partition.replicas.iter().any(|other| is_eligible(*other) && !rest.contains(other));
-    // The lead moves in the entry that says that the broker is to stop, so whom it could move to has it.
-    !is_spared && may_come
+    let can_hand_over = partition.leader == Some(id) && rest.iter().any(|other| is_eligible(*other));
+    (!is_spared && may_come) || (can_hand_over && !mutant!("stop-awaits-handover"))
 }
 
 /// What every partition is judged by. `min.insync.replicas` beyond [`Partition::factor`] counts as that number.
@@ -252,6 +257,7 @@ pub fn rules<'a>(
 /// The broker leaves every ISR; where its disk is in doubt, every ELR too.
 fn take_out(state: &State, context: &Context, id: NodeId, losses: &Losses) -> Vec<Record> {
     let eligible = |other| other != id && state.is_eligible(other);
+    let succession = handover::succession(state);
     let mut records = Vec::new();
     for (topic, index, partition) in state.partitions_on(id) {
         let doubtful = match losses.of(topic, index) {
@@ -268,7 +274,12 @@ fn take_out(state: &State, context: &Context, id: NodeId, losses: &Losses) -> Ve
         let isr = without(&partition.isr, id);
         let doubtful = if doubtful && !mutant!("doubtful-excluded") { vec![id] } else { Vec::new() };
         let rules = rules(state, context, topic, partition, &eligible);
-        records.extend(changed(topic, index, partition, partition.change_losing(&isr, &doubtful, rules).ok()));
+        records.extend(changed(
+            topic,
+            index,
+            partition,
+            partition.change_with(&isr, &doubtful, rules, succession).ok(),
+        ));
     }
     records
 }

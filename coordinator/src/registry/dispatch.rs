@@ -8,8 +8,8 @@ use super::context::Context;
 use super::outcome::Outcome;
 use super::state::State;
 use super::{
-    adoption, brokers, configs, consumers, coordinators, deleted_topics, durability, error, features, groups, isr,
-    leaders, links, marks, offline, offsets, plans, producer_ids, reassignment, replicas, resources, revocations,
+    adoption, brokers, configs, consumers, coordinators, deleted_topics, durability, error, features, groups, handover,
+    isr, leaders, links, marks, offline, offsets, plans, producer_ids, reassignment, replicas, resources, revocations,
     schemas, shares, streams, tiering, tokens, topics, transactions,
 };
 
@@ -18,7 +18,9 @@ use super::{
 pub fn decide_command(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Record>) {
     let is_local = !matches!(kind, Kind::ChangeLink(_));
     let (outcome, records) = dispatch(state, context, kind);
-    (outcome, if is_local { links::with_consequences(state, context, kind, records) } else { records })
+    let mut records = if is_local { links::with_consequences(state, context, kind, records) } else { records };
+    handover::name_successors(state, context, &mut records);
+    (outcome, records)
 }
 
 fn dispatch(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Record>) {

@@ -21,7 +21,8 @@ pub struct Partition {
     pub last_leader: Option<NodeId>,
     /// On their way in. Invariant: of `replicas`; empty when nothing moves.
     pub adding: Vec<NodeId>,
-    /// To go once those are in sync. Invariant: of `replicas`, apart from `adding`.
+    /// To go once those are in sync. Invariant: of `replicas`. A replica is also in `adding` only if it was leading when
+    /// its move was cancelled or redirected; it then belongs to neither the origin nor the target.
     pub removing: Vec<NodeId>,
     /// The leader may lack acknowledged records and has not shrunk the damage yet.
     pub recovering: bool,
@@ -34,6 +35,14 @@ pub struct Rules<'a> {
     pub min_isr: usize,
     /// Whether a broker may lead and enter the ISR: unfenced and not shutting down.
     pub is_eligible: &'a dyn Fn(NodeId) -> bool,
+}
+
+/// Whether a change may replace a leader that stays in the ISR. A failed leader leaves the ISR, and is always replaced at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Succession {
+    Immediate,
+    /// The leader stays, and a move that removes it stays open, until it has handed over (H1).
+    AfterHandover,
 }
 
 /// Why a wanted ISR is refused.
@@ -88,6 +97,17 @@ impl Partition {
         doubtful: &[NodeId],
         rules: Rules<'_>,
     ) -> Result<Partition, ChangeError> {
+        self.change_with(isr, doubtful, rules, Succession::Immediate)
+    }
+
+    /// [`Partition::change_losing`] with a choice of when the leader is replaced.
+    pub(super) fn change_with(
+        &self,
+        isr: &[NodeId],
+        doubtful: &[NodeId],
+        rules: Rules<'_>,
+        succession: Succession,
+    ) -> Result<Partition, ChangeError> {
         let isr = sorted(isr.iter().copied().filter(|id| !doubtful.contains(id)));
         for id in &isr {
             if !self.replicas.contains(id) {
@@ -100,7 +120,7 @@ impl Partition {
         let mut next = self.clone();
         next.lost = sorted(self.lost.iter().chain(doubtful).copied());
         next.set_isr(isr, rules.min_isr);
-        next.settle(rules);
+        next.settle(rules, succession);
         next.count_changes_since(self);
         Ok(next)
     }
@@ -127,22 +147,35 @@ impl Partition {
     }
 
     /// Ends a move that can end, and elects: what follows from any change of the sets.
-    pub(super) fn settle(&mut self, rules: Rules<'_>) {
-        self.arrive(rules);
-        self.elect(rules);
+    pub(super) fn settle(&mut self, rules: Rules<'_>, succession: Succession) {
+        match self.kept_leader(succession) {
+            Some(leader) if self.removing.contains(&leader) => {}
+            Some(_) => self.complete_reassignment(rules),
+            None => {
+                self.complete_reassignment(rules);
+                self.elect(rules);
+            }
+        }
+    }
+
+    /// The leader, if only its handover can replace it.
+    pub(super) fn kept_leader(&self, succession: Succession) -> Option<NodeId> {
+        let is_in_sync = |leader: &NodeId| self.isr.contains(leader) || mutant!("handover-not-for-failures");
+        self.leader.filter(|leader| succession == Succession::AfterHandover && is_in_sync(leader))
     }
 
     /// Ends the move in one step once everybody who is to come is in sync, and those who stay suffice and can lead: the others
     /// go, out of every set. Whatever is committed is on those who stay, because they are in sync.
     ///
     /// Source: REPLICATION 3.4 (reassignment), KIP-455.
-    fn arrive(&mut self, rules: Rules<'_>) {
+    fn complete_reassignment(&mut self, rules: Rules<'_>) {
         if !self.is_moving() || self.recovering {
             return;
         }
         let target = self.target();
         let isr: Vec<NodeId> = self.isr.iter().copied().filter(|id| target.contains(id)).collect();
-        let is_there = self.adding.iter().all(|id| isr.contains(id)) || mutant!("move-awaits-all");
+        let is_there =
+            apart(&self.adding, &self.removing).iter().all(|id| isr.contains(id)) || mutant!("move-awaits-all");
         let suffices = isr.len() >= rules.min_isr.max(1) || mutant!("move-keeps-min-isr");
         if is_there && suffices && isr.iter().any(|id| (rules.is_eligible)(*id)) {
             self.replicas = target;
@@ -253,6 +286,7 @@ impl Partition {
             adding: numbers(&self.adding),
             removing: numbers(&self.removing),
             recovering: self.recovering,
+            successor: None,
         }
     }
 

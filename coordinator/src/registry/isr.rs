@@ -10,10 +10,10 @@ use thalweg_proto::v1::{AlterIsrRequest, AlterIsrResponse, IsrMember, KafkaError
 use super::brokers::rules;
 pub use super::compat::isr::alter;
 use super::context::Context;
-use super::election::{ChangeError, Partition, Rules, without};
+use super::election::{ChangeError, Partition, Rules, Succession, without};
 use super::outcome::Outcome;
 use super::state::{State, record_of_partition, topic_id};
-use super::{error, features, ok};
+use super::{error, features, handover, ok};
 
 /// What a proposal for one partition comes to.
 enum Verdict {
@@ -74,7 +74,10 @@ fn decide(
         let message = format!("topic {topic} has no partition {}", wanted.partition);
         return Err(error(ErrorCode::UnknownTopicOrPartition, message));
     };
-    let verdict = match check(partition, sender, wanted) {
+    let verdict = match check(partition, sender, wanted, handover::succession(state)) {
+        Ok(()) if ids(wanted).all(|id| id != sender) => {
+            Verdict::Accepted(hand_over(state, context, topic, partition, wanted))
+        }
         Ok(()) => judge(state, context, topic, partition, wanted),
         Err(refused) => Verdict::Refused(refused),
     };
@@ -82,7 +85,12 @@ fn decide(
 }
 
 /// Whether the sender leads, knows the partition as it is, and asks for something that can be.
-fn check(partition: &Partition, sender: NodeId, wanted: &PartitionIsr) -> Result<(), KafkaError> {
+fn check(
+    partition: &Partition,
+    sender: NodeId,
+    wanted: &PartitionIsr,
+    succession: Succession,
+) -> Result<(), KafkaError> {
     let (leader_epoch, partition_epoch) = (partition.leader_epoch.0, partition.partition_epoch.0);
     if wanted.leader_epoch > leader_epoch || wanted.partition_epoch > partition_epoch {
         let message = format!(
@@ -98,12 +106,17 @@ fn check(partition: &Partition, sender: NodeId, wanted: &PartitionIsr) -> Result
     if partition.leader != Some(sender) {
         return Err(error(ErrorCode::InvalidRequest, format!("broker {sender} does not lead this partition")));
     }
-    if wanted.partition_epoch < partition_epoch && !mutant!("partition-epoch-cas") {
+
+    let members: BTreeSet<NodeId> = ids(wanted).collect();
+    let is_unchecked = mutant!("partition-epoch-cas") || (mutant!("handover-epoch") && !members.contains(&sender));
+    if wanted.partition_epoch < partition_epoch && !is_unchecked {
         let message = format!("the partition epoch is {partition_epoch}, not {}", wanted.partition_epoch);
         return Err(error(ErrorCode::InvalidUpdateVersion, message));
     }
-    let members: BTreeSet<NodeId> = ids(wanted).collect();
-    if !members.contains(&sender) {
+
+    let names_candidates = !members.is_empty() && members.iter().all(|id| partition.isr.contains(id));
+    let may_hand_over = succession == Succession::AfterHandover && names_candidates;
+    if !members.contains(&sender) && !may_hand_over {
         return Err(error(ErrorCode::InvalidRequest, "a leader is in sync with itself"));
     }
     if members.len() != wanted.isr.len() {
@@ -114,6 +127,20 @@ fn check(partition: &Partition, sender: NodeId, wanted: &PartitionIsr) -> Result
         return Err(error(ErrorCode::InvalidRequest, message));
     }
     Ok(())
+}
+
+/// A proposal without its sender names the replicas that may succeed it (H3).
+fn hand_over(
+    state: &State,
+    context: &Context,
+    topic: TopicId,
+    partition: &Partition,
+    wanted: &PartitionIsr,
+) -> Partition {
+    let eligible = |id| state.is_eligible(id);
+    let rules = rules(state, context, topic, partition, &eligible);
+    let (candidates, isr) = (Vec::from_iter(ids(wanted)), spared(partition.isr.clone(), None, rules));
+    handover::elect(state, partition, state.successor(topic, wanted.partition), &candidates, isr, rules)
 }
 
 fn judge(state: &State, context: &Context, topic: TopicId, partition: &Partition, wanted: &PartitionIsr) -> Verdict {
@@ -131,13 +158,14 @@ fn judge(state: &State, context: &Context, topic: TopicId, partition: &Partition
     }
     let eligible = |id| state.is_eligible(id);
     let rules = rules(state, context, topic, partition, &eligible);
-    let isr = spared(ids(wanted).collect(), rules);
+    let succession = handover::succession(state);
+    let isr = spared(ids(wanted).collect(), partition.kept_leader(succession), rules);
     let recovering = partition.recovering && !wanted.recovered;
     // A move cannot end while its leader recovers, and no later change of the ISR may come to end it.
     let ends_move = state.feature_level(features::VERSION) >= LEVEL_OF_MOVE_AFTER_RECOVERY;
     let before =
         Partition { recovering: if ends_move { recovering } else { partition.recovering }, ..partition.clone() };
-    match before.change(&isr, rules) {
+    match before.change_with(&isr, &[], rules, succession) {
         Ok(mut next) => {
             next.recovering = recovering;
             // Also where nothing else changed: the leader's proposal ends with a larger partition epoch and nothing less.
@@ -148,12 +176,13 @@ fn judge(state: &State, context: &Context, topic: TopicId, partition: &Partition
     }
 }
 
-/// Without those who are to stop, as far as the rest suffices (REPLICATION 3.4, controlled shutdown). The leader counts
-/// whom it proposed until it hears of this, which is only more.
-fn spared(mut isr: Vec<NodeId>, rules: Rules<'_>) -> Vec<NodeId> {
+/// Removes the stopping brokers other than `kept`, as far as the rest suffices (REPLICATION 3.4, controlled shutdown). Until it
+/// learns the result, the leader waits for the larger set, which is safe.
+fn spared(mut isr: Vec<NodeId>, kept: Option<NodeId>, rules: Rules<'_>) -> Vec<NodeId> {
     for id in isr.clone() {
         let rest = without(&isr, id);
         if !(rules.is_eligible)(id)
+            && kept != Some(id)
             && rest.len() >= rules.min_isr
             && rest.iter().any(|other| (rules.is_eligible)(*other))
         {

@@ -1,5 +1,7 @@
 //! Preferred and unclean leader elections on request (KIP-460).
 
+use std::time::Duration;
+
 use thalweg_model::{ErrorCode, TopicId};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::elect_leaders_request::Election;
@@ -67,6 +69,27 @@ pub(crate) fn elect_leaders(state: &State, context: &Context, request: &ElectLea
     (Outcome::ElectedLeaders(results), records)
 }
 
+/// Whether an accepted preferred election still waits for its handover.
+pub(crate) fn is_pending(state: &State, elected: &ElectedPartition) -> bool {
+    state.topic(&elected.topic).is_some_and(|topic| state.successor(topic.id, elected.partition).is_some())
+}
+
+/// The result of an accepted preferred election, after the wait for its handover.
+pub(crate) fn final_result(state: &State, elected: &ElectedPartition) -> KafkaError {
+    match state.topic(&elected.topic).and_then(|topic| state.partition(topic.id, elected.partition)) {
+        None => error(ErrorCode::UnknownTopicOrPartition, "the topic was deleted during the election"),
+        Some(partition) if partition.leader == partition.replicas.first().copied() => ok(),
+        Some(_) if is_pending(state, elected) => error(
+            ErrorCode::PreferredLeaderNotAvailable,
+            "the followers have not caught up with the leader yet; the preferred replica takes over when they have",
+        ),
+        Some(_) => error(
+            ErrorCode::PreferredLeaderNotAvailable,
+            "the preferred replica changed or became unavailable during the election",
+        ),
+    }
+}
+
 /// Whether an election of preferred leaders would change anything.
 pub fn would_prefer(state: &State, context: &Context) -> bool {
     let mut partitions = state.unpreferred_partitions();
@@ -109,3 +132,7 @@ pub(super) fn decide(
 fn elected(topic: &str, partition: i32, error: KafkaError) -> ElectedPartition {
     ElectedPartition { topic: topic.to_owned(), partition, error: Some(error) }
 }
+
+/// How long an election's response and the end of a plan wait for handovers. It covers a leader's first attempt with the longest
+/// hold, and is below the clients' usual timeout of 30 s.
+pub(crate) const HANDOVER_WAIT: Duration = Duration::from_secs(20);

@@ -13,8 +13,8 @@ pub use super::compat::min_isr::consequences;
 use super::configs::Changed;
 use super::context::Context;
 use super::election::Rules;
-use super::error;
 use super::state::{State, record_of_partition};
+use super::{error, handover};
 
 /// Its key, on topics and on all brokers; never on one broker.
 pub const MIN_ISR: &str = "min.insync.replicas";
@@ -68,9 +68,13 @@ pub(crate) fn config_consequences(state: &State, context: &Context, configs: &[R
         }
         for (index, partition) in state.partitions_of(topic.id) {
             let rules = Rules { min_isr: bounded(wanted, partition.factor()), is_eligible: &is_eligible };
-            if let Ok(next) = partition.change(&partition.isr, rules)
-                && next != *partition
-            {
+            let Ok(next) = partition.change_with(&partition.isr, &[], rules, handover::succession(state)) else {
+                continue;
+            };
+            // A lower minimum can be all that a move was waiting for.
+            if let Some(successor) = handover::leader_after_move(&next, rules) {
+                records.extend(handover::request(state, topic.id, index, &next, successor));
+            } else if next != *partition {
                 records.push(record_of_partition(topic.id, index, &next));
             }
         }

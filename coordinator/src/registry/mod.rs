@@ -17,6 +17,7 @@ pub mod durability;
 pub mod election;
 pub mod features;
 pub mod groups;
+mod handover;
 pub mod hash;
 pub mod isr;
 pub mod keys;

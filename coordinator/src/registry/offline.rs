@@ -10,9 +10,9 @@ use super::brokers::{changed, rules};
 pub use super::compat::offline::take;
 use super::context::Context;
 use super::election::without;
-use super::error;
 use super::outcome::Outcome;
 use super::state::{State, topic_id};
+use super::{error, handover};
 
 /// The replicas named, or all of the broker's, leave ISR and ELR; what is left of their logs is in doubt.
 pub(crate) fn take_offline(state: &State, context: &Context, command: &TakeOffline) -> (Outcome, Vec<Record>) {
@@ -31,7 +31,7 @@ pub(crate) fn take_offline(state: &State, context: &Context, command: &TakeOffli
         }
         let is_eligible = |other| other != id && state.is_eligible(other);
         let rules = rules(state, context, topic, partition, &is_eligible);
-        let next = partition.change_losing(&without(&partition.isr, id), &[id], rules);
+        let next = partition.change_with(&without(&partition.isr, id), &[id], rules, handover::succession(state));
         records.extend(changed(topic, index, partition, next.ok()));
     }
     (Outcome::Done, records)

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_model::{ErrorCode, NodeId};
+use thalweg_model::{ErrorCode, NodeId, TopicId};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
@@ -19,8 +19,9 @@ use super::election::Partition;
 use super::leaders;
 use super::outcome::Outcome;
 use super::reassignment;
+use super::replicas::election_records;
 use super::state::{State, record_of_partition, topic_id};
-use super::{error, features, topic_values};
+use super::{error, features, handover, topic_values};
 
 /// How far one step has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,17 +115,31 @@ pub(crate) fn end_plan(state: &State, context: &Context, command: &EndPlan) -> (
     let mut records = vec![Record { kind: Some(Kind::PlanRemoved(PlanRemoved { id: plan.id })) }];
     for step in &plan.steps {
         let Some((topic, partition)) = found(state, step) else { continue };
-        let next = match progress(state, step) {
+        match progress(state, step) {
             Progress::Moving if command.cancel => {
                 let back = Reassignment { cancel: true, replicas: Vec::new(), ..wanted(step) };
-                reassignment::decide(state, context, &back, true, false).ok().and_then(|(_, next)| next)
+                let next = reassignment::decide(state, context, &back, true, false).ok().and_then(|(_, next)| next);
+                records.extend(next.map(|next| record_of_partition(topic, step.partition, &next)));
             }
-            Progress::Done => leaders::decide(state, context, Election::Preferred, topic, partition).ok(),
-            Progress::Moving | Progress::Waiting | Progress::Overtaken => None,
-        };
-        records.extend(next.map(|next| record_of_partition(topic, step.partition, &next)));
+            Progress::Done => {
+                if let Ok(next) = leaders::decide(state, context, Election::Preferred, topic, partition) {
+                    records.extend(election_records(state, topic, step.partition, &next));
+                }
+            }
+            Progress::Moving | Progress::Waiting | Progress::Overtaken => {}
+        }
     }
     (Outcome::Done, records)
+}
+
+/// The plan's moved partitions whose preferred replica could lead, but needs a handover first.
+pub(crate) fn awaited_handovers(state: &State, context: &Context, plan: &PlanRecord) -> Vec<(TopicId, i32)> {
+    let awaited = |step: &PlanStep| {
+        let (topic, partition) = found(state, step).filter(|_| progress(state, step) == Progress::Done)?;
+        partition.kept_leader(handover::succession(state))?;
+        leaders::decide(state, context, Election::Preferred, topic, partition).ok().map(|_| (topic, step.partition))
+    };
+    plan.steps.iter().filter_map(awaited).collect()
 }
 
 pub fn progress(state: &State, step: &PlanStep) -> Progress {
@@ -169,7 +184,7 @@ fn check(state: &State, context: &Context, step: &PlanStep, is_first: bool) -> R
     reassignment::decide(state, context, &wanted(step), is_first, false).map(drop)
 }
 
-fn found<'a>(state: &'a State, step: &PlanStep) -> Option<(thalweg_model::TopicId, &'a Partition)> {
+fn found<'a>(state: &'a State, step: &PlanStep) -> Option<(TopicId, &'a Partition)> {
     let id = topic_id(&step.topic_id).ok()?;
     let is_named = state.topic_name(id) == Some(step.topic.as_str());
     is_named.then(|| state.partition(id, step.partition)).flatten().map(|partition| (id, partition))

@@ -4,7 +4,8 @@
 //! settled --begin--> moving: replicas = target and those to go --everybody who comes is in sync--> settled on the target
 //! moving --begin--> moving to another target      moving --cancel--> settled on where it began
 //! ```
-//! The last step of a move is no command: [`Partition::change`] takes it whenever the in-sync replicas allow.
+//! The last step of a move is no command: [`Partition::change`] takes it whenever the in-sync replicas allow. A move that
+//! removes the leader ends with that leader's handover.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +15,10 @@ use thalweg_proto::v1::{AlterReassignmentsRequest, KafkaError, ReassignedPartiti
 
 pub use super::compat::reassignment::alter;
 use super::context::Context;
-use super::election::{Partition, Rules, apart};
+use super::election::{Partition, Rules, Succession, apart};
 use super::outcome::Outcome;
 use super::state::{State, record_of_partition};
-use super::{error, min_isr, ok};
+use super::{error, handover, min_isr, ok};
 
 /// Decides on each partition by itself; the order of the answers is that of the request.
 pub(crate) fn alter_reassignments(
@@ -96,7 +97,7 @@ fn shaped(
     let min_isr = min_isr::bounded(min_isr::of_topic(state, context, topic), next.factor());
     let rules = Rules { min_isr, is_eligible: &is_eligible };
     let stays = |id: &NodeId| next.replicas.contains(id);
-    let isr: Vec<NodeId> = partition.isr.iter().copied().filter(stays).collect();
+    let mut isr: Vec<NodeId> = partition.isr.iter().copied().filter(stays).collect();
     let loses_some = partition.isr.iter().chain(&partition.elr).any(|id| !stays(id));
     let suffices = isr.len() >= min_isr || mutant!("cancel-keeps-min-isr");
     if loses_some && (!suffices || !isr.iter().any(|id| is_eligible(*id))) {
@@ -106,6 +107,16 @@ fn shaped(
         );
         return Err(error(ErrorCode::InvalidReplicaAssignment, message));
     }
+
+    // A leader that came with the abandoned move stays until its handover, as part of neither the origin nor the target.
+    let succession = if mutant!("handover-before-move") { Succession::Immediate } else { handover::succession(state) };
+    if let Some(leader) = partition.kept_leader(succession).filter(|leader| !next.replicas.contains(leader)) {
+        for set in [&mut next.replicas, &mut next.adding, &mut next.removing, &mut isr] {
+            set.push(leader);
+        }
+        isr.sort_unstable();
+    }
+
     // Fewer replicas can lower the minimum. Writes then go on without the ELR, so it must be emptied.
     let has_outgrown_elr = super::topic_values::are_kafkas(state) && isr.len() >= min_isr && !partition.elr.is_empty();
     if loses_some || has_outgrown_elr {
@@ -113,7 +124,7 @@ fn shaped(
     }
     let stays = next.replicas.clone();
     next.lost.retain(|id| stays.contains(id));
-    next.settle(rules);
+    next.settle(rules, succession);
     next.count_changes_since(partition);
     Ok(next)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
+use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId, mutant};
 use thalweg_proto::LEVEL_OF_REPAIR;
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
@@ -10,10 +10,10 @@ use thalweg_proto::v1::{AcceptedLossRecord, ElectReplicaRequest, WithdrawReplica
 
 use super::brokers::rules;
 use super::context::Context;
-use super::election::{Partition, Rules};
+use super::election::{Partition, Rules, Succession};
 use super::outcome::Outcome;
 use super::state::{State, id_bytes, record_of_partition, topic_id};
-use super::{error, features};
+use super::{error, features, handover};
 
 /// Entries that are out of date are skipped; the broker sees the result in the feed.
 pub(super) fn withdraw(state: &State, context: &Context, request: &WithdrawReplicasRequest) -> (Outcome, Vec<Record>) {
@@ -26,18 +26,25 @@ pub(super) fn withdraw(state: &State, context: &Context, request: &WithdrawRepli
     let records = request.replicas.iter().filter_map(|replica| {
         let topic = topic_id(&replica.topic_id).ok().filter(|topic| seen.insert((*topic, replica.partition)))?;
         let partition = state.partition(topic, replica.partition)?;
-        let next = withdrawn(partition, id, replica, rules(state, context, topic, partition, &is_eligible))?;
+        let rules = rules(state, context, topic, partition, &is_eligible);
+        let next = withdrawn(partition, id, replica, rules, handover::succession(state))?;
         Some(record_of_partition(topic, replica.partition, &next))
     });
     (Outcome::Done, records.collect())
 }
 
-fn withdrawn(partition: &Partition, id: NodeId, replica: &WithdrawnReplica, rules: Rules<'_>) -> Option<Partition> {
+fn withdrawn(
+    partition: &Partition,
+    id: NodeId,
+    replica: &WithdrawnReplica,
+    rules: Rules<'_>,
+    succession: Succession,
+) -> Option<Partition> {
     if partition.leader_epoch.0 != replica.leader_epoch || !partition.replicas.contains(&id) {
         return None;
     }
     let mut next = match replica.successor.map(NodeId) {
-        None => partition.change_losing(&partition.isr, &[id], rules).ok()?,
+        None => partition.change_with(&partition.isr, &[id], rules, succession).ok()?,
         Some(successor) if partition.isr == [id] && partition.elr.contains(&successor) => {
             partition.change(&[successor], rules).ok()?
         }
@@ -70,8 +77,16 @@ pub(super) fn elect(state: &State, context: &Context, request: &ElectReplicaRequ
     }
 }
 
-/// The records of a requested election. An unclean one is remembered: it lets followers truncate committed records.
+/// The records of a requested election. A partition that has a leader gets a request for a handover instead. An unclean election is
+/// remembered: it lets followers truncate committed records.
 pub(super) fn election_records(state: &State, topic: TopicId, index: i32, elected: &Partition) -> Vec<Record> {
+    if let Some((partition, successor)) = state.partition(topic, index).zip(elected.leader)
+        && partition.kept_leader(handover::succession(state)).is_some()
+        && !mutant!("handover-before-election")
+    {
+        return Vec::from_iter(handover::request(state, topic, index, partition, successor));
+    }
+
     let mut records = vec![record_of_partition(topic, index, elected)];
     if elected.recovering && state.feature_level(features::VERSION) >= LEVEL_OF_REPAIR {
         records.push(loss_record(topic, index, elected));
@@ -127,18 +142,19 @@ mod tests {
     #[test]
     fn a_damaged_follower_leaves_the_isr_and_ends_the_leader_epoch_once() {
         let request = WithdrawnReplica::default();
-        let next = withdrawn(&Partition::new(ids([1, 2, 3])), NodeId(2), &request, RULES).unwrap();
+        let next =
+            withdrawn(&Partition::new(ids([1, 2, 3])), NodeId(2), &request, RULES, Succession::AfterHandover).unwrap();
         assert_eq!((next.leader, next.leader_epoch, &next.isr), (Some(NodeId(1)), LeaderEpoch(1), &ids([1, 3])));
-        assert_eq!(withdrawn(&next, NodeId(2), &request, RULES), None);
+        assert_eq!(withdrawn(&next, NodeId(2), &request, RULES, Succession::AfterHandover), None);
     }
 
     #[test]
     fn a_leader_hands_over_only_to_the_elr_and_stays_eligible() {
         let alone = Partition { isr: ids([1]), elr: ids([2]), ..Partition::new(ids([1, 2, 3])) };
         let to = |id| WithdrawnReplica { successor: Some(id), ..WithdrawnReplica::default() };
-        assert_eq!(withdrawn(&alone, NodeId(1), &to(3), RULES), None);
-        assert_eq!(withdrawn(&alone, NodeId(3), &to(2), RULES), None);
-        let next = withdrawn(&alone, NodeId(1), &to(2), RULES).unwrap();
+        assert_eq!(withdrawn(&alone, NodeId(1), &to(3), RULES, Succession::AfterHandover), None);
+        assert_eq!(withdrawn(&alone, NodeId(3), &to(2), RULES, Succession::AfterHandover), None);
+        let next = withdrawn(&alone, NodeId(1), &to(2), RULES, Succession::AfterHandover).unwrap();
         assert_eq!((next.leader, next.isr, next.elr), (Some(NodeId(2)), ids([2]), ids([1])));
     }
 }

@@ -9,10 +9,10 @@ use thalweg_proto::v1::{BrokerRecord, BrokerResources, KafkaError, ReportResourc
 
 use super::brokers::{changed, rules};
 use super::context::Context;
-use super::election::{Partition, Rules, without};
+use super::election::{Partition, Rules, Succession, without};
 use super::outcome::Outcome;
 use super::state::{State, topic_id};
-use super::{error, features};
+use super::{error, features, handover};
 
 /// Stores a broker's report. During a shortage its leaderships move to in-sync replicas that have room, and its stalled
 /// followers leave the ISR. A partition that has no such replica keeps its leader, which still serves reads.
@@ -43,20 +43,28 @@ pub(crate) fn report(state: &State, context: &Context, command: &ReportResources
     let has_room = |other| other != id && state.is_eligible(other) && !has_shortage(state, other);
     for (topic, index, partition) in state.partitions_on(id).filter(|(_, _, partition)| partition.isr.contains(&id)) {
         let rules = rules(state, context, topic, partition, &has_room);
-        let next = relieved(partition, id, stalled.contains(&(topic, index)), rules);
+        // A shortage is a failure of this broker alone.
+        let succession = if partition.leader == Some(id) { Succession::Immediate } else { handover::succession(state) };
+        let next = relieved(partition, id, stalled.contains(&(topic, index)), rules, succession);
         records.extend(changed(topic, index, partition, next));
     }
     (Outcome::Done, records)
 }
 
 /// The partition once it does not depend on writes of broker `id`, as far as `min.insync.replicas` allows.
-fn relieved(partition: &Partition, id: NodeId, is_stalled: bool, rules: Rules<'_>) -> Option<Partition> {
+fn relieved(
+    partition: &Partition,
+    id: NodeId,
+    is_stalled: bool,
+    rules: Rules<'_>,
+    succession: Succession,
+) -> Option<Partition> {
     let rest = without(&partition.isr, id);
     if partition.isr.len() < rules.min_isr || !rest.iter().any(|other| (rules.is_eligible)(*other)) {
         return None;
     }
     let leaves = is_stalled && rest.len() >= rules.min_isr;
-    partition.change(if leaves { &rest } else { &partition.isr }, rules).ok()
+    partition.change_with(if leaves { &rest } else { &partition.isr }, &[], rules, succession).ok()
 }
 
 /// Whether the command may be proposed and would change anything.
@@ -138,7 +146,7 @@ mod tests {
     fn after(with_room: &[i32], min_isr: usize, is_stalled: bool) -> Option<(i32, Vec<i32>)> {
         let partition = Partition::new([1, 2, 3].map(NodeId).to_vec());
         let rules = Rules { min_isr, is_eligible: &|id| with_room.contains(&id.0) };
-        let next = relieved(&partition, NodeId(1), is_stalled, rules)?;
+        let next = relieved(&partition, NodeId(1), is_stalled, rules, Succession::Immediate)?;
         assert!(next.lost.is_empty(), "a shortage puts no replica in doubt");
         Some((next.leader.unwrap().0, next.isr.iter().map(|id| id.0).collect()))
     }

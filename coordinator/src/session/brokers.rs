@@ -11,7 +11,7 @@ use thalweg_proto::v1::{
 };
 
 use super::events::{Effect, Reply};
-use super::handover::ReachReport;
+use super::reach::ReachReport;
 use super::{Life, Purpose, Session, Ticket};
 use crate::registry::brokers::{is_same_storage, needs};
 use crate::registry::offline::has_any;
@@ -226,10 +226,11 @@ impl Session {
         self.replace_unreached(machine, id, out);
         let wanted = if request.want_shutdown && !stored.shutting_down {
             Some(Kind::BeginShutdown(BeginShutdown { broker_id, broker_epoch }))
+        } else if request.want_fence && !stored.fenced {
+            // Also during a stop: a broker that has failed cannot complete its handovers.
+            Some(Kind::FenceBroker(FenceBroker { broker_id, broker_epoch }))
         } else if request.want_shutdown || stored.shutting_down {
             None
-        } else if request.want_fence && !stored.fenced {
-            Some(Kind::FenceBroker(FenceBroker { broker_id, broker_epoch }))
         } else if !request.want_fence && stored.fenced && is_current {
             Some(Kind::UnfenceBroker(UnfenceBroker { broker_id, broker_epoch }))
         } else {

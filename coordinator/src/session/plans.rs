@@ -11,8 +11,9 @@ use thalweg_proto::v1::{AlterReassignmentsRequest, EndPlan, PlanRecord, PlanStep
 use super::events::Effect;
 use super::{Purpose, Session};
 use crate::registry::Machine;
+use crate::registry::leaders::HANDOVER_WAIT;
 use crate::registry::outcome::Outcome;
-use crate::registry::plans::{Progress, progress, wanted};
+use crate::registry::plans::{Progress, awaited_handovers, progress, wanted};
 use crate::registry::state::State;
 
 /// What this leadership knows of the plan under way.
@@ -25,6 +26,8 @@ pub(super) struct PlanRun {
     /// Moves that were refused when they were to begin: they are left out.
     refused: BTreeSet<(String, i32)>,
     steps: OpenSteps,
+    /// Set when all moves are done, and the leaders have been asked to hand over.
+    handovers_until: Option<MonoTime>,
     /// While there is a plan.
     next_look: Option<MonoTime>,
 }
@@ -51,7 +54,7 @@ impl Session {
         }
         run.next_look = Some(now.plus_ms(LOOK_INTERVAL_MS));
         if run.id != plan.id {
-            (run.id, run.refused, run.steps) = (plan.id, BTreeSet::new(), OpenSteps::default());
+            *run = PlanRun { id: plan.id, next_look: run.next_look, ..PlanRun::default() };
         }
         match run.steps.next(machine.state(), plan, &run.refused) {
             Next::Wait => {}
@@ -60,8 +63,21 @@ impl Session {
                 let request = AlterReassignmentsRequest { partitions, fixed_replication_factor: false };
                 self.propose(Purpose::PlanMoves, Kind::AlterReassignments(request), out);
             }
-            Next::End => {
-                run.is_settling = true;
+            Next::End => self.end_plan(now, machine, plan, out),
+        }
+    }
+
+    /// Ends the plan once its partitions have their preferred leaders. Handovers that take too long go on after its end.
+    fn end_plan(&mut self, now: MonoTime, machine: &Machine, plan: &PlanRecord, out: &mut Vec<Effect>) {
+        let awaited = awaited_handovers(machine.state(), &self.context(machine), plan);
+        match self.plan.handovers_until {
+            None if !awaited.is_empty() => {
+                self.plan.handovers_until = Some(now.plus(HANDOVER_WAIT));
+                self.elect_preferred_in(machine.state(), &awaited, out);
+            }
+            Some(until) if !awaited.is_empty() && now < until => {}
+            None | Some(_) => {
+                self.plan.is_settling = true;
                 self.propose(Purpose::PlanEnd, Kind::EndPlan(EndPlan { id: plan.id, cancel: false }), out);
             }
         }

@@ -7,6 +7,7 @@ use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::election::Partition;
 use thalweg_coordinator::registry::features::command;
 use thalweg_coordinator::registry::outcome::Outcome;
+use thalweg_coordinator::registry::state::State;
 use thalweg_coordinator::registry::{Machine, features};
 use thalweg_model::{NodeId, Timestamp, TopicId};
 use thalweg_proto::metadata::command::Kind;
@@ -106,6 +107,21 @@ impl World {
         self.reassign(&[], true, false).0
     }
 
+    fn successor(&self) -> Option<i32> {
+        self.machine.state().successor(self.topic(), 0).map(|id| id.0)
+    }
+
+    /// The leader completes its handover, if it has been asked for one.
+    fn hand_over(&mut self) {
+        let (.., mut others, leader) = self.seen();
+        others.retain(|id| *id != leader);
+        assert!(self.successor().is_none() || self.alter_isr(&others));
+    }
+
+    fn elect_preferred(&mut self) {
+        self.apply(Kind::ElectLeaders(ElectLeadersRequest { all: true, ..ElectLeadersRequest::default() }));
+    }
+
     /// The leader asks for another ISR.
     fn alter_isr(&mut self, isr: &[i32]) -> bool {
         let partition = self.partition().clone();
@@ -133,8 +149,10 @@ fn a_move_grows_waits_for_the_newcomers_and_ends_in_one_step() {
     assert_eq!(world.partition().leader_epoch.0, 1, "the old leader's followers are told anew");
     assert!(world.alter_isr(&[1, 2, 3, 4]));
     assert_eq!(world.seen().1, [4, 5], "5 is missing");
-    let before = world.partition().clone();
     assert!(world.alter_isr(&[1, 2, 3, 4, 5]));
+    assert_eq!((world.seen().4, world.successor()), (1, Some(4)));
+    let before = world.partition().clone();
+    world.hand_over();
     assert_eq!(world.seen(), (vec![4, 5, 3], vec![], vec![], vec![3, 4, 5], 4));
     let after = world.partition();
     assert_eq!(after.leader_epoch.0, before.leader_epoch.0 + 1);
@@ -151,6 +169,7 @@ fn those_who_go_stay_until_those_who_stay_are_enough() {
     assert_eq!(world.seen().2, [1, 2], "4 alone is below min.insync.replicas");
     world.unfence(3);
     assert!(world.alter_isr(&[1, 2, 3, 4]));
+    world.hand_over();
     assert_eq!(world.seen(), (vec![3, 4], vec![], vec![], vec![3, 4], 3));
     assert_eq!(world.move_to(&[4, 3]), 0);
     assert_eq!(world.seen(), (vec![4, 3], vec![], vec![], vec![3, 4], 3), "another order is done at once");
@@ -164,6 +183,7 @@ fn a_dead_leader_on_the_way_out_ends_nothing_early_and_its_successor_goes_on() {
     assert_eq!(world.seen(), (vec![3, 4, 1, 2], vec![3, 4], vec![1, 2], vec![2], 2));
     assert!(world.alter_isr(&[2, 3]));
     assert!(world.alter_isr(&[2, 3, 4]));
+    world.hand_over();
     assert_eq!(world.seen(), (vec![3, 4], vec![], vec![], vec![3, 4], 3));
 }
 
@@ -208,6 +228,7 @@ fn more_replicas_for_a_while_do_not_raise_what_a_write_needs() {
     world.move_to(&[2]);
     assert_eq!((world.partition().factor(), world.partition().replicas.len()), (1, 2));
     assert!(world.alter_isr(&[1, 2]));
+    world.hand_over();
     assert_eq!(world.seen(), (vec![2], vec![], vec![], vec![2], 2));
 }
 
@@ -265,8 +286,65 @@ fn an_unclean_election_takes_no_newcomer_while_an_old_replica_lives() {
     assert_eq!(world.seen().4, 2);
 }
 
+#[test]
+fn below_level_15_a_move_and_an_election_replace_the_leader_at_once() {
+    let mut world = World::at_level(14, &[1, 2, 3]);
+    assert!(!world.alter_isr(&[2, 3]));
+    world.move_to(&[2, 3]);
+    assert_eq!((world.seen().4, world.successor()), (2, None));
+    world.move_to(&[3, 2]);
+    world.elect_preferred();
+    assert_eq!((world.seen().4, world.successor()), (3, None));
+}
+
+#[test]
+fn a_leader_that_came_with_a_cancelled_move_hands_over_first() {
+    let mut world = World::new(&[1, 2, 3]);
+    world.move_to(&[4, 5, 1]);
+    world.alter_isr(&[1, 2, 3, 4]);
+    world.elect_preferred();
+    world.hand_over();
+
+    for _ in 0..2 {
+        assert_eq!(world.cancel(), 0);
+        assert_eq!(world.seen(), (vec![1, 2, 3, 4], vec![4], vec![4], vec![1, 2, 3, 4], 4));
+    }
+    world.hand_over();
+    assert_eq!(world.seen(), (vec![1, 2, 3], vec![], vec![], vec![1, 2, 3], 1));
+}
+
+#[test]
+fn a_request_for_a_handover_lasts_while_its_successor_can_lead() {
+    let mut world = World::new(&[1, 2, 3, 4]);
+    world.move_to(&[2, 1, 3, 4]);
+    world.elect_preferred();
+    world.fence(4);
+    assert_eq!((world.seen().4, world.successor()), (1, Some(2)));
+
+    let mut copy = State::default();
+    world.machine.state().all_records().for_each(|record| copy.replay_record(&record).unwrap());
+    assert_eq!(&copy, world.machine.state());
+
+    world.fence(2);
+    assert_eq!((world.seen().4, world.successor()), (1, None));
+}
+
+#[test]
+fn a_lower_minimum_starts_the_handover_of_a_waiting_move() {
+    let mut world = World::new(&[1, 2, 3]);
+    world.fence(3);
+    world.move_to(&[2, 3]);
+    assert_eq!(world.successor(), None);
+
+    let changes = vec![ConfigChange { key: "min.insync.replicas".into(), op: 0, value: Some("1".into()) }];
+    let resources = vec![ConfigResource { kind: 2, name: "t".into(), changes, ..ConfigResource::default() }];
+    world.apply(Kind::AlterConfigs(AlterConfigs { resources }));
+    assert_eq!((world.seen().4, world.successor()), (1, Some(2)));
+}
+
 #[derive(Clone, Debug)]
 enum Step {
+    HandOver,
     Move(Vec<i32>),
     Cancel,
     AlterIsr(u8),
@@ -280,6 +358,7 @@ fn step() -> impl Strategy<Value = Step> {
         3 => Just(vec![1, 2, 3, 4, 5]).prop_shuffle().prop_flat_map(|ids| (2..4usize)
             .prop_map(move |count| Step::Move(ids[..count].to_vec()))),
         1 => Just(Step::Cancel),
+        3 => Just(Step::HandOver),
         6 => any::<u8>().prop_map(Step::AlterIsr),
         2 => (1..6i32).prop_map(Step::Fence),
         3 => (1..6i32).prop_map(Step::Unfence),
@@ -301,6 +380,7 @@ proptest! {
             let before = world.partition().clone();
             match step {
                 Step::Move(target) => drop(world.move_to(&target)),
+                Step::HandOver => world.hand_over(),
                 Step::Cancel => drop(world.cancel()),
                 Step::AlterIsr(bits) => {
                     let wanted: Vec<i32> = before.replicas.iter().map(|id| id.0)
@@ -322,7 +402,9 @@ proptest! {
             prop_assert!(now.isr.iter().chain(&now.elr).all(|id| holders.contains(id)), "{now:?} {holders:?}");
             prop_assert!(now.leader.is_none_or(|leader| now.isr.contains(&leader)));
             prop_assert!(now.isr.iter().chain(&now.elr).chain(&now.lost).all(|id| now.replicas.contains(id)));
-            prop_assert!(now.adding.iter().all(|id| now.replicas.contains(id) && !now.removing.contains(id)));
+            prop_assert!(now.adding.iter().all(|id| now.replicas.contains(id)));
+            let in_both = |one: &Partition, id: &NodeId| one.adding.contains(id) && one.removing.contains(id);
+            prop_assert!(now.adding.iter().all(|id| !in_both(now, id) || in_both(&before, id) || now.leader == Some(*id)));
             prop_assert!(now.removing.iter().all(|id| now.replicas.contains(id)));
             prop_assert_eq!(now.leader_epoch > before.leader_epoch,
                 now.leader != before.leader || now.replicas != before.replicas);
@@ -338,6 +420,7 @@ proptest! {
             let all: Vec<i32> = world.partition().replicas.iter().map(|id| id.0).collect();
             prop_assert!(world.alter_isr(&all));
         }
+        world.hand_over();
         prop_assert!(!world.partition().is_moving() && world.partition().isr.len() == world.partition().replicas.len());
     }
 }

@@ -50,6 +50,7 @@ pub struct Process {
     pub detectors: Detectors,
     pub hosted: Vec<Option<Hosted>>,
     pub is_stopping: bool,
+    pub forces_handovers_at: Option<u64>,
     /// A sync has failed: nothing is served any more.
     pub has_failed: bool,
     builder: ImageBuilder,
@@ -211,6 +212,7 @@ impl World {
             detectors: Detectors::default(),
             hosted: this.disk.logs.iter().map(|_| None).collect(),
             is_stopping: false,
+            forces_handovers_at: None,
             has_failed: false,
             builder: ImageBuilder::default(),
             request: v1::RegisterBrokerRequest { rack, ..this.registration() },
@@ -466,6 +468,7 @@ impl World {
     pub fn begin_stop(&mut self, broker: usize) {
         if let Some(process) = &mut self.brokers[broker].process {
             process.is_stopping = true;
+            process.forces_handovers_at.get_or_insert(self.now + 1_200 * MS);
             self.timer(broker, 2_000 * MS, Timer::StopAnyway);
         }
     }

@@ -147,7 +147,7 @@ impl World {
         coordinator.session = Some(session);
         coordinator.tick_at = None;
         if coordinator.machine.state().cluster_id().is_none() {
-            self.propose(features::command(first_command()), Origin::Nobody);
+            self.propose(features::command(features::founding_at([7; 16], self.plan.level)), Origin::Nobody);
         }
         self.plan_tick();
     }
@@ -187,6 +187,7 @@ impl World {
                 let ticket = self.ticket(Asker::Heartbeat { broker, life, sent, broker_epoch });
                 self.session_event(session::events::Event::Call(ticket, Call::BrokerHeartbeat(request)));
             }
+            Body::AlterIsr { .. } if self.now < self.handovers.proposals_lost_until => {}
             Body::AlterIsr { life, partition, asked, request } => {
                 let origin = Origin::Isr { broker, life, partition, asked };
                 self.propose(features::command(Kind::AlterIsr(request)), origin);
@@ -434,6 +435,7 @@ impl World {
         self.follow_topic();
         if let Some(kind) = &command.kind {
             self.check_groups(kind, outcome);
+            self.check_handovers(kind);
         }
         if let (Some(Kind::RegisterBroker(command)), Outcome::Registered(answer)) = (&command.kind, outcome)
             && let (Some(request), Ok(id @ 1..)) = (&command.request, usize::try_from(answer.broker_id))
@@ -465,13 +467,6 @@ impl World {
         let stored = self.coordinator.machine.state().broker(NodeId(broker as i32 + 1));
         stored.is_some_and(|stored| !stored.fenced)
     }
-}
-
-/// The cluster begins at the highest level of which there are rules.
-fn first_command() -> Kind {
-    let level = features::LEVEL.max(4);
-    let features = vec![v1::FeatureRecord { name: features::VERSION.to_owned(), level }];
-    Kind::InitCluster(v1::InitCluster { cluster_id: vec![7; 16].into(), features })
 }
 
 pub const TOPIC: &str = "t";

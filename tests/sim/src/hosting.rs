@@ -13,6 +13,7 @@ use thalweg_proto::v1;
 
 use crate::broker::{code, no_defaults};
 use crate::coordinator::TOPIC;
+use crate::handover::HeldBatch;
 use crate::log::SimLog;
 use crate::message::{Body, Life, Node, Timer};
 use crate::parts::Part;
@@ -30,6 +31,7 @@ pub struct Hosted {
     pub parked: Vec<Parked>,
     pub waits_for_all: Waiters<Waiting>,
     pub waits_for_leader: Waiters<Waiting>,
+    pub held: Vec<HeldBatch>,
     /// The proposal that was sent last, until it is answered.
     asked: Option<IsrProposal>,
 }
@@ -76,12 +78,13 @@ impl Hosted {
             parked: Vec::new(),
             waits_for_all: Waiters::default(),
             waits_for_leader: Waiters::default(),
+            held: Vec::new(),
             asked: None,
         }
     }
 
     pub fn is_waited_for(&self) -> bool {
-        !self.waits_for_all.is_empty() || !self.waits_for_leader.is_empty()
+        !self.waits_for_all.is_empty() || !self.waits_for_leader.is_empty() || !self.held.is_empty()
     }
 }
 
@@ -104,6 +107,7 @@ impl World {
         let hosted = slot.get_or_insert_with(|| Hosted::new(this.id, self.next_hosting, settings, log));
         // Without a step in between: a number of in-sync replicas is not held against the ISR of another time.
         hosted.replica.configure(settings);
+        hosted.replica.set_handover_request(process.image.handover_request(part.topic, part.index));
         let change = hosted.replica.registered(now, registration);
         match change {
             Change::Nothing => return,
@@ -165,6 +169,7 @@ impl World {
         let parked = std::mem::take(&mut hosted.parked);
         let mut waiting: Vec<Waiting> = hosted.waits_for_all.drain().collect();
         waiting.extend(hosted.waits_for_leader.drain());
+        waiting.extend(hosted.held.drain(..).map(|held| held.waiting));
         hosted.asked = None;
         for fetch in parked {
             self.answer_fetch(broker, partition, &fetch, FetchAnswer::Error { error, log_start_offset: Offset::ZERO });
@@ -248,6 +253,7 @@ impl World {
         for waiting in acked {
             self.check_ack(broker, partition, &waiting);
             self.check_granted_ack(broker, partition, &waiting);
+            self.check_handover_ack(broker, partition, &waiting);
             self.counts.acked += 1;
             self.answer_produce(broker, waiting.client, waiting.request, Ok(waiting.base));
         }
@@ -260,20 +266,27 @@ impl World {
             self.timer(broker, wait, Timer::Flush { partition });
         }
         self.propose_isr(broker, partition);
+        self.release_held(broker, partition);
     }
 
     fn propose_isr(&mut self, broker: usize, partition: usize) {
         let now = self.local(broker);
         let part = self.parts.get(partition);
-        let this = &mut self.brokers[broker];
-        let Some(process) = &mut this.process else { return };
+        let this = &self.brokers[broker];
+        let Some(process) = &this.process else { return };
         let Some(epoch) = process.lease.epoch().filter(|_| process.lease.may_lead(now) && !this.disk.is_frozen())
         else {
             return;
         };
+        let handover = self.handover_proposal(broker, partition, epoch);
+
+        let this = &mut self.brokers[broker];
+        let Some(process) = &mut this.process else { return };
         let Some(hosted) = &mut process.hosted[partition] else { return };
         hosted.replica.set_silent(|follower| process.detectors.contacts.is_silent(now, follower));
-        let Some(proposal) = hosted.replica.proposal(now, epoch, &process.image.brokers) else { return };
+        let Some(proposal) = handover.or_else(|| hosted.replica.proposal(now, epoch, &process.image.brokers)) else {
+            return;
+        };
         hosted.asked = Some(proposal.clone());
         let life = process.life;
         let request = alter_isr(this.id.0, part, &proposal);

@@ -19,6 +19,7 @@ pub mod durability;
 pub mod feed;
 pub mod following;
 pub mod groups;
+pub mod handover;
 pub mod hosting;
 pub mod links;
 pub mod liveness;

@@ -185,6 +185,11 @@ pub enum Event {
         member: usize,
     },
     Fault,
+    HandoverFault {
+        step: crate::handover::Step,
+        leader: usize,
+        partition: usize,
+    },
     Outage(Step),
     Judge,
     Remedy(Remedy),

@@ -120,14 +120,14 @@ impl World {
         self.after(pause, Event::Fault);
         let kinds: Vec<Fault> = self.plan.faults.iter().copied().collect();
         let Some(fault) = self.rng.pick(&kinds).copied() else { return };
-        if self.strike(fault) {
+        let broker = self.victim();
+        if self.strike(fault, broker) {
             self.counts.faults += 1;
         }
     }
 
     /// Returns whether anything went wrong.
-    fn strike(&mut self, fault: Fault) -> bool {
-        let broker = self.victim();
+    pub fn strike(&mut self, fault: Fault, broker: usize) -> bool {
         match fault {
             Fault::Kill => self.kill(broker),
             Fault::KillAll => (0..self.brokers.len()).filter(|broker| self.kill(*broker)).count() > 0,

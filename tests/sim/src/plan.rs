@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_coordinator::registry::features;
 use thalweg_model::Durability;
 
 use crate::nemesis::Fault;
@@ -10,6 +11,8 @@ use crate::rng::Rng;
 /// One seed's configuration. Times in nanoseconds unless the name says otherwise.
 #[derive(Clone, Debug)]
 pub struct Plan {
+    /// The cluster's feature level.
+    pub level: u32,
     pub broker_count: usize,
     pub replication_factor: usize,
     pub partition_count: usize,
@@ -90,6 +93,7 @@ impl Plan {
         let durability = if rng.chance(600) { Durability::Flushed } else { Durability::Replicated };
         let lease_ms = rng.between(600, 3_000) as u32;
         Plan {
+            level: features::LEVEL,
             broker_count,
             replication_factor,
             partition_count: if rng.chance(600) { 1 } else { rng.between(1, 4) as usize },

@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use crate::checker::Violation;
 use crate::world::{Counts, World};
 use crate::{
-    assignment, clocks, compaction, links, liveness, outage, producers, retention, schemas, shares, tiering,
+    assignment, clocks, compaction, handover, links, liveness, outage, producers, retention, schemas, shares, tiering,
     transactions,
 };
 
@@ -29,6 +29,7 @@ pub enum Scenario {
     Retention,
     Schemas,
     Outage,
+    Handover,
 }
 
 /// A seed that broke a rule.
@@ -123,6 +124,7 @@ fn run_scenarios(seed: u64, only: Option<Scenario>, world: &mut World) -> Result
         Scenario::Clocks => clocks::run(seed, world.story.as_mut()).map(drop),
         Scenario::Assignment => assignment::run(seed, world.story.as_mut()).map(drop),
         Scenario::Compaction => compaction::run(seed, world.story.as_mut()).map(drop),
+        Scenario::Handover => handover::run(seed, world.story.as_mut()).map(drop),
         Scenario::Links => links::run(seed, world.story.as_mut()).map(drop),
         Scenario::Liveness => liveness::run(seed, world.story.as_mut()).map(drop),
         Scenario::Outage => outage::run(seed, &mut world.counts.outages, world.story.as_mut()),

@@ -19,6 +19,9 @@ impl World {
         values: &[u64],
         sequence: Option<Sequence>,
     ) {
+        let Some(acks) = self.pass_handover(broker, partition, waiting, values, sequence) else { return };
+        waiting.acks = acks;
+
         let may_lead = self.may_lead(broker) || waiting.granted.is_some();
         if waiting.granted.is_some() && waiting.acks == Acks::Leader && !thalweg_model::mutant!("grant-acks-all") {
             waiting.acks = Acks::All;

@@ -39,6 +39,10 @@ impl World {
         if registered.is_moving() {
             return fault(format!("it is still being moved: {registered:?}"));
         }
+        let part = self.parts.get(partition);
+        if let Some(successor) = self.coordinator.machine.state().successor(part.topic, part.index.0) {
+            return fault(format!("it is still being handed over to broker {successor}"));
+        }
         if self.checker.losses(partition).is_open() {
             return fault("what was lost is not known".to_owned());
         }

@@ -10,6 +10,7 @@ use crate::broker::Broker;
 use crate::checker::{Checker, Violation};
 use crate::client::{Consumer, Producer};
 use crate::coordinator::Coordinator;
+use crate::handover::Handovers;
 use crate::liveness::Liveness;
 use crate::members::Member;
 use crate::message::{Event, Life, Message, Node, Timer};
@@ -44,6 +45,7 @@ pub struct World {
     pub liveness: Option<Liveness>,
     /// `None` in a world in which followers grant no lease.
     pub outage: Option<Outage>,
+    pub handovers: Handovers,
     pub counts: Counts,
     /// Whoever asks for a story gets every step of it in words.
     pub story: Option<Vec<String>>,
@@ -144,6 +146,7 @@ impl World {
             phase: Phase::Setup,
             liveness: None,
             outage: None,
+            handovers: Handovers::default(),
             counts: Counts::default(),
             story: is_told.then(Vec::new),
             events: BinaryHeap::new(),
@@ -249,6 +252,7 @@ impl World {
             Event::Judge => self.judge(),
             Event::Outage(step) => self.outage_step(step),
             Event::Fault => self.fault(),
+            Event::HandoverFault { step, leader, partition } => self.handover_fault(step, leader, partition),
             Event::Remedy(remedy) => self.remedy(remedy),
             Event::Administer => self.administer(),
             Event::WantTopic => self.coordinator.is_topic_wanted = true,

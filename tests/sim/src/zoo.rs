@@ -2,10 +2,10 @@
 
 use self::Detector::{Script, SecondRule, Seed};
 use crate::run::Scenario::{
-    self, Assignment, Clocks, Compaction, Links, Liveness, Outage, Producers, Replication, Retention, Schemas, Shares,
-    Streams, Tiering, Transactions,
+    self, Assignment, Clocks, Compaction, Handover, Links, Liveness, Outage, Producers, Replication, Retention,
+    Schemas, Shares, Streams, Tiering, Transactions,
 };
-use crate::scripts::{cleaner, cluster, journal, producers, registry, replica};
+use crate::scripts::{cleaner, cluster, handover, journal, producers, registry, replica};
 
 /// One or two deleted rules.
 #[derive(Clone, Copy, Debug)]
@@ -404,4 +404,74 @@ pub const ZOO: &[Mutant] = &[
     ),
     one(&["txn-resolve-aborted"], "a lost abort marker is not replaced by a commit (T7)", Seed(Transactions)),
     one(&["txn_stale_resolution"], "a resolution is void after a later write (T7)", Seed(Transactions)),
+    one(&["handover-before-stop"], "a stop elects only after the handover (H1)", Seed(Handover)).breaks(&[56]),
+    one(&["handover-before-election"], "a preferred election waits for the handover (H1)", Seed(Handover))
+        .breaks(&[56]),
+    one(&["handover-before-move"], "a reassignment waits for the handover (H1)", Seed(Handover)).breaks(&[56]),
+    one(&["handover-ends-move"], "a move that is ready asks for the handover (H1)", Seed(Handover)).breaks(&[21]),
+    one(&["handover-not-for-failures"], "a failed leader is replaced at once (H1)", Seed(Handover)).breaks(&[10]),
+    one(
+        &["handover-level"],
+        "a leader hands over only from level 15 (H1)",
+        Script(handover::leader_below_the_level_stops_as_before),
+    ),
+    one(
+        &["handover-holds-drain"],
+        "new batches wait during the drain (H2)",
+        Script(handover::move_holds_for_a_growing_time_and_waits_for_every_follower),
+    ),
+    one(
+        &["handover-holds-election"],
+        "new batches wait during the election (H2)",
+        Script(handover::unknown_outcome_requires_commits_until_the_epoch_changes),
+    ),
+    one(&["handover-drains"], "the followers have the whole log first (H2)", Seed(Handover)).breaks(&[56, 57]),
+    one(&["handover-own-sync"], "the leader has counted its whole log first (H2)", Seed(Handover)).breaks(&[57]),
+    one(
+        &["handover-epoch"],
+        "the election names its partition epoch (H3)",
+        Script(registry::stopping_leader_is_replaced_only_by_its_current_proposal),
+    ),
+    one(
+        &["handover-candidates"],
+        "only a named replica is elected (H3)",
+        Script(registry::stopping_leader_is_replaced_only_by_its_current_proposal),
+    ),
+    one(&["handover-acks-all"], "acks=1 counts as acks=all while the outcome is unknown (H3)", Seed(Handover))
+        .breaks(&[56]),
+    one(
+        &["handover-ends-with-epoch"],
+        "a new partition epoch ends the election (H3)",
+        Script(handover::unknown_outcome_requires_commits_until_the_epoch_changes),
+    ),
+    one(
+        &["handover-bound"],
+        "every hold ends (H3, H4)",
+        Script(handover::move_holds_for_a_growing_time_and_waits_for_every_follower),
+    ),
+    one(
+        &["handover-retry"],
+        "a move is tried again (H4)",
+        Script(handover::move_holds_for_a_growing_time_and_waits_for_every_follower),
+    ),
+    one(
+        &["handover-move-waits"],
+        "a move is never forced (H4)",
+        Script(handover::move_holds_for_a_growing_time_and_waits_for_every_follower),
+    ),
+    one(
+        &["handover-longest-log"],
+        "a forced stop names the longest logs (H5)",
+        Script(handover::late_stop_names_the_follower_with_the_most_records),
+    ),
+    one(
+        &["stop-awaits-handover"],
+        "a stop is approved after its handovers (H5)",
+        Script(registry::stopping_leader_is_replaced_only_by_its_current_proposal),
+    ),
+    one(
+        &["stop-acks-all"],
+        "acks=1 counts as acks=all on a stopping leader (H5)",
+        Script(handover::stop_without_a_successor_acknowledges_only_committed_records),
+    ),
 ];

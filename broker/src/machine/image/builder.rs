@@ -216,6 +216,7 @@ impl ImageBuilder {
             if self.image.heads.contains_key(&(topic.id, *index)) {
                 self.image.heads.remove_mut(&(topic.id, *index));
             }
+            self.image.handovers.remove_mut(&(topic.id, *index));
             touched.changes.partitions.remove(&(name.clone(), *index));
         }
         touched.changes.removed.push((name.clone(), topic.id));
@@ -236,6 +237,12 @@ impl ImageBuilder {
             None => Some(Edit::Topic(topic.id)),
             Some(old) => (!is_assigned_alike(old)).then_some(Edit::Partition(topic.id, index)),
         });
+
+        if partition.successor.is_some() {
+            self.image.handovers.insert_mut((topic.id, index));
+        } else {
+            self.image.handovers.remove_mut(&(topic.id, index));
+        }
         self.spares.set_partition(topic, index, new);
         touched.changes.partitions.insert((name, index));
     }

@@ -29,7 +29,7 @@ pub struct IsrProposal {
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch that the proposal is based on.
     pub partition_epoch: PartitionEpoch,
-    /// Sorted by id; contains the leader.
+    /// Sorted by id. It contains the leader, unless it ends a handover and names the possible successors (H3).
     pub isr: Vec<IsrMember>,
     /// Ends the recovery from an unclean election: this leader's records are now the partition's.
     pub recovered: bool,

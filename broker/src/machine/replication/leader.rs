@@ -1,11 +1,15 @@
 //! A partition's leader within one leader epoch (REPLICATION 3.5).
 
+mod handing_over;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset, mutant};
 
+pub(crate) use self::handing_over::OwnOffsets;
 use super::follower::{EpochEnd, FetchPosition};
+use super::handover::Handover;
 use super::isr::{Isr, IsrMember, IsrProposal, ProposalAnswer};
 use super::replica::LogEnds;
 use crate::machine::image::{BrokerImage, PartitionImage};
@@ -34,6 +38,9 @@ pub struct Leader {
     loss_epoch: Option<LeaderEpoch>,
     /// Followers that were told to empty their logs, and have not done so yet.
     recopying: BTreeSet<NodeId>,
+    handover: Handover,
+    /// The metadata shows this broker's controlled shutdown.
+    is_stopping: bool,
 }
 
 /// A follower's progress in this epoch.
@@ -109,6 +116,8 @@ impl Leader {
             uploaded_end: None,
             loss_epoch: None,
             recopying: BTreeSet::new(),
+            handover: Handover::Idle,
+            is_stopping: false,
         };
         leader.set_replicas(registration, &[], log_end_offset, now);
         leader
@@ -178,6 +187,7 @@ impl Leader {
         if !self.isr.registered(registration.isr.iter().copied(), registration.partition_epoch) {
             return;
         }
+        self.handover.partition_epoch_changed();
         self.recovering = registration.recovering;
         self.set_replicas(registration, &before, log_end_offset, now);
     }

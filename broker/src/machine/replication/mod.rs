@@ -30,6 +30,8 @@ pub mod follower;
 #[doc(hidden)]
 pub mod follower_lease;
 pub mod follower_session;
+#[doc(hidden)]
+pub mod handover;
 pub mod isr;
 pub mod leader;
 pub(crate) mod log_queue;

@@ -15,8 +15,9 @@ use thalweg_model::invariant::InvariantId;
 use thalweg_model::{Durability, ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset, PartitionEpoch, check, mutant};
 
 use super::follower::{FetchAnswer, FetchId, FetchPosition, Follower, FollowerAction};
+use super::handover::{Admission, Handover, Request};
 use super::isr::{IsrProposal, ProposalAnswer};
-use super::leader::{FetchVerdict, FollowerId, Judgement, Leader};
+use super::leader::{FetchVerdict, FollowerId, Judgement, Leader, OwnOffsets};
 use crate::machine::image::{BrokerImage, PartitionImage};
 
 /// A replica's state. All offsets exclusive.
@@ -33,6 +34,7 @@ pub struct Replica {
     known: Option<(LeaderEpoch, PartitionEpoch)>,
     role: Role,
     next_fetch_id: u64,
+    handover_request: Request,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +100,7 @@ impl Replica {
             known: None,
             role: Role::Idle,
             next_fetch_id: 0,
+            handover_request: Request::Unsupported,
         }
     }
 
@@ -303,6 +306,43 @@ impl Replica {
             Role::Leader(leader) => leader.proposal(self.log_end_offset, self.high_watermark, by),
             Role::Idle | Role::Follower(_) | Role::Offline => None,
         }
+    }
+
+    /// Comes before [`Replica::registered`], from the same metadata.
+    #[doc(hidden)]
+    pub fn set_handover_request(&mut self, request: Request) {
+        self.handover_request = request;
+    }
+
+    /// Advances the handover, and returns the proposal that it needs sent (H2, H3). Comes before [`Replica::proposal`], and after the
+    /// acknowledgements that are due. `is_forced` ends the wait for the followers.
+    #[doc(hidden)]
+    pub fn handover_proposal(
+        &mut self,
+        now: MonoTime,
+        broker_epoch: thalweg_model::BrokerEpoch,
+        brokers: &BTreeMap<NodeId, BrokerImage>,
+        is_forced: bool,
+    ) -> Option<IsrProposal> {
+        let by = Judgement { now, lag_max: self.settings.lag_max, brokers, broker_epoch };
+        let own = self.own_offsets();
+        let Role::Leader(leader) = &mut self.role else { return None };
+        leader.handover_proposal(self.handover_request, own, is_forced, by)
+    }
+
+    #[doc(hidden)]
+    pub fn handover(&self) -> Handover {
+        self.leader().map_or(Handover::Idle, Leader::handover)
+    }
+
+    /// What a handover means for new batches. Comes before [`Replica::admit`].
+    #[doc(hidden)]
+    pub fn admission(&self, now: MonoTime) -> Admission {
+        self.leader().map_or(Admission::Open, |leader| leader.admission(now))
+    }
+
+    pub(crate) fn own_offsets(&self) -> OwnOffsets {
+        OwnOffsets { log_end_offset: self.log_end_offset, counted: self.counted(), high_watermark: self.high_watermark }
     }
 
     pub fn proposal_answered(&mut self, asked: &IsrProposal, answer: ProposalAnswer) {

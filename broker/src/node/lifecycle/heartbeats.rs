@@ -27,7 +27,7 @@ use crate::partition::disk::resources;
 
 /// What a broker asks for with a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum HeartbeatIntent {
+pub(super) enum HeartbeatIntent {
     Serve,
     /// Others are to lead until it can again.
     Withdraw,
@@ -128,7 +128,7 @@ impl BrokerLifecycle {
         self.services.image().brokers.get(&self.services.node_id()).is_some_and(|broker| !broker.fenced)
     }
 
-    async fn heartbeat(
+    pub(super) async fn heartbeat(
         &self,
         epoch: BrokerEpoch,
         dirs: &LogDirs,
@@ -209,32 +209,9 @@ impl BrokerLifecycle {
         };
         topics.into_iter().map(named).collect()
     }
-
-    /// Asks the coordinator to move our leaderships away; gives up after a while.
-    pub async fn controlled_shutdown(&self, dirs: &LogDirs) {
-        let ask = async {
-            loop {
-                let Some(epoch) = self.broker_epoch() else { return };
-                // The coordinators must commit this, which takes longer than a usual heartbeat.
-                match self.heartbeat(epoch, dirs, HeartbeatIntent::Stop, CALL_TIMEOUT).await {
-                    Ok(answer) if answer.may_shut_down => return,
-                    Ok(_) => tokio::time::sleep(SHUTDOWN_PAUSE).await,
-                    Err(error) => {
-                        warn!(%error, "stopping without the coordinator's leave");
-                        return;
-                    }
-                }
-            }
-        };
-        if tokio::time::timeout(SHUTDOWN_WAIT, ask).await.is_err() {
-            warn!("the coordinator has not moved every leadership away; stopping all the same");
-        }
-    }
 }
 
 /// So short that a lease outlives a coordinator which falls silent: two of the others can be asked before it ends.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1500);
 const HEARTBEAT_PATIENCE: Duration = Duration::from_secs(2);
 const FENCED_PAUSE: Duration = Duration::from_millis(50);
-const SHUTDOWN_PAUSE: Duration = Duration::from_millis(50);
-const SHUTDOWN_WAIT: Duration = Duration::from_secs(10);

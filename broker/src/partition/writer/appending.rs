@@ -4,6 +4,7 @@ use smallvec::SmallVec;
 use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime};
 use thalweg_storage::{AppendError, AppendInfo, AppendOrigin};
 
+use super::handover::require_commit;
 use super::{Append, Moment, PartitionWriter, RequiredAcks, Written};
 use crate::partition::ack::AppendOutcome;
 use crate::partition::error_map;
@@ -166,9 +167,7 @@ fn restrict_to_grant(appends: &mut Vec<Append>) {
     for append in appends.extract_if(.., |append| append.ack.transactional.is_some()) {
         append.ack.answer(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower));
     }
-    for append in appends.iter_mut().filter(|append| append.required == RequiredAcks::Leader) {
-        append.required = RequiredAcks::All;
-    }
+    require_commit(appends);
 }
 
 const READ_ONLY: &str = "this cluster was restored with --read-only, so its tiered topics take no records; restore it without that flag to write";

@@ -74,6 +74,8 @@ impl PartitionWriter {
     }
 
     pub(super) fn consider_isr(&mut self, now: MonoTime) {
+        self.consider_handover(now, false);
+
         // No follower can fetch from a held leader.
         if self.replica.leader().is_none() || self.is_held() || !self.env.lease.may_lead(now) {
             return;
@@ -83,9 +85,13 @@ impl PartitionWriter {
         let image = self.env.image.load();
         let broker_epoch = image.brokers.get(&self.replica.node()).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
         if let Some(proposal) = self.replica.proposal(now, broker_epoch, &image.brokers) {
-            // Fails only during the broker's shutdown.
-            let _ = self.env.proposals.send(Outgoing { partition: self.partition.clone(), proposal });
+            self.send_proposal(proposal);
         }
+    }
+
+    pub(super) fn send_proposal(&self, proposal: IsrProposal) {
+        // Fails only during the broker's shutdown.
+        let _ = self.env.proposals.send(Outgoing { partition: self.partition.clone(), proposal });
     }
 }
 

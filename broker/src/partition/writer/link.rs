@@ -45,7 +45,8 @@ impl PartitionWriter {
         ack: Ack,
         work: impl FnOnce(&mut PartitionWriter) -> Result<T, LocalError>,
     ) -> Result<T, LocalError> {
-        let may_lead = self.env.lease.may_lead(self.env.clock.mono()) && !self.is_waiting();
+        let now = self.env.clock.mono();
+        let may_lead = self.env.lease.may_lead(now) && !self.is_waiting() && !self.holds_appends(now);
         let admitted = if self.partition.is_offline() {
             Err(ErrorCode::KafkaStorageError)
         } else {

@@ -194,6 +194,10 @@ fn a_controlled_stop_moves_the_lead_and_waits_until_the_others_know() {
     leader.create(2, 2);
     leader.beat(two.clone());
     let stop = BrokerHeartbeatRequest { want_shutdown: true, ..one };
+    leader.beat(stop.clone());
+    leader.beat_current(&two);
+    assert!(!leader.beat(stop.clone()).may_shut_down, "broker 1 has not handed over yet");
+    leader.hand_over();
     let answer = leader.beat(stop.clone());
     assert!(!answer.may_shut_down, "broker 2 does not know yet that it leads");
     assert!(leader.partitions().iter().all(|(led_by, isr, _)| *led_by == 2 && *isr == [2]));
@@ -201,6 +205,17 @@ fn a_controlled_stop_moves_the_lead_and_waits_until_the_others_know() {
     leader.beat(two);
     assert!(leader.beat(stop).may_shut_down);
     assert!(leader.machine.state().broker(thalweg_model::NodeId(1)).unwrap().fenced);
+}
+
+#[test]
+fn a_broker_that_fails_during_its_stop_is_replaced_at_once() {
+    let mut leader = Leader::new();
+    let (one, _two) = (leader.live(1), leader.live(2));
+    leader.create(2, 2);
+    leader.beat(BrokerHeartbeatRequest { want_shutdown: true, ..one.clone() });
+
+    assert!(leader.beat(BrokerHeartbeatRequest { want_fence: true, ..one }).fenced);
+    assert!(leader.partitions().iter().all(|(led_by, ..)| *led_by == 2));
 }
 
 #[test]
@@ -310,6 +325,18 @@ impl Leader {
         self.apply(&command(command::Kind::AlterIsr(request)));
     }
 
+    /// Each leader that stops or has a successor completes its handover.
+    pub(super) fn hand_over(&mut self) {
+        let state = self.machine.state().clone();
+        for (topic, index, partition) in state.partitions() {
+            let Some(leader) = partition.leader else { continue };
+            if state.successor(topic, index).is_some() || !state.is_eligible(leader) {
+                let others = partition.isr.iter().filter(|id| **id != leader).map(|id| id.0);
+                self.propose_isr(index, &Vec::from_iter(others));
+            }
+        }
+    }
+
     /// Beats with everything known that there is to know.
     fn beat_current(&mut self, beat: &BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
         self.beat(BrokerHeartbeatRequest { metadata_index: self.machine.feed_index(), ..beat.clone() })
@@ -332,6 +359,7 @@ fn a_controlled_stop_waits_for_a_replica_that_may_come_into_sync() {
     assert!(!leader.beat(stop.clone()).may_shut_down, "the follower may still come in");
     assert_eq!(leader.partitions(), [(first, vec![first], vec![]), (second, vec![second], vec![])]);
     leader.propose_isr(0, &[first, second]);
+    leader.hand_over();
     assert_eq!(leader.partitions()[0], (second, vec![second], vec![]), "it takes over, and suffices");
     assert!(!leader.beat(stop.clone()).may_shut_down, "it does not know yet");
     leader.beat_current(&follows);
@@ -356,8 +384,10 @@ fn preferred_leaders_come_back_by_themselves() {
     leader.propose_isr(0, &[1, 2]);
     leader.propose_isr(1, &[1, 2]);
     leader.pass_ms(299_999);
+    leader.hand_over();
     assert_eq!(led_by_1(&leader), 0);
     leader.pass_ms(1);
+    leader.hand_over();
     assert_eq!(led_by_1(&leader), 1);
     let before = leader.proposals;
     leader.pass_ms(600_000);

@@ -78,6 +78,7 @@ pub(super) fn arrive(leader: &mut Leader, index: i32) {
     };
     let request = AlterIsrRequest { broker_id: 1, broker_epoch: epoch(1), partitions: vec![wanted] };
     leader.apply(&command(Kind::AlterIsr(request)));
+    leader.hand_over();
 }
 
 #[test]
@@ -150,8 +151,28 @@ fn an_order_of_replicas_is_changed_at_once_and_its_leader_at_the_end() {
     leader.pass_ms(1_000);
     arrive(&mut leader, 0);
     leader.pass_ms(1_000);
+    assert!(leader.machine.state().plan().is_some(), "the plan waits for the handover");
+
+    leader.hand_over();
+    leader.pass_ms(1_000);
+    assert_eq!(leader.machine.state().plan(), None);
     let now = partition(&leader, 0);
     assert_eq!((now.replicas, now.leader), (vec![NodeId(2), NodeId(1)], Some(NodeId(2))));
+}
+
+#[test]
+fn a_slow_handover_goes_on_after_the_end_of_its_plan() {
+    let mut leader = leader();
+    let steps = vec![step(&leader, 0, &[2, 1])];
+    start(&mut leader, steps);
+    leader.pass_ms(1_000);
+    arrive(&mut leader, 0);
+
+    (0..22).for_each(|_| leader.pass_ms(1_000));
+    assert_eq!((leader.machine.state().plan(), partition(&leader, 0).leader), (None, Some(NodeId(1))));
+
+    leader.hand_over();
+    assert_eq!(partition(&leader, 0).leader, Some(NodeId(2)));
 }
 
 /// A plan for another cluster, an old one, or one that somebody has edited.

@@ -1,5 +1,6 @@
 //! The same commands give the same state: on every node, after any restart, in every later version.
 
+mod handovers;
 mod links;
 mod racks;
 mod released;
@@ -720,14 +721,15 @@ fn record_commands() {
     let mut machine = Machine::default();
     let mut bytes = Vec::new();
     let mut batches = Vec::new();
-    for i in 0..2_200 + standby::STEP_COUNT {
+    for i in 0..2_320 + standby::STEP_COUNT {
         // Schemas depend on no other registry.
         let commands = if i < 2_000 { kind().boxed() } else { schemas::commands().boxed() };
         let kind = commands.new_tree(&mut runner).unwrap().current();
         let kind = match i {
             0 => features::founding_at([5; 16], features::LEVEL - 1),
             RAISED_AT => raise(machine.state()),
-            2_200.. => standby::command_at(machine.state(), i - 2_200),
+            2_320.. => standby::command_at(machine.state(), i - 2_320),
+            2_200..2_320 => handovers::command_at(machine.state(), i as usize - 2_200),
             2_100..2_200 => racks::command_at(machine.state(), i as usize - 2_100),
             // Not by chance before.
             _ if matches!(kind, Kind::RaiseLevel(_)) => Kind::DeleteGroup(DeleteGroup { group_id: "g".into() }),

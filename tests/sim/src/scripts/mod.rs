@@ -4,6 +4,7 @@
 
 pub mod cleaner;
 pub mod cluster;
+pub mod handover;
 pub mod journal;
 pub mod producers;
 pub mod registry;

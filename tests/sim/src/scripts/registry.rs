@@ -2,7 +2,7 @@
 
 use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::election::Partition;
-use thalweg_coordinator::registry::{Machine, features, offsets};
+use thalweg_coordinator::registry::{Machine, brokers, features, offsets};
 use thalweg_model::{ErrorCode, NodeId, Timestamp, TopicId};
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
@@ -83,6 +83,24 @@ pub fn move_is_not_cancelled_below_min_isr() {
     cluster.propose(cluster.proposal(&[1, 2, 4]));
     cluster.apply(reassign(&[]));
     assert_eq!(cluster.isr(), [1, 2]);
+}
+
+pub fn stopping_leader_is_replaced_only_by_its_current_proposal() {
+    let mut cluster = Cluster::new();
+    let is_needed = |cluster: &Cluster| {
+        let context = Context { index: 0, time: Timestamp(0), seed: Seed::new(1, 1), default_min_isr: 1 };
+        brokers::needs(cluster.0.state(), &context, cluster.topic_id(), cluster.partition(), NodeId(1))
+    };
+    cluster.apply(Kind::BeginShutdown(v1::BeginShutdown { broker_id: 1, broker_epoch: cluster.broker(1).epoch }));
+    let late = cluster.proposal(&[2]);
+    cluster.propose(cluster.proposal(&[1, 2, 3]));
+
+    cluster.propose(late);
+    assert_eq!((cluster.partition().leader, is_needed(&cluster)), (Some(NodeId(1)), true));
+
+    cluster.propose(cluster.proposal(&[3]));
+    assert_eq!((cluster.partition().leader, is_needed(&cluster)), (Some(NodeId(3)), false));
+    assert_eq!(cluster.isr(), [2, 3]);
 }
 
 pub fn generation_is_neither_repeated_nor_skipped() {

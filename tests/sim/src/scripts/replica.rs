@@ -91,7 +91,7 @@ pub fn log_truncated_to_its_start_stays_there() {
 }
 
 /// A replica with synced records at `offsets`, just after an election that left the leader alone in the ISR.
-fn replica(node: NodeId, offsets: Range<i64>, high_watermark: Offset) -> Replica {
+pub(super) fn replica(node: NodeId, offsets: Range<i64>, high_watermark: Offset) -> Replica {
     let settings =
         ReplicaSettings { durability: Durability::Flushed, min_insync_replicas: 2, lag_max: Duration::from_secs(10) };
     let end = Offset(offsets.end);
@@ -101,7 +101,7 @@ fn replica(node: NodeId, offsets: Range<i64>, high_watermark: Offset) -> Replica
     replica
 }
 
-fn registration(partition_epoch: PartitionEpoch, isr: &[NodeId]) -> PartitionImage {
+pub(super) fn registration(partition_epoch: PartitionEpoch, isr: &[NodeId]) -> PartitionImage {
     PartitionImage {
         replicas: vec![LEADER, FOLLOWER],
         isr: isr.to_vec(),
@@ -117,7 +117,7 @@ fn registration(partition_epoch: PartitionEpoch, isr: &[NodeId]) -> PartitionIma
 }
 
 /// The position of a follower that has the leader's first `record_count` records.
-fn position(record_count: i64) -> FetchPosition {
+pub(super) fn position(record_count: i64) -> FetchPosition {
     FetchPosition {
         leader_epoch: LEADER_EPOCH,
         fetch_offset: Offset(record_count),
@@ -135,7 +135,12 @@ fn fetch(leader: &mut Replica, broker_epoch: BrokerEpoch, position: FetchPositio
 
 /// The leader's proposal while its metadata shows the follower at `follower_epoch`.
 fn proposal(leader: &mut Replica, follower_epoch: BrokerEpoch) -> Option<IsrProposal> {
-    let broker = |epoch| BrokerImage {
+    let brokers = BTreeMap::from([(LEADER, broker(BROKER_EPOCH)), (FOLLOWER, broker(follower_epoch))]);
+    leader.proposal(MonoTime::ZERO, BROKER_EPOCH, &brokers)
+}
+
+pub(super) fn broker(epoch: BrokerEpoch) -> BrokerImage {
+    BrokerImage {
         epoch,
         endpoints: Vec::new(),
         rack: None,
@@ -143,9 +148,7 @@ fn proposal(leader: &mut Replica, follower_epoch: BrokerEpoch) -> Option<IsrProp
         shutting_down: false,
         cordoned: false,
         draining: false,
-    };
-    let brokers = BTreeMap::from([(LEADER, broker(BROKER_EPOCH)), (FOLLOWER, broker(follower_epoch))]);
-    leader.proposal(MonoTime::ZERO, BROKER_EPOCH, &brokers)
+    }
 }
 
 /// What the follower does if its next fetch gets `answer`.

@@ -3,6 +3,7 @@
 mod assignment;
 mod clocks;
 mod compacted;
+mod handover;
 mod links;
 mod liveness;
 mod mutants;

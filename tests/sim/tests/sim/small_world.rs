@@ -157,6 +157,8 @@ impl World {
             // Who enters has just fetched everything, so its disk is the one that it registered with.
             let is_honest = |wanted: &Set| wanted & !isr & self.in_doubt == 0;
             steps.extend((1..=ALL).filter(is_leaders).filter(is_honest).map(Step::Propose));
+            // A handover names other ISR members.
+            steps.extend((1..=ALL).filter(|wanted| !is_leaders(wanted) && wanted & !isr == 0).map(Step::Propose));
             if partition.isr.len() >= self.min_isr && isr & self.in_doubt == 0 {
                 steps.push(Step::Commit);
             }

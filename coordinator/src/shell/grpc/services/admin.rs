@@ -114,9 +114,13 @@ impl Admin for Services {
         &self,
         request: Request<ElectLeadersRequest>,
     ) -> Result<Response<ElectLeadersResponse>, Status> {
+        let is_preferred = request.get_ref().election() == v1::elect_leaders_request::Election::Preferred;
         let (outcome, index) = self.decided(Kind::ElectLeaders(request.into_inner()), false).await?;
         Ok(Response::new(match outcome {
-            Outcome::ElectedLeaders(partitions) => ElectLeadersResponse { error: Some(ok()), partitions, index },
+            Outcome::ElectedLeaders(mut partitions) => {
+                let index = if is_preferred { self.await_handovers(&mut partitions).await } else { index };
+                ElectLeadersResponse { error: Some(ok()), partitions, index }
+            }
             other => ElectLeadersResponse { error: Some(refusal(other)), index, ..ElectLeadersResponse::default() },
         }))
     }

@@ -6,6 +6,7 @@ mod certificates;
 pub(crate) mod clocks;
 mod consumers;
 pub(crate) mod diagnoses;
+mod elections;
 mod group;
 mod group_changes;
 mod lags;

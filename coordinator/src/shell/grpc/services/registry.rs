@@ -36,7 +36,7 @@ impl Registry for Services {
     ) -> Result<Response<RegisterBrokerResponse>, Status> {
         require_broker(&request, request.get_ref().broker_id)?;
 
-        // A restart is not judged, so that a rolling restart can turn the authorizer on or off.
+        // A broker that restarts checks its own settings.
         let access = access_of(&request);
         if access.is_some() && request.get_ref().cluster_id.is_empty() {
             self.barrier().await?;

@@ -57,10 +57,12 @@ fn a_complete_replica_takes_over_and_the_lead_returns_only_when_the_path_does() 
     }
     leader.propose_isr(0, &[1, 2, 3]);
     leader.pass_ms(300_000);
+    leader.hand_over();
     assert_eq!((leader.partitions()[0].0, leader.partitions()[1].0), (3, 3), "only the second is elected");
     report(&mut leader, 2, &[1], &[]);
     report(&mut leader, 3, &[1], &[]);
     leader.pass_ms(300_000);
+    leader.hand_over();
     assert_eq!(leader.partitions()[0].0, 1);
 }
 

@@ -55,12 +55,12 @@ impl Session {
             }
         }
         for leader in report.unreached.clone() {
-            self.hand_over(machine, leader, &by_leader.remove(&leader.id).unwrap_or_default(), out);
+            self.step_down(machine, leader, &by_leader.remove(&leader.id).unwrap_or_default(), out);
         }
     }
 
     /// Proposes the commands with which the leader itself would step down. Their epochs make a late or repeated one void.
-    fn hand_over(&mut self, machine: &Machine, leader: Life, led: &[Hosted<'_>], out: &mut Vec<Effect>) {
+    fn step_down(&mut self, machine: &Machine, leader: Life, led: &[Hosted<'_>], out: &mut Vec<Effect>) {
         let (state, context) = (machine.state(), self.context(machine));
         let (broker_id, broker_epoch) = (leader.id.0, leader.epoch);
         let (mut partitions, mut replicas) = (Vec::new(), Vec::new());
@@ -124,9 +124,14 @@ impl Session {
             let all = ElectLeadersRequest { all: true, ..ElectLeadersRequest::default() };
             return self.propose(Purpose::Unwatched, Kind::ElectLeaders(all), out);
         }
-        for chunk in reachable.chunks(ELECTION_PARTITIONS_MAX) {
+        let reachable = Vec::from_iter(reachable.into_iter().map(|(topic, index, _)| (topic, index)));
+        self.elect_preferred_in(state, &reachable, out);
+    }
+
+    pub(super) fn elect_preferred_in(&mut self, state: &State, partitions: &[(TopicId, i32)], out: &mut Vec<Effect>) {
+        for chunk in partitions.chunks(ELECTION_PARTITIONS_MAX) {
             let mut indexes: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-            for (topic, index, _) in chunk {
+            for (topic, index) in chunk {
                 indexes.entry(state.topic_name(*topic).unwrap_or_default()).or_default().push(*index);
             }
             let topics = indexes.into_iter().map(|(topic, partitions)| TopicPartitions {

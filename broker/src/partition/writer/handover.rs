@@ -1,0 +1,176 @@
+//! The writer's part of a handover (REPLICATION H2 to H5).
+
+use std::time::Duration;
+
+use thalweg_model::{BrokerEpoch, MonoTime};
+use tracing::warn;
+
+use super::{Append, Moment, PartitionWriter, RequiredAcks};
+use crate::machine::replication::handover::{Admission, Handover, Request};
+use crate::machine::replication::isr::IsrProposal;
+
+impl PartitionWriter {
+    pub(crate) fn set_handover_request(&mut self, request: Request) {
+        self.replica.set_handover_request(request);
+    }
+
+    /// Moves the queued batches into or out of the hold. Returns whether the inbox may be written now.
+    pub(in crate::partition) fn pass_handover(&mut self, moment: Moment) -> bool {
+        let admission = self.replica.admission(moment.mono);
+        if admission == Admission::Held && moment.may_lead {
+            // Other partitions share these budgets, and must not wait for this one.
+            for append in &mut self.inbox {
+                (append.ack.reservation, append.ack.commit_share) = (None, None);
+            }
+            self.held.append(&mut self.inbox);
+            return false;
+        }
+
+        if !self.held.is_empty() {
+            // The producer of a request that has timed out sends its batches again.
+            self.held.retain(|append| append.required == RequiredAcks::None || !append.ack.is_abandoned());
+            self.inbox.splice(..0, std::mem::take(&mut self.held));
+        }
+        if admission == Admission::CommittedOnly {
+            require_commit(&mut self.inbox);
+        }
+        true
+    }
+
+    /// When the worker must call [`PartitionWriter::pass_handover`] again; `None` if no batch is held.
+    pub(in crate::partition) fn held_due(&self, now: MonoTime) -> Option<MonoTime> {
+        // Rounded, so that many batches share one timer.
+        let next_check = || MonoTime((now.0 + 1).next_multiple_of(CHECK_INTERVAL.as_nanos() as u64));
+        (!self.held.is_empty()).then(|| if self.holds_appends(now) { next_check() } else { now })
+    }
+
+    pub(super) fn holds_appends(&self, now: MonoTime) -> bool {
+        self.replica.admission(now) == Admission::Held
+    }
+
+    /// The records that a handover still waits for, summed over the ISR; `None` without a handover.
+    pub(crate) fn handover_backlog(&self) -> Option<i64> {
+        let leader = self.replica.leader().filter(|leader| leader.handover() != Handover::Idle)?;
+        Some(leader.backlog(self.replica.own_offsets()))
+    }
+
+    /// Takes the handover's next step. `is_forced` ends the wait for the followers.
+    pub(crate) fn consider_handover(&mut self, now: MonoTime, is_forced: bool) {
+        if self.replica.leader().is_none() || !self.env.lease.may_lead(now) {
+            return;
+        }
+
+        let image = self.env.image.load();
+        let broker_epoch = image.brokers.get(&self.replica.node()).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
+        let before = self.replica.handover();
+        // No follower can fetch from a leader that waits for the bucket.
+        let is_forced = is_forced || self.is_held();
+        let proposal = self.replica.handover_proposal(now, broker_epoch, &image.brokers, is_forced);
+
+        let after = self.replica.handover();
+        if after.is_overdue() && !before.is_overdue() {
+            let (tp, uncommitted_records) = (self.partition.tp(), self.lag());
+            warn!(%tp, uncommitted_records, "a planned change of leader waits for followers that do not catch up");
+        }
+        if let Some(proposal) = proposal {
+            if after != before && matches!(after, Handover::Electing { .. }) {
+                self.log_risk(&proposal);
+            }
+            self.send_proposal(proposal);
+        }
+    }
+
+    fn log_risk(&self, proposal: &IsrProposal) {
+        let own = self.replica.own_offsets();
+        let Some((leader, successor)) = self.replica.leader().zip(proposal.isr.first()) else { return };
+        if leader.backlog(own) > 0 {
+            warn!(
+                tp = %self.partition.tp(),
+                log_end_offset = %own.log_end_offset,
+                uncommitted_records = self.lag(),
+                uncopied_records = leader.missing_count(successor.id, own),
+                "handing over before the followers have caught up; uncopied records with acks=1 may be lost, and producers \
+                 without idempotence may repeat uncommitted ones"
+            );
+        }
+    }
+}
+
+/// Makes `acks=1` count as `acks=all`.
+pub(super) fn require_commit(appends: &mut [Append]) {
+    for append in appends.iter_mut().filter(|append| append.required == RequiredAcks::Leader) {
+        append.required = RequiredAcks::All;
+    }
+}
+
+/// A new registration releases held batches at once. This interval only serves the end of a hold or of the lease.
+const CHECK_INTERVAL: Duration = Duration::from_millis(25);
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use thalweg_model::{ErrorCode, NodeId, Offset, Timestamp};
+    use thalweg_storage::LogDir;
+
+    use super::*;
+    use crate::machine::image::{BrokerImage, Image};
+    use crate::machine::replication::handover::ELECTION_HOLD;
+    use crate::partition::writer::testing::{enqueue_one, led_by_us, writer};
+
+    /// A leader that has proposed its successor, and gets no response.
+    fn electing() -> (LogDir, PartitionWriter) {
+        let (dir, mut writer) = writer();
+        let broker = BrokerImage {
+            epoch: BrokerEpoch(1),
+            endpoints: Vec::new(),
+            rack: None,
+            fenced: false,
+            shutting_down: false,
+            cordoned: false,
+            draining: false,
+        };
+        writer.env.image.store(Arc::new(Image { brokers: Arc::new([(NodeId(3), broker)].into()), ..Image::default() }));
+        writer.env.lease.set(MonoTime(u64::MAX));
+        writer.set_handover_request(Request::Now);
+        writer.registered(&led_by_us(&[NodeId(2), NodeId(3)]), None);
+        (dir, writer)
+    }
+
+    fn write_after(writer: &mut PartitionWriter, delay: Duration) {
+        let moment = Moment { mono: writer.env.clock.mono().plus(delay), wall: Timestamp(1), may_lead: true };
+        if writer.pass_handover(moment) {
+            writer.write(moment);
+        }
+    }
+
+    #[tokio::test]
+    async fn an_abandoned_handover_writes_held_batches_in_order_unless_they_have_timed_out() {
+        let (_dir, mut writer) = electing();
+        let timed_out = enqueue_one(&mut writer, RequiredAcks::Leader).await;
+        let held = enqueue_one(&mut writer, RequiredAcks::Leader).await;
+        write_after(&mut writer, Duration::ZERO);
+        assert_eq!(timed_out.take(ErrorCode::RequestTimedOut)[0].error, ErrorCode::RequestTimedOut);
+
+        let mut registration = led_by_us(&[NodeId(2), NodeId(3)]);
+        registration.partition_epoch.0 += 1;
+        writer.set_handover_request(Request::AtStop);
+        writer.registered(&registration, None);
+        let later = enqueue_one(&mut writer, RequiredAcks::Leader).await;
+        write_after(&mut writer, Duration::ZERO);
+
+        let offsets = [held, later].map(|acks| acks.take(ErrorCode::RequestTimedOut)[0].base_offset);
+        assert_eq!(offsets, [Offset(0), Offset(1)]);
+    }
+
+    #[tokio::test]
+    async fn after_the_hold_an_unknown_outcome_makes_acks_1_wait_for_the_follower() {
+        let (_dir, mut writer) = electing();
+        let acks = enqueue_one(&mut writer, RequiredAcks::Leader).await;
+        write_after(&mut writer, Duration::ZERO);
+        assert_eq!(writer.lag(), 0);
+
+        write_after(&mut writer, ELECTION_HOLD);
+        assert_eq!((writer.lag(), acks.is_done()), (1, false));
+    }
+}

@@ -1,0 +1,97 @@
+//! Scripts for the timing of a handover. Broker 1 leads with ten records, of which brokers 2 and 3 have four.
+
+use std::collections::BTreeMap;
+
+use thalweg_broker::machine::image::{BrokerImage, PartitionImage};
+use thalweg_broker::machine::replication::handover::Admission::{self, CommittedOnly, Held, Open};
+use thalweg_broker::machine::replication::handover::Request;
+use thalweg_broker::machine::replication::leader::FollowerId;
+use thalweg_broker::machine::replication::replica::Replica;
+use thalweg_model::{BrokerEpoch, MonoTime, NodeId, Offset, PartitionEpoch};
+
+use super::replica::{broker, position, registration, replica};
+
+pub fn move_holds_for_a_growing_time_and_waits_for_every_follower() {
+    let mut leader = Leader::new(Request::Now, &[]);
+    leader.fetched(2, 10);
+
+    for (ms, admission) in [(0, Held), (250, Open), (749, Open), (750, Held), (1_249, Held), (1_250, Open)] {
+        assert_eq!(leader.step(ms), (vec![], admission), "at {ms} ms");
+    }
+
+    leader.fetched(3, 10);
+    assert_eq!(leader.step(1_300).0, [2, 3]);
+}
+
+pub fn unknown_outcome_requires_commits_until_the_epoch_changes() {
+    let mut leader = Leader::new(Request::Now, &[]);
+    leader.fetched(2, 10);
+    leader.fetched(3, 10);
+
+    assert_eq!(leader.step(0), (vec![2, 3], Held));
+    assert_eq!([3_999, 4_000, 60_000].map(|ms| leader.step(ms).1), [Held, CommittedOnly, CommittedOnly]);
+
+    leader.register(Request::AtStop, PartitionEpoch(3));
+    assert_eq!(leader.step(60_001), (vec![], Open));
+}
+
+pub fn late_stop_names_the_follower_with_the_most_records() {
+    let mut leader = Leader::new(Request::AtStop, &[1]);
+    leader.fetched(2, 6);
+    leader.fetched(3, 9);
+
+    assert_eq!([0, 14_999, 15_000].map(|ms| leader.step(ms).0), [vec![], vec![], vec![3]]);
+}
+
+pub fn stop_without_a_successor_acknowledges_only_committed_records() {
+    assert_eq!(Leader::new(Request::AtStop, &[1, 2, 3]).step(0), (vec![], CommittedOnly));
+}
+
+/// Earlier coordinators refuse the proposal without a new partition epoch, so it would stay open for ever.
+pub fn leader_below_the_level_stops_as_before() {
+    assert_eq!(Leader::new(Request::Unsupported, &[1]).step(0), (vec![], Open));
+}
+
+struct Leader {
+    replica: Replica,
+    brokers: BTreeMap<NodeId, BrokerImage>,
+}
+
+impl Leader {
+    fn new(request: Request, stopping: &[i32]) -> Leader {
+        let image = |id: NodeId| (id, BrokerImage { shutting_down: stopping.contains(&id.0), ..broker(BROKER_EPOCH) });
+        let mut leader = Leader { replica: replica(ALL[0], 0..10, Offset(4)), brokers: ALL.map(image).into() };
+        leader.register(request, PartitionEpoch(2));
+        leader
+    }
+
+    fn register(&mut self, request: Request, epoch: PartitionEpoch) {
+        self.replica.set_handover_request(request);
+        self.replica
+            .registered(MonoTime::ZERO, &PartitionImage { replicas: ALL.to_vec(), ..registration(epoch, &ALL) });
+    }
+
+    fn fetched(&mut self, id: i32, record_count: i64) {
+        let follower = FollowerId { id: NodeId(id), broker_epoch: BROKER_EPOCH };
+        let end_of_epoch = |epoch| Some((epoch, Offset(10)));
+        let verdict = self.replica.follower_fetched(
+            MonoTime::ZERO,
+            follower,
+            &position(record_count),
+            Offset::ZERO,
+            end_of_epoch,
+        );
+        assert!(verdict.is_ok());
+    }
+
+    /// The successors that the leader proposes at this time, and how it then treats new batches.
+    fn step(&mut self, ms: u64) -> (Vec<i32>, Admission) {
+        let now = MonoTime::ZERO.plus_ms(ms);
+        let proposal = self.replica.handover_proposal(now, BROKER_EPOCH, &self.brokers, false);
+        let successors = proposal.into_iter().flat_map(|proposal| proposal.isr).map(|member| member.id.0);
+        (successors.collect(), self.replica.admission(now))
+    }
+}
+
+const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+const BROKER_EPOCH: BrokerEpoch = BrokerEpoch(10);
