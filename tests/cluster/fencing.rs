@@ -3,18 +3,19 @@
 use std::time::Duration;
 use std::{fs, thread};
 
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{
-    AddOffsetsToTxnRequest, ApiVersionsRequest, DeleteTopicsRequest, EndTxnRequest, FetchRequest,
+    AddOffsetsToTxnRequest, ApiVersionsRequest, DeleteRecordsRequest, DeleteTopicsRequest, EndTxnRequest, FetchRequest,
     InitProducerIdRequest, LeaveGroupRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
 };
 use thalweg_tests::calls::{
-    Fetch, append, delete_topic, group_id, metadata, produce_request, read_from, text, topic_name,
+    Fetch, append, delete_topic, group_id, list_offset, metadata, produce_request, read_from, text, topic_name,
 };
 use thalweg_tests::group::{Join, Member, stable_group_on};
 use thalweg_tests::transaction::{Producer, committed};
-use thalweg_tests::{Batch, Cli, Cluster, Conn, ErrorCode, until, until_some};
+use thalweg_tests::{Batch, Cli, Cluster, Conn, ErrorCode, until, until_some, until_value};
 use uuid::Uuid;
 
 /// Goal: no kind of change outlives a fencing. Method: each waits in an accepted connection and in the listener's queue of a paused
@@ -85,6 +86,31 @@ fn requests_that_arrive_after_the_next_lease_change_nothing() {
     let mut conn = accepted(&cluster, leader);
     let fetched = conn.call(7, &OffsetFetchRequest::default().with_group_id(group_id("g")).with_topics(None));
     assert_eq!((fetched.topics[0].partitions[0].committed_offset, read_from(&mut conn, "t", 0).len()), (2, 0));
+}
+
+/// Goal: a request that began before the broker knew of its fencing does not use the next lease. Method: a trim waits for metadata.
+#[test]
+fn a_trim_that_waited_through_a_fencing_deletes_nothing() {
+    let cluster = Cluster::start(2, &[]);
+    cluster.cli().ok("topic create t -p 1 -r 1");
+    let leader = cluster.until_led("t");
+    let mut conn = accepted(&cluster, leader);
+    append(&mut conn, "t", Batch::values(&["kept"]).encode());
+    cluster.pause(leader);
+    let all = vec![DeleteRecordsPartition::default().with_offset(-1)];
+    let topic = DeleteRecordsTopic::default().with_name(topic_name("t")).with_partitions(all);
+    conn.send(2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000));
+
+    until_fenced(&cluster, leader);
+    cluster.resume(leader);
+    drop(conn.receive_frame());
+
+    let start = until_value(
+        "the broker leads again",
+        || list_offset(&mut accepted(&cluster, leader), "t", 0, -2),
+        |found| found.0 == 0,
+    );
+    assert_eq!(start.1, 0);
 }
 
 #[test]

@@ -31,6 +31,7 @@ use crate::cluster::context::ClusterContext;
 use crate::cluster::group_client::GroupCalls;
 use crate::cluster::peers::PeerPool;
 use crate::cluster::producer_ids::ProducerIds;
+use crate::cluster::stamp;
 use crate::config::exposure::Exposure;
 use crate::config::{BrokerConfig, keys};
 use crate::link::Links;
@@ -183,7 +184,8 @@ impl Services {
         let Some(partition) = self.partitions.partition(topic, index) else {
             return Err(self.absent(topic, index));
         };
-        if !self.may_lead() {
+        // The request may have waited through a fencing, which the broker learns of before its next lease (REPLICATION B11).
+        if !self.may_lead() || stamp::current().is_some_and(|stamp| self.coordinators.fencing.is_past(stamp)) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         partition.check_leader(epoch)?;

@@ -68,4 +68,4 @@ fn move_local_start(writer: &mut PartitionWriter, wanted: Offset, is_committed: 
 
 /// For a request whose timeout leaves no time for a commit.
 const TRIM_WAIT_MIN: Duration = Duration::from_secs(1);
-const TO_HIGH_WATERMARK: Offset = Offset(-1);
+pub(crate) const TO_HIGH_WATERMARK: Offset = Offset(-1);

@@ -23,7 +23,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::partition::holds::Cause;
 use crate::partition::partitions::Partition;
-use crate::partition::trim::raise_log_start;
+use crate::partition::trim::{TO_HIGH_WATERMARK, raise_log_start};
 use crate::partition::writer::PartitionWriter;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
@@ -105,7 +105,12 @@ async fn move_start(
     }
     let answer = Box::pin(services.answer_for(&partition, began)).await;
     let (hold, before) = (partition.hold(&answer, services.clock.mono()), partition.log_start_offset());
-    let start = raise_log_start(services, &partition, Offset(asked.offset), deadline).await?;
+
+    // The end is fixed before the last check, so that a later pause cannot extend the deletion to newer records.
+    let until =
+        if Offset(asked.offset) == TO_HIGH_WATERMARK { partition.high_watermark() } else { Offset(asked.offset) };
+    services.led_partition(topic, asked.partition_index, LeaderEpoch::NONE)?;
+    let start = raise_log_start(services, &partition, until, deadline).await?;
     services.note_deleted(&partition, &hold, before..partition.log_start_offset(), Cause::Trim);
     Ok((partition, start))
 }

@@ -16,7 +16,7 @@ use crate::api::services::Services;
 impl Connection {
     /// Whether the stamp is outdated, and the request would change a partition without showing it to the coordinators.
     ///
-    /// A check here is enough: the broker learns of its fencing before it takes the lease that lets it lead again.
+    /// The broker learns of its fencing before its next lease. A handler that waits checks again, in `Services::led_partition`.
     pub(super) fn is_late_write(&self, api: Option<Api>) -> bool {
         let is_write = matches!(
             api,
