@@ -4,10 +4,11 @@ use std::fs;
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
-use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, ProduceRequest};
+use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest, ProduceResponse};
 use rustix::process::{Pid, Signal, kill_process};
-use thalweg_tests::calls::{produce, produce_request, read_from, topic_name};
-use thalweg_tests::{Batch, Cluster, Conn, until};
+use thalweg_tests::calls::{create_topic, produce, produce_request, read_from, topic_name};
+use thalweg_tests::conn::decode_whole;
+use thalweg_tests::{Batch, Cluster, Conn, Node, until};
 
 use crate::unreachable_leader::create_led_by_first;
 
@@ -42,8 +43,7 @@ fn a_reassignment_keeps_acknowledged_records() {
 #[test]
 fn a_stop_keeps_acknowledged_records_and_names_the_successor() {
     let mut trial = Trial::start();
-    let leader = trial.cluster.pids().into_iter().nth_back(1).unwrap();
-    kill_process(Pid::from_raw(leader as i32).unwrap(), Signal::TERM).unwrap();
+    trial.terminate_leader();
 
     trial.write_until_held();
     trial.cluster.resume(1);
@@ -59,8 +59,52 @@ fn a_stop_goes_on_without_a_stalled_follower_and_logs_the_risk() {
 
     assert_eq!(trial.cluster.stop(0), Some(0));
 
-    let log = fs::read_to_string(trial.cluster.log_dir(0).parent().unwrap().with_extension("log")).unwrap();
+    let log = trial.leader_log();
     assert!(log.contains("uncommitted_records=3"), "{log}");
+}
+
+/// Goal: an error means "not stored", also without a successor. Method: keep requests in flight until a lone node closes.
+#[test]
+fn a_lone_node_acknowledges_every_record_that_it_stores_during_its_stop() {
+    let Some(mut node) = Node::own(&[]) else { return };
+    assert_eq!(create_topic(&mut node.conn(), TOPIC, 1, &[]).error_code, 0);
+    let request = produce_request(-1, TOPIC, &[(0, Some(Batch::values(&["v"]).encode()))]);
+    let mut acknowledged_count = 0;
+
+    for _ in 0..3 {
+        let (mut conn, signal_at) = (node.conn(), acknowledged_count + 100);
+        for _ in 0..32 {
+            conn.send(8, &request);
+        }
+        while let Some(frame) = conn.receive_frame() {
+            let response: ProduceResponse = decode_whole(frame.slice(4..), 8, 0);
+            if response.responses[0].partition_responses[0].error_code == 0 {
+                acknowledged_count += 1;
+                conn.send(8, &request);
+                if acknowledged_count == signal_at {
+                    terminate(node.pid());
+                }
+            }
+        }
+        drop(conn);
+        until("the node exits", || !node.is_alive());
+        node.restart();
+    }
+
+    assert_eq!(read_from(&mut node.conn(), TOPIC, 0).len(), acknowledged_count);
+}
+
+#[test]
+fn a_stop_waits_for_a_coordinator_that_is_briefly_away() {
+    let mut trial = Trial::start();
+    trial.cluster.kill_coordinator(0);
+    trial.terminate_leader();
+    until("the first request to stop has failed", || trial.leader_log().contains("asking again to stop"));
+
+    trial.cluster.resume(1);
+    trial.cluster.restart_coordinator(0);
+
+    trial.check_successor();
 }
 
 struct Trial {
@@ -88,11 +132,19 @@ impl Trial {
         Conn::open(self.cluster.addrs().split(',').nth(broker).unwrap())
     }
 
+    fn terminate_leader(&mut self) {
+        terminate(self.cluster.pids().into_iter().nth_back(1).unwrap());
+    }
+
+    fn leader_log(&self) -> String {
+        fs::read_to_string(self.cluster.log_dir(0).parent().unwrap().with_extension("log")).unwrap()
+    }
+
     /// Sends a record to broker 1 with `acks=1`.
     fn write(&mut self, timeout_ms: i32) -> PartitionProduceResponse {
         self.sent_count += 1;
         let value = self.sent_count.to_string();
-        let request: ProduceRequest = produce_request(1, TOPIC, &[(0, Some(Batch::values(&[&value]).encode()))]);
+        let request = produce_request(1, TOPIC, &[(0, Some(Batch::values(&[&value]).encode()))]);
         let mut response = self.producer.call(10, &request.with_timeout_ms(timeout_ms));
 
         let result = response.responses.remove(0).partition_responses.remove(0);
@@ -110,6 +162,10 @@ impl Trial {
         stored.retain(|value| self.acknowledged.contains(value));
         assert_eq!(stored, self.acknowledged);
     }
+}
+
+fn terminate(pid: u32) {
+    kill_process(Pid::from_raw(pid as i32).unwrap(), Signal::TERM).unwrap();
 }
 
 fn commits(conn: &mut Conn) -> bool {

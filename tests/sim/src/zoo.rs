@@ -470,8 +470,23 @@ pub const ZOO: &[Mutant] = &[
         Script(registry::stopping_leader_is_replaced_only_by_its_current_proposal),
     ),
     one(
-        &["stop-acks-all"],
-        "acks=1 counts as acks=all on a stopping leader (H5)",
-        Script(handover::stop_without_a_successor_acknowledges_only_committed_records),
+        &["stop-closes"],
+        "a stopping leader without a successor refuses new batches (H6)",
+        Script(handover::stop_without_a_successor_refuses_new_batches),
+    ),
+    one(
+        &["stop-keeps-isr"],
+        "a stop's drain removes no follower for its lag (H5)",
+        Script(handover::stop_keeps_lagging_followers_in_the_isr),
+    ),
+    one(
+        &["stop-refuses-below-min-isr"],
+        "acks=all is refused before a stop ends min ISR (H6)",
+        Script(handover::leader_stores_nothing_that_a_followers_stop_would_fail),
+    ),
+    one(
+        &["stop-drops-laggards"],
+        "a forced stop first commits without the stalled followers (H5)",
+        Script(handover::late_stop_first_removes_a_stalled_follower_from_the_isr),
     ),
 ];

@@ -65,7 +65,7 @@ mod tests {
     /// The seconds at which the wait first forces, and at which it gives up.
     fn run(backlog: impl Fn(i64) -> i64) -> [Option<usize>; 2] {
         let mut wait = StopWait::new(MonoTime::ZERO);
-        let observe = |second| wait.observe(MonoTime::ZERO.plus_ms(second * 1_000), backlog(second as i64));
+        let observe = |second: u64| wait.observe(MonoTime::ZERO.plus_ms(second * 1_000), backlog(second as i64));
         let verdicts: Vec<Verdict> = (0..60).map(observe).collect();
         [Verdict::Force, Verdict::GiveUp].map(|wanted| verdicts.iter().position(|verdict| *verdict == wanted))
     }

@@ -50,12 +50,18 @@ pub enum Admission {
     Held,
     /// `acks=1` counts as `acks=all`.
     CommittedOnly,
+    /// They are refused, because the broker stops and no replica can take over.
+    Closed,
 }
 
 impl Handover {
     pub(super) fn admission(self, now: MonoTime) -> Admission {
         let is_held = |until| now < until || mutant!("handover-bound");
         match self {
+            // The forced election follows with the next input. A batch that was stored in between would be lost.
+            Handover::Draining { cause: Cause::Stop, holds_until, .. } if is_held(holds_until.plus(ELECTION_HOLD)) => {
+                Admission::Held
+            }
             Handover::Draining { holds_until, .. } if is_held(holds_until) && !mutant!("handover-holds-drain") => {
                 Admission::Held
             }

@@ -9,7 +9,7 @@ use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, MonoTime, NodeId, Offse
 
 pub(crate) use self::handing_over::OwnOffsets;
 use super::follower::{EpochEnd, FetchPosition};
-use super::handover::Handover;
+use super::handover::{Cause, Handover};
 use super::isr::{Isr, IsrMember, IsrProposal, ProposalAnswer};
 use super::replica::LogEnds;
 use crate::machine::image::{BrokerImage, PartitionImage};
@@ -39,8 +39,10 @@ pub struct Leader {
     /// Followers that were told to empty their logs, and have not done so yet.
     recopying: BTreeSet<NodeId>,
     handover: Handover,
-    /// The metadata shows this broker's controlled shutdown.
-    is_stopping: bool,
+    /// The broker stops, and no replica can take over. A batch that it stored now might never be answered or copied.
+    is_closed: bool,
+    /// The stop of an ISR member will leave fewer than min ISR replicas. That would fail the stored batches, and producers would repeat them.
+    is_losing_min_isr: bool,
 }
 
 /// A follower's progress in this epoch.
@@ -117,7 +119,8 @@ impl Leader {
             loss_epoch: None,
             recopying: BTreeSet::new(),
             handover: Handover::Idle,
-            is_stopping: false,
+            is_closed: false,
+            is_losing_min_isr: false,
         };
         leader.set_replicas(registration, &[], log_end_offset, now);
         leader
@@ -367,7 +370,11 @@ impl Leader {
     fn lags(&self, id: NodeId, log_end_offset: Offset, by: Judgement<'_>) -> bool {
         let Some(progress) = self.followers.get(&id) else { return true };
         let is_behind = !progress.has_everything(log_end_offset) && by.now.since(progress.caught_up_at) > by.lag_max;
-        is_behind || progress.fetched.is_some_and(|fetched| fetched.is_silent)
+        // A stop has its own bound, and needs its followers as successors (H5).
+        let is_awaited = matches!(self.handover, Handover::Draining { cause: Cause::Stop, .. })
+            && self.isr.agreed().contains(&id)
+            && !mutant!("stop-keeps-isr");
+        (is_behind && !is_awaited) || progress.fetched.is_some_and(|fetched| fetched.is_silent)
     }
 
     /// The broker epoch with which a follower may join the ISR, if it may (L6). A fetch in this leader epoch must have

@@ -35,6 +35,7 @@ pub struct Replica {
     role: Role,
     next_fetch_id: u64,
     handover_request: Request,
+    is_stopping: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,6 +102,7 @@ impl Replica {
             role: Role::Idle,
             next_fetch_id: 0,
             handover_request: Request::Unsupported,
+            is_stopping: false,
         }
     }
 
@@ -222,7 +224,7 @@ impl Replica {
         match &self.role {
             Role::Offline => Err(ErrorCode::KafkaStorageError),
             Role::Leader(leader) if may_lead => {
-                if acks_all && !leader.has_min_isr() {
+                if acks_all && (!leader.has_min_isr() || leader.is_losing_min_isr()) {
                     return Err(ErrorCode::NotEnoughReplicas);
                 }
                 Ok(leader.epoch())
@@ -314,6 +316,11 @@ impl Replica {
         self.handover_request = request;
     }
 
+    /// The broker is about to ask for its controlled shutdown.
+    pub(crate) fn begin_stop(&mut self) {
+        self.is_stopping = true;
+    }
+
     /// Advances the handover, and returns the proposal that it needs sent (H2, H3). Comes before [`Replica::proposal`], and after the
     /// acknowledgements that are due. `is_forced` ends the wait for the followers.
     #[doc(hidden)]
@@ -327,7 +334,7 @@ impl Replica {
         let by = Judgement { now, lag_max: self.settings.lag_max, brokers, broker_epoch };
         let own = self.own_offsets();
         let Role::Leader(leader) = &mut self.role else { return None };
-        leader.handover_proposal(self.handover_request, own, is_forced, by)
+        leader.handover_proposal(self.handover_request, self.is_stopping, own, is_forced, by)
     }
 
     #[doc(hidden)]

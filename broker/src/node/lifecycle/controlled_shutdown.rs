@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_model::NodeId;
+use thalweg_proto::LEVEL_OF_HANDOVER;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
@@ -15,6 +17,9 @@ use crate::partition::partitions::Partition;
 impl BrokerLifecycle {
     /// Asks the coordinators to move this broker's leaderships away, and waits for that for a limited time.
     pub async fn controlled_shutdown(&self, dirs: &LogDirs) {
+        // The approval fences this broker, which fails the batches that are stored but not answered yet.
+        let _ = timeout(CLOSING_WAIT, self.close_partitions_without_successor()).await;
+
         tokio::select! {
             biased;
             () = self.await_approval(dirs) => {}
@@ -23,7 +28,7 @@ impl BrokerLifecycle {
 
         let image = self.services.image();
         for partition in self.led_partitions() {
-            let uncommitted_records = partition.view().log_end_offset().since(partition.high_watermark());
+            let uncommitted_records = uncommitted_count(&partition);
             let registration = image.partition(partition.topic.as_str(), partition.index);
             if uncommitted_records > 0 && registration.is_some_and(|registration| registration.replicas.len() > 1) {
                 warn!(
@@ -35,18 +40,42 @@ impl BrokerLifecycle {
         }
     }
 
+    async fn close_partitions_without_successor(&self) {
+        let now = self.services.clock.mono();
+        self.services.workers().tell_all(move |writer| writer.begin_stop(now));
+        while self.handover_backlog().await > 0 {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
     async fn await_approval(&self, dirs: &LogDirs) {
         while let Some(epoch) = self.broker_epoch() {
             // The coordinators must commit this, which takes longer than a usual heartbeat.
             match self.heartbeat(epoch, dirs, HeartbeatIntent::Stop, CALL_TIMEOUT).await {
                 Ok(answer) if answer.may_shut_down => return,
-                // A handover that has begun outlasts a failover of the coordinators.
-                Err(error) if self.handover_backlog().await.is_none() => {
+                Err(error) if !self.should_await_failover() => {
                     return warn!(%error, "stopping without the coordinator's leave");
                 }
-                Ok(_) | Err(_) => sleep(APPROVAL_INTERVAL).await,
+                Err(error) => warn!(%error, "no coordinator leads; asking again to stop"),
+                Ok(_) => {}
             }
+            sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Whether a new leader of the coordinators could still help with a handover. After the lease, only records at risk justify the wait.
+    fn should_await_failover(&self) -> bool {
+        let (image, node) = (self.services.image(), self.services.node_id());
+        let may_succeed =
+            |id: &NodeId| *id != node && image.brokers.get(id).is_some_and(|broker| !broker.shutting_down);
+        let has_successor = |partition: &Arc<Partition>| {
+            let registration = image.partition(partition.topic.as_str(), partition.index);
+            registration.is_some_and(|registration| registration.isr.iter().any(may_succeed))
+        };
+
+        let mut movable = self.led_partitions().filter(has_successor);
+        image.level() >= LEVEL_OF_HANDOVER
+            && movable.any(|partition| self.services.may_lead() || uncommitted_count(&partition) > 0)
     }
 
     /// Returns when the broker must stop without the approval.
@@ -56,7 +85,7 @@ impl BrokerLifecycle {
         loop {
             sleep(BACKLOG_INTERVAL).await;
             // A stuck disk can block a worker. That counts as no progress.
-            backlog = timeout(WORKER_TIMEOUT, self.handover_backlog()).await.map_or(backlog, Option::unwrap_or_default);
+            backlog = timeout(WORKER_TIMEOUT, self.handover_backlog()).await.unwrap_or(backlog);
 
             let now = self.services.clock.mono();
             match wait.observe(now, backlog) {
@@ -67,11 +96,11 @@ impl BrokerLifecycle {
         }
     }
 
-    /// `None` if no handover is under way.
-    async fn handover_backlog(&self) -> Option<i64> {
+    async fn handover_backlog(&self) -> i64 {
+        let now = self.services.clock.mono();
         let led = self.led_partitions().map(|partition| (partition, ())).collect();
-        let backlogs = self.services.workers().ask_each(led, |writer, ()| writer.handover_backlog()).await;
-        backlogs.into_iter().flatten().flatten().reduce(i64::saturating_add)
+        let backlogs = self.services.workers().ask_each(led, move |writer, ()| writer.handover_backlog(now)).await;
+        backlogs.into_iter().flatten().fold(0, i64::saturating_add)
     }
 
     fn led_partitions(&self) -> impl Iterator<Item = Arc<Partition>> {
@@ -79,6 +108,11 @@ impl BrokerLifecycle {
     }
 }
 
-const APPROVAL_INTERVAL: Duration = Duration::from_millis(50);
+fn uncommitted_count(partition: &Partition) -> i64 {
+    partition.view().log_end_offset().since(partition.high_watermark())
+}
+
+const CLOSING_WAIT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const BACKLOG_INTERVAL: Duration = Duration::from_millis(250);
 const WORKER_TIMEOUT: Duration = Duration::from_secs(1);

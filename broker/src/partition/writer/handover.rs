@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use thalweg_model::{BrokerEpoch, MonoTime};
+use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime};
 use tracing::warn;
 
 use super::{Append, Moment, PartitionWriter, RequiredAcks};
 use crate::machine::replication::handover::{Admission, Handover, Request};
 use crate::machine::replication::isr::IsrProposal;
+use crate::partition::ack::AppendOutcome;
 
 impl PartitionWriter {
     pub(crate) fn set_handover_request(&mut self, request: Request) {
@@ -31,8 +32,15 @@ impl PartitionWriter {
             self.held.retain(|append| append.required == RequiredAcks::None || !append.ack.is_abandoned());
             self.inbox.splice(..0, std::mem::take(&mut self.held));
         }
-        if admission == Admission::CommittedOnly {
-            require_commit(&mut self.inbox);
+
+        match admission {
+            Admission::Open | Admission::Held => {}
+            Admission::CommittedOnly => require_commit(&mut self.inbox),
+            Admission::Closed => {
+                for append in self.inbox.drain(..) {
+                    append.ack.answer(AppendOutcome::failed(ErrorCode::NotLeaderOrFollower));
+                }
+            }
         }
         true
     }
@@ -41,17 +49,17 @@ impl PartitionWriter {
     pub(in crate::partition) fn held_due(&self, now: MonoTime) -> Option<MonoTime> {
         // Rounded, so that many batches share one timer.
         let next_check = || MonoTime((now.0 + 1).next_multiple_of(CHECK_INTERVAL.as_nanos() as u64));
-        (!self.held.is_empty()).then(|| if self.holds_appends(now) { next_check() } else { now })
+        (!self.held.is_empty()).then(|| if self.replica.admission(now) == Admission::Held { next_check() } else { now })
     }
 
-    pub(super) fn holds_appends(&self, now: MonoTime) -> bool {
-        self.replica.admission(now) == Admission::Held
+    pub(crate) fn begin_stop(&mut self, now: MonoTime) {
+        self.replica.begin_stop();
+        self.consider_handover(now, false);
     }
 
-    /// The records that a handover still waits for, summed over the ISR; `None` without a handover.
-    pub(crate) fn handover_backlog(&self) -> Option<i64> {
-        let leader = self.replica.leader().filter(|leader| leader.handover() != Handover::Idle)?;
-        Some(leader.backlog(self.replica.own_offsets()))
+    /// The records that a stop still waits for, summed over the replicas.
+    pub(crate) fn handover_backlog(&self, now: MonoTime) -> i64 {
+        self.replica.leader().map_or(0, |leader| leader.stop_backlog(now, self.replica.own_offsets()))
     }
 
     /// Takes the handover's next step. `is_forced` ends the wait for the followers.
@@ -110,7 +118,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 mod tests {
     use std::sync::Arc;
 
-    use thalweg_model::{ErrorCode, NodeId, Offset, Timestamp};
+    use thalweg_model::{NodeId, Offset, Timestamp};
     use thalweg_storage::LogDir;
 
     use super::*;
@@ -130,7 +138,9 @@ mod tests {
             cordoned: false,
             draining: false,
         };
-        writer.env.image.store(Arc::new(Image { brokers: Arc::new([(NodeId(3), broker)].into()), ..Image::default() }));
+        let mut image = Image::default();
+        Arc::make_mut(&mut image.brokers).insert(NodeId(3), broker);
+        writer.env.image.store(Arc::new(image));
         writer.env.lease.set(MonoTime(u64::MAX));
         writer.set_handover_request(Request::Now);
         writer.registered(&led_by_us(&[NodeId(2), NodeId(3)]), None);

@@ -9,6 +9,7 @@ use thalweg_wire::records::{ControlRecord, RecordBatchBuilder, Records};
 
 use super::{Append, PartitionWriter};
 use crate::machine::link::copy::{LocalError, Write, batches};
+use crate::machine::replication::handover::Admission;
 use crate::partition::ack::{Ack, AppendOutcome};
 use crate::partition::txn_write::TxnWrite;
 
@@ -46,7 +47,8 @@ impl PartitionWriter {
         work: impl FnOnce(&mut PartitionWriter) -> Result<T, LocalError>,
     ) -> Result<T, LocalError> {
         let now = self.env.clock.mono();
-        let may_lead = self.env.lease.may_lead(now) && !self.is_waiting() && !self.holds_appends(now);
+        let may_lead =
+            self.env.lease.may_lead(now) && !self.is_waiting() && self.replica.admission(now) == Admission::Open;
         let admitted = if self.partition.is_offline() {
             Err(ErrorCode::KafkaStorageError)
         } else {

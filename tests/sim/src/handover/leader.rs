@@ -2,7 +2,7 @@
 
 use thalweg_broker::machine::replication::handover::{Admission, Cause, Handover};
 use thalweg_broker::machine::replication::isr::IsrProposal;
-use thalweg_model::BrokerEpoch;
+use thalweg_model::{BrokerEpoch, ErrorCode};
 
 use super::{Situation, Step};
 use crate::hosting::Waiting;
@@ -17,7 +17,7 @@ pub struct HeldBatch {
 }
 
 impl World {
-    /// Returns the `acks` with which the batch is written now, or `None` if it is held.
+    /// Returns the `acks` with which the batch is written now, or `None` if it is held or refused.
     pub fn pass_handover(
         &mut self,
         broker: usize,
@@ -35,10 +35,12 @@ impl World {
                 None
             }
             Admission::CommittedOnly if waiting.acks == Acks::Leader => {
-                if matches!(hosted.replica.handover(), Handover::Electing { .. }) {
-                    self.handovers.reached.insert(Situation::UnknownOutcome);
-                }
+                self.handovers.reached.insert(Situation::UnknownOutcome);
                 Some(Acks::All)
+            }
+            Admission::Closed => {
+                self.answer_produce(broker, waiting.client, waiting.request, Err(ErrorCode::NotLeaderOrFollower));
+                None
             }
             Admission::Open | Admission::Held | Admission::CommittedOnly => Some(waiting.acks),
         }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use thalweg_broker::machine::image::{BrokerImage, PartitionImage};
-use thalweg_broker::machine::replication::handover::Admission::{self, CommittedOnly, Held, Open};
+use thalweg_broker::machine::replication::handover::Admission::{self, Closed, CommittedOnly, Held, Open};
 use thalweg_broker::machine::replication::handover::Request;
 use thalweg_broker::machine::replication::leader::FollowerId;
 use thalweg_broker::machine::replication::replica::Replica;
-use thalweg_model::{BrokerEpoch, MonoTime, NodeId, Offset, PartitionEpoch};
+use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime, NodeId, Offset, PartitionEpoch};
 
 use super::replica::{broker, position, registration, replica};
 
@@ -40,11 +40,44 @@ pub fn late_stop_names_the_follower_with_the_most_records() {
     leader.fetched(2, 6);
     leader.fetched(3, 9);
 
-    assert_eq!([0, 14_999, 15_000].map(|ms| leader.step(ms).0), [vec![], vec![], vec![3]]);
+    assert!([0, 14_999].into_iter().all(|ms| leader.step(ms).0.is_empty()));
+    assert_eq!(leader.replica.admission(MonoTime::ZERO.plus_ms(15_100)), Held);
+    assert_eq!(leader.step(15_100), (vec![3], Held));
 }
 
-pub fn stop_without_a_successor_acknowledges_only_committed_records() {
-    assert_eq!(Leader::new(Request::AtStop, &[1, 2, 3]).step(0), (vec![], CommittedOnly));
+pub fn late_stop_first_removes_a_stalled_follower_from_the_isr() {
+    let mut leader = Leader::new(Request::AtStop, &[1]);
+    leader.fetched(2, 10);
+    leader.step(0);
+    assert_eq!(leader.step(15_000), (vec![1, 2], Held));
+
+    leader.replica.registered(MonoTime::ZERO, &registration(PartitionEpoch(3), &ALL[..2]));
+    assert_eq!(leader.step(15_010), (vec![2], Held));
+}
+
+pub fn stop_without_a_successor_refuses_new_batches() {
+    assert_eq!(Leader::new(Request::AtStop, &[1, 2, 3]).step(0), (vec![], Closed));
+
+    let mut alone = Leader::new(Request::AtStop, &[1]);
+    let with_elr = PartitionImage { elr: vec![ALL[1]], ..registration(PartitionEpoch(3), &ALL[..1]) };
+    alone.replica.registered(MonoTime::ZERO, &with_elr);
+    assert_eq!(alone.step(0), (vec![], Closed));
+}
+
+/// Their lag time of 10 s ends during the drain.
+pub fn stop_keeps_lagging_followers_in_the_isr() {
+    let mut leader = Leader::new(Request::AtStop, &[1]);
+    leader.step(5_000);
+
+    assert_eq!(leader.replica.proposal(MonoTime::ZERO.plus_ms(12_000), BROKER_EPOCH, &leader.brokers), None);
+}
+
+pub fn leader_stores_nothing_that_a_followers_stop_would_fail() {
+    for (stopping, error) in [(&[2][..], None), (&[2, 3], Some(ErrorCode::NotEnoughReplicas))] {
+        let mut leader = Leader::new(Request::AtStop, stopping);
+        leader.step(0);
+        assert_eq!(leader.replica.admit(true, true).err(), error);
+    }
 }
 
 /// Earlier coordinators refuse the proposal without a new partition epoch, so it would stay open for ever.
@@ -84,7 +117,7 @@ impl Leader {
         assert!(verdict.is_ok());
     }
 
-    /// The successors that the leader proposes at this time, and how it then treats new batches.
+    /// The replicas that the leader proposes at this time, and how it then treats new batches.
     fn step(&mut self, ms: u64) -> (Vec<i32>, Admission) {
         let now = MonoTime::ZERO.plus_ms(ms);
         let proposal = self.replica.handover_proposal(now, BROKER_EPOCH, &self.brokers, false);
