@@ -33,6 +33,8 @@ struct BrokerSession {
     needed_index: u64,
     /// That it is to stop, and what moved away from it, is in the feed up to here; `None` while it is still needed.
     shutdown_index: Option<u64>,
+    /// As of its last request to stop.
+    has_uncopied_records: bool,
     /// A command about this broker is under way.
     is_settling: bool,
     /// When it was heard from.
@@ -60,6 +62,7 @@ impl BrokerSession {
             metadata_index: 0,
             needed_index,
             shutdown_index: None,
+            has_uncopied_records: false,
             is_settling: false,
             heard_at,
             hearing: Hearing::Open,
@@ -199,6 +202,9 @@ impl Session {
         session.heard_at = now;
         session.hearing = Hearing::Open;
         session.levels = request.levels;
+        if request.want_shutdown {
+            session.has_uncopied_records = request.has_uncopied_records;
+        }
         session.reach = ReachReport::new(machine.state(), request);
         session.metadata_index = request.metadata_index.max(session.metadata_index);
         if session.is_settling {
@@ -301,7 +307,11 @@ impl Session {
             .brokers()
             .filter(|(other, broker)| *other != id && !broker.fenced)
             .all(|(other, _)| self.brokers.0.get(&other).is_some_and(|session| session.metadata_index >= index));
-        others_know && !self.is_needed(machine, id)
+
+        // Brokers that stop together have no successors, so they stay until they have copied each other's records (H6).
+        let is_live = |other: NodeId| state.broker(other).is_some_and(|broker| !broker.fenced);
+        let is_copying = self.brokers.0.iter().any(|(other, session)| session.has_uncopied_records && is_live(*other));
+        others_know && !is_copying && !self.is_needed(machine, id)
     }
 
     fn is_needed(&self, machine: &Machine, id: NodeId) -> bool {

@@ -78,6 +78,17 @@ impl BrokerLifecycle {
             && movable.any(|partition| self.services.may_lead() || uncommitted_count(&partition) > 0)
     }
 
+    pub(super) fn has_uncopied_records(&self) -> bool {
+        let image = self.services.image();
+        let has_followers = |partition: Arc<Partition>| {
+            image
+                .partition(partition.topic.as_str(), partition.index)
+                .is_some_and(|registration| registration.isr.len() > 1)
+        };
+        let mut uncommitted = self.led_partitions().filter(|partition| uncommitted_count(partition) > 0);
+        image.level() >= LEVEL_OF_HANDOVER && uncommitted.any(has_followers)
+    }
+
     /// Returns when the broker must stop without the approval.
     async fn limit_handovers(&self) {
         let mut wait = StopWait::new(self.services.clock.mono());

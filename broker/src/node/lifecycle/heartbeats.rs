@@ -150,6 +150,7 @@ impl BrokerLifecycle {
             metadata_index,
             want_fence: intent == HeartbeatIntent::Withdraw,
             want_shutdown: intent == HeartbeatIntent::Stop,
+            has_uncopied_records: intent == HeartbeatIntent::Stop && self.has_uncopied_records(),
             offline_log_dirs: dirs.offline_ids().into_iter().map(|id| id.0.to_vec().into()).collect(),
             offline_replicas: self.offline_replicas(),
             levels: Some(v1::Levels::ours()),

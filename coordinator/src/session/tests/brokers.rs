@@ -208,6 +208,19 @@ fn a_controlled_stop_moves_the_lead_and_waits_until_the_others_know() {
 }
 
 #[test]
+fn brokers_that_stop_together_wait_for_each_others_uncopied_records() {
+    let mut leader = Leader::new();
+    let [one, two] = [1, 2].map(|id| BrokerHeartbeatRequest { want_shutdown: true, ..leader.live(id) });
+    let copying = BrokerHeartbeatRequest { has_uncopied_records: true, ..one.clone() };
+    for beat in [&copying, &two, &copying, &two] {
+        assert!(!leader.beat_current(beat).may_shut_down);
+    }
+
+    assert!(leader.beat_current(&one).may_shut_down);
+    assert!(leader.beat_current(&two).may_shut_down);
+}
+
+#[test]
 fn a_broker_that_fails_during_its_stop_is_replaced_at_once() {
     let mut leader = Leader::new();
     let (one, _two) = (leader.live(1), leader.live(2));
