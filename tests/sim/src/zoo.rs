@@ -408,7 +408,11 @@ pub const ZOO: &[Mutant] = &[
     one(&["handover-before-election"], "a preferred election waits for the handover (H1)", Seed(Handover))
         .breaks(&[56]),
     one(&["handover-before-move"], "a reassignment waits for the handover (H1)", Seed(Handover)).breaks(&[56]),
-    one(&["handover-ends-move"], "a move that is ready asks for the handover (H1)", Seed(Handover)).breaks(&[21]),
+    one(
+        &["handover-ends-move"],
+        "a move that is ready asks for the handover (H1)",
+        Script(registry::move_that_removes_the_leader_names_a_successor),
+    ),
     one(&["handover-not-for-failures"], "a failed leader is replaced at once (H1)", Seed(Handover)).breaks(&[10]),
     one(
         &["handover-level"],
@@ -437,8 +441,11 @@ pub const ZOO: &[Mutant] = &[
         "only a named replica is elected (H3)",
         Script(registry::stopping_leader_is_replaced_only_by_its_current_proposal),
     ),
-    one(&["handover-acks-all"], "acks=1 counts as acks=all while the outcome is unknown (H3)", Seed(Handover))
-        .breaks(&[56]),
+    one(
+        &["handover-acks-all"],
+        "acks=1 counts as acks=all while the outcome is unknown (H3)",
+        Script(handover::unknown_outcome_requires_commits_until_the_epoch_changes),
+    ),
     one(
         &["handover-ends-with-epoch"],
         "a new partition epoch ends the election (H3)",

@@ -103,6 +103,19 @@ pub fn stopping_leader_is_replaced_only_by_its_current_proposal() {
     assert_eq!(cluster.isr(), [2, 3]);
 }
 
+/// In a whole cluster, the periodic preferred election would end the move too, but only minutes later.
+pub fn move_that_removes_the_leader_names_a_successor() {
+    let mut cluster = Cluster::new();
+    let wanted = v1::Reassignment { topic: TOPIC.to_owned(), partition: 0, replicas: vec![3, 2], cancel: false };
+
+    cluster.apply(Kind::AlterReassignments(v1::AlterReassignmentsRequest {
+        partitions: vec![wanted],
+        ..Default::default()
+    }));
+
+    assert_eq!(cluster.0.state().successor(cluster.topic_id(), 0), Some(NodeId(3)));
+}
+
 pub fn generation_is_neither_repeated_nor_skipped() {
     let mut cluster = Cluster::new();
 
