@@ -82,7 +82,8 @@ fn a_second_cluster_with_records_stops_and_keeps_them() {
     let (kafka, aside) = (free_addr(), nodes.path("aside").display().to_string());
     let line = page.commands.iter().find_map(|command| command.strip_prefix("thalweg start ")).unwrap();
     let line = line.replace("KAFKA", &kafka).replace("GRPC", &free_addr()).replace("HTTP", &free_addr());
-    let mut moved = Cli::nowhere().start(&format!("start {}", line.replace("ASIDE", &aside)));
+    let founders_settings = "--set authorizer.enable=true --set super.users=User:ANONYMOUS";
+    let mut moved = Cli::nowhere().start(&format!("start {} {founders_settings}", line.replace("ASIDE", &aside)));
     assert!(moved.line().contains("ready"), "{:?}", moved.end());
     assert_eq!(Cli::at(&kafka).ok("topic consume own -e").out, "x\n");
 
