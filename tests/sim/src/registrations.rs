@@ -124,7 +124,7 @@ fn broken_move(before: &Partition, now: &Partition, min_isr: usize) -> Option<&'
     let held = |id: &&&NodeId| before.isr.contains(id) || before.elr.contains(id);
     let is_arrival = before.is_moving() && !now.is_moving() && now.replicas == before.target();
     let factor = if is_arrival { before.factor() } else { now.factor() };
-    if is_arrival && before.adding.iter().any(|id| !now.isr.contains(id)) {
+    if is_arrival && before.adding.iter().any(|id| !before.removing.contains(id) && !now.isr.contains(id)) {
         Some("a move is over before everybody who comes is in sync")
     } else if gone.iter().any(|id| held(&id)) && now.isr.len() < min_isr.min(factor) {
         Some("replicas go, and of those who stay too few are in sync")
