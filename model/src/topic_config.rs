@@ -222,7 +222,7 @@ pub fn nearest_key(name: &str) -> &'static str {
         return key.name;
     }
     let known = KEYS.iter().chain(SCHEMA_KEYS.iter().filter(|_| name.contains("schema") || name.contains("valid")));
-    known.map(|key| key.name).min_by_key(|known| edit_distance(name, known)).unwrap_or("retention.ms")
+    known.map(|key| key.name).min_by_key(|known| strsim::levenshtein(name, known)).unwrap_or("retention.ms")
 }
 
 /// A list after APPEND or SUBTRACT of the items of `change` (KIP-339). APPEND skips items that the list has.
@@ -342,22 +342,6 @@ fn parse_cleanup_policy(text: &str) -> Result<CleanupPolicy, &'static str> {
         }
     }
     Ok(policy)
-}
-
-/// Levenshtein distance; keys are short, so the plain table does.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let substituted = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }
 
 const SEGMENT_BYTES_MIN: i32 = 1 << 20;

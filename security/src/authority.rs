@@ -1,8 +1,6 @@
 //! The cluster's certificate authority.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -11,6 +9,7 @@ use rcgen::{
     KeyUsagePurpose, PublicKeyData, SanType, SubjectPublicKeyInfo,
 };
 use rustls::pki_types::ServerName;
+use thalweg_world::whole_file::{self, Access};
 
 use crate::Secret;
 use crate::certified::{Certified, Trust, chain_pem};
@@ -206,15 +205,7 @@ pub fn expires_at(path: &Path) -> Result<SystemTime, TlsError> {
 /// # Errors
 /// The disk's.
 pub fn write_private(path: &Path, text: &str) -> io::Result<()> {
-    let mut next = path.as_os_str().to_owned();
-    next.push(".next");
-    // A leftover may have a wider mode. If it cannot be removed, `create_new` fails.
-    let _ = fs::remove_file(&next);
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&next)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&next, path)?;
-    File::open(path.with_file_name("."))?.sync_all()
+    whole_file::replace(path, text.as_bytes(), Access::Owner)
 }
 
 fn params(common_name: &str, hosts: &[String], lifetime: Duration) -> Result<CertificateParams, TlsError> {

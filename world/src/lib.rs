@@ -15,6 +15,8 @@ pub mod net;
 pub mod send;
 #[cfg(target_os = "linux")]
 mod shortage;
+#[doc(hidden)]
+pub mod whole_file;
 
 pub use clock::Clock;
 #[cfg(target_os = "linux")]

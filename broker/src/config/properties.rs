@@ -277,18 +277,8 @@ pub fn nearest_property(name: &str) -> &'static str {
 }
 
 /// Twice the shared letter pairs per pair of both, in thousandths (the Sørensen–Dice measure).
-pub(crate) fn likeness(a: &str, b: &str) -> usize {
-    let pairs = |text: &str| -> Vec<(u8, u8)> { text.as_bytes().windows(2).map(|two| (two[0], two[1])).collect() };
-    let (a, mut b) = (pairs(a), pairs(b));
-    let total = a.len() + b.len();
-    let mut shared = 0;
-    for pair in &a {
-        if let Some(at) = b.iter().position(|other| other == pair) {
-            b.swap_remove(at);
-            shared += 1;
-        }
-    }
-    2_000 * shared / total.max(1)
+pub(crate) fn likeness(typed: &str, known: &str) -> usize {
+    (1_000.0 * strsim::sorensen_dice(known, typed)) as usize
 }
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! The files in which a broker keeps its logins for the sources of links.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,6 +9,7 @@ use std::time::Duration;
 
 use thalweg_proto::v1;
 use thalweg_wire::link::LinkLogin;
+use thalweg_world::whole_file::{self, Access};
 use tokio::sync::{Mutex, Notify};
 use tracing::warn;
 
@@ -48,8 +48,8 @@ impl Logins {
     pub async fn store(&self, link: &v1::LinkRecord, login: &LinkLogin) -> io::Result<()> {
         let _changing = self.changing.lock().await;
         let (dirs, name, bytes) = (Arc::clone(&self.dirs), file_name(link), serde_json::to_vec(login)?);
-        let write =
-            move || dirs.iter().map(|dir| write_private(dir, &name, &bytes)).reduce(Result::or).unwrap_or(Ok(()));
+        let write_in = move |dir: &PathBuf| whole_file::replace(&dir.join(&name), &bytes, Access::Owner);
+        let write = move || dirs.iter().map(write_in).reduce(Result::or).unwrap_or(Ok(()));
         let written = tokio::task::spawn_blocking(write).await?;
         self.has_new_file.store(true, Ordering::Release);
         self.stored.notify_one();
@@ -83,16 +83,8 @@ fn file_name(link: &v1::LinkRecord) -> String {
     format!("{PREFIX}{id}.{}", link.login_version)
 }
 
-fn write_private(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let temporary = dir.join(format!("{name}.tmp"));
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&temporary, dir.join(name))?;
-    File::open(dir)?.sync_all()
-}
-
 fn remove_others(dir: &Path, kept: &[String]) {
+    whole_file::remove_leftovers(dir);
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         // A partition's directory may have the same prefix.

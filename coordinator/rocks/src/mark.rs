@@ -6,7 +6,7 @@
 //! Slot 0 is overwritten after every sync and costs no fsync. Slots 1 and 2 are written and synced in turn, once a second, so
 //! a power cut leaves at least one slot intact.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use thalweg_world::whole_file::{self, Access};
 use tracing::warn;
 
 use crate::manifest::ManifestPrefix;
@@ -82,14 +83,14 @@ impl Mark {
     /// Replaces the file atomically. The database must be durable up to `position`.
     pub fn create(path: &Path, db_dir: PathBuf, position: Position) -> io::Result<Mark> {
         let position = Position { manifest: position.manifest.extended(&db_dir)?, ..position };
-        let temporary = path.with_extension("synced-next");
-        let file = File::create(&temporary)?;
+        let mut slots = Vec::new();
         for slot in 0..SLOT_COUNT {
-            file.write_all_at(&position.encode(), slot * SLOT_BYTES)?;
+            slots.resize((slot * SLOT_BYTES) as usize, 0);
+            slots.extend(position.encode());
         }
-        file.sync_data()?;
-        fs::rename(&temporary, path)?;
-        File::open(path.with_file_name("."))?.sync_all()?;
+        whole_file::replace(path, &slots, Access::Everyone)?;
+
+        let file = File::options().write(true).open(path)?;
         let shared = Arc::new(Shared { file, db_dir, position: Mutex::new(position) });
         let (stop, stopped) = mpsc::channel();
         let syncing = Arc::clone(&shared);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use percent_encoding::percent_decode_str;
 use url::Url;
 
 use super::tree::{Kind, Tree, excerpt};
@@ -182,7 +183,8 @@ impl<'a> Resolver<'a> {
                 format!("\"{}\" is not among the references; register it and add it under that name", excerpt(name))
             });
         };
-        let found = percent_decoded(fragment).and_then(|fragment| self.find_fragment(resource, &fragment));
+        let decoded = percent_decode_str(fragment).decode_utf8().ok();
+        let found = decoded.and_then(|fragment| self.find_fragment(resource, &fragment));
         found.map(Target::Schema).ok_or_else(|| format!("\"{}\" points to nothing", excerpt(reference)))
     }
 
@@ -242,16 +244,4 @@ fn split_fragment(reference: &str) -> (&str, &str) {
 
 fn join(base: &Url, name: &str) -> Option<Url> {
     (name.len() <= URL_BYTES_MAX).then(|| base.join(name).ok())?.filter(|url| url.as_str().len() <= URL_BYTES_MAX)
-}
-
-fn percent_decoded(text: &str) -> Option<String> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        match part.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(byte) => bytes.extend([byte].into_iter().chain(part.bytes().skip(2))),
-            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
-        }
-    }
-    String::from_utf8(bytes).ok()
 }

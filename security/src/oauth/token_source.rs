@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::{Endpoint, FetchError};
@@ -103,12 +104,19 @@ impl Source {
 }
 
 fn percent_encoded(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    text.bytes()
-        .map(|byte| if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
+/// All but the unreserved characters of RFC 3986.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const LIFETIME_ASSUMED: Duration = Duration::from_secs(20);
 const LIFETIME_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn credentials_keep_only_unreserved_characters() {
+        assert_eq!(super::percent_encoded("aZ9-._~ +*:/%é"), "aZ9-._~%20%2B%2A%3A%2F%25%C3%A9");
+    }
+}

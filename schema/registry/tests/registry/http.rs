@@ -24,6 +24,7 @@ async fn every_refusal_is_json_with_its_status() {
         ("PUT /subjects/s", json, "", 405),
         ("GET /subjects/%ff/versions", json, "", 400),
         ("GET /subjects/%2/versions", json, "", 400),
+        ("GET /subjects/%41%+1/versions", json, "", 400),
         ("GET /subjects/%00/versions", json, "", 422),
         ("GET /subjects?deleted=yes", json, "", 400),
         (register, ("content-type", "text/plain; x=application/json"), &schema, 415),

@@ -1,9 +1,7 @@
 //! `thalweg cluster backup`: the registries of a running cluster, as of one moment, in a file.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -12,6 +10,7 @@ use thalweg_common::file_argument;
 use thalweg_coordinator::shell::backup::Registries;
 use thalweg_proto::v1::BackupRequest;
 use thalweg_proto::v1::recovery_client::RecoveryClient;
+use thalweg_world::whole_file::{self, Access};
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
@@ -49,7 +48,7 @@ impl Backup {
         if is_piped {
             file_argument::write_to_stdout(&bytes)?;
         } else {
-            write(&self.file, &bytes).map_err(|cause| Failure::from(cause).at(&name))?;
+            whole_file::replace(&self.file, &bytes, Access::Owner).map_err(|cause| Failure::from(cause).at(&name))?;
         }
         output::note(&format!("wrote {name}: {}\nThe records of topics are not part of it.", summary(&registries)));
         Ok(())
@@ -64,15 +63,6 @@ pub(super) async fn download(channel: Channel) -> Result<Response<Vec<u8>>, Stat
         bytes.extend_from_slice(&part.bytes);
     }
     Ok(Response::new(bytes))
-}
-
-/// Atomic, durable, and readable by the owner only.
-fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_file_name(format!(".thalweg-backup-{}", uuid::Uuid::new_v4()));
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    let written = file.write_all(bytes).and_then(|()| file.sync_all()).and_then(|()| fs::rename(&temporary, path));
-    written.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
-    File::open(path.with_file_name("."))?.sync_all()
 }
 
 const PART_TIMEOUT: Duration = Duration::from_secs(45);

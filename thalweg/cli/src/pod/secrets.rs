@@ -3,9 +3,8 @@
 //! All pods of a StatefulSet have the same mounts, so Kubernetes cannot keep the CA's key from those that are only brokers.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use thalweg_node::config::{NodeConfig, Overrides, Role};
 use thalweg_node::identity;
 use thalweg_security::authority::CA_KEY;
 use thalweg_security::subject::Subject;
+use thalweg_world::whole_file::{self, Access};
 
 use crate::shared::output::note;
 use crate::shared::security_dir::{PASSWORD, SecurityDir};
@@ -96,10 +96,7 @@ fn copy_if_changed(from: &Path, to: &Path) -> io::Result<()> {
     if fs::read(to).is_ok_and(|stored| stored == bytes) {
         return Ok(());
     }
-    // No key of a Secret starts with two dots.
-    let next = to.with_file_name("..next");
-    File::options().write(true).create(true).truncate(true).mode(0o600).open(&next)?.write_all(&bytes)?;
-    fs::rename(next, to)
+    whole_file::replace(to, &bytes, Access::Owner)
 }
 
 /// The chain and its key. This container has the node's host name and addresses.

@@ -1,13 +1,13 @@
 //! The file `node.toml`: the cluster and the ids that a node got when it joined.
 
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 use thalweg_coordinator::CoordinatorPeer;
 use thalweg_world::disk::create_dir_durable;
+use thalweg_world::whole_file::{self, Access};
 
 use super::{NodeConfig, Role};
 
@@ -49,18 +49,11 @@ impl Membership {
     /// # Errors
     /// The disk's.
     pub fn store(&self, data_dir: &Path) -> Result<()> {
-        let (path, next) = (data_dir.join(FILE), data_dir.join(format!("{FILE}.next")));
+        let path = data_dir.join(FILE);
         let told = || format!("cannot write {}", path.display());
         let text = format!("{HEADING}{}", toml::to_string(self).with_context(told)?);
-        let write = || {
-            let mut file = File::create(&next)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&next, &path)?;
-            create_dir_durable(data_dir)?;
-            File::open(data_dir)?.sync_all()
-        };
-        write().with_context(told)
+        create_dir_durable(data_dir).with_context(told)?;
+        whole_file::replace(&path, text.as_bytes(), Access::Everyone).with_context(told)
     }
 
     /// Makes the node what it joined as.

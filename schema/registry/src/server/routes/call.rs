@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use axum::http::request::Parts;
+use percent_encoding::percent_decode_str;
 use thalweg_schema::Format;
 
 use crate::client::Version;
@@ -136,16 +137,10 @@ impl<'a> Call<'a> {
 }
 
 pub(super) fn decode_segment(segment: &str) -> Result<Cow<'_, str>> {
-    let Some((start, rest)) = segment.split_once('%') else { return Ok(Cow::Borrowed(segment)) };
-    let invalid = || Error::new(error::BAD_REQUEST, "The path is not UTF-8 in percent-encoding.");
-    let mut bytes = start.as_bytes().to_vec();
-    for part in rest.split('%') {
-        let ([high, low], plain) = part.as_bytes().split_first_chunk().ok_or_else(invalid)?;
-        let digit = |byte: &u8| char::from(*byte).to_digit(16).ok_or_else(invalid);
-        bytes.push((digit(high)? * 16 + digit(low)?) as u8);
-        bytes.extend_from_slice(plain);
-    }
-    String::from_utf8(bytes).map(Cow::Owned).map_err(|_| invalid())
+    // The decoder passes a malformed escape through. Each valid one shortens the text by two bytes.
+    let is_well_formed = |decoded: &Cow<'_, str>| decoded.len() + 2 * segment.matches('%').count() == segment.len();
+    let decoded = percent_decode_str(segment).decode_utf8().ok().filter(is_well_formed);
+    decoded.ok_or_else(|| Error::new(error::BAD_REQUEST, "The path is not UTF-8 in percent-encoding."))
 }
 
 pub(super) fn subject(name: &str) -> Result<&str> {

@@ -1,10 +1,7 @@
 //! `thalweg cluster token create`.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
@@ -14,6 +11,7 @@ use thalweg_common::text::shell_word;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::nodes_client::NodesClient;
 use thalweg_proto::v1::{CreateTokenRequest, DescribeCoordinatorsRequest};
+use thalweg_world::whole_file::{self, Access};
 
 use super::lasting;
 use crate::shared::connection::coordinators::{Connect, Coordinators, check_error, with_timeout};
@@ -44,7 +42,7 @@ impl Create {
         check_error(answer.error)?;
         let file = self.out.as_ref().filter(|path| !is_dash(path));
         if let Some(path) = file {
-            write_whole(path, &answer.token)
+            whole_file::replace(path, format!("{}\n", answer.token).as_bytes(), Access::Owner)
                 .map_err(|cause| Failure::failed(format!("{}: {cause}", path.display())))?;
         }
         if self.output.format.is_data() {
@@ -96,21 +94,6 @@ fn join_line(address: &str, token_file: &str, is_secured: bool) -> String {
     // Not --token: every user of a machine can read its command lines.
     let (address, token_file) = (shell_word(address), shell_word(token_file));
     format!("thalweg start --data-dir {dir} --listen {listen} --join {address} --token-file {token_file}")
-}
-
-/// Whoever waits for the file finds the whole token or none.
-fn write_whole(path: &Path, token: &str) -> io::Result<()> {
-    let mut name = path.file_name().ok_or(io::ErrorKind::IsADirectory)?.to_owned();
-    name.push(".next");
-    let next = path.with_file_name(name);
-    // One that is there may be open to others.
-    match fs::remove_file(&next) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&next)?;
-    writeln!(file, "{token}")?;
-    fs::rename(&next, path)
 }
 
 /// Where other machines reach the coordinator that leads.

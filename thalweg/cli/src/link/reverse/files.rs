@@ -1,13 +1,15 @@
 //! The folder with the records that a failback sets aside. A file is durable before its records are removed, and never replaced.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, BufWriter, Write};
+use std::io::{self, BufRead, BufReader, BufWriter};
 use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
 use thalweg_admin::failure::Failure;
 use thalweg_common::record_json::{Printed, print_json};
 use thalweg_wire::records::Record;
+use thalweg_world::disk::create_dir_durable;
+use thalweg_world::whole_file::{self, Access};
 
 use super::report::TopicReport;
 
@@ -36,17 +38,14 @@ impl Folder {
 
     pub fn store_report(&self, report: &TopicReport) -> Result<(), Failure> {
         let store = || -> io::Result<()> {
-            let mut file = self.new_file()?;
-            file.write_all(&serde_json::to_vec_pretty(report)?)?;
-            file.as_file().sync_all()?;
-            file.persist(self.0.join(REPORT))?;
+            create_dir_durable(&self.0)?;
             // A killed run leaves its unfinished files.
             for entry in fs::read_dir(&self.0)?.flatten() {
                 if entry.file_name().to_string_lossy().starts_with(UNFINISHED) {
                     fs::remove_file(entry.path())?;
                 }
             }
-            sync_dir(&self.0)
+            whole_file::replace(&self.0.join(REPORT), &serde_json::to_vec_pretty(report)?, Access::Owner)
         };
         store().map_err(|error| self.failure(&error))
     }
@@ -62,9 +61,7 @@ impl Folder {
 
     /// Only its owner may read it.
     fn new_file(&self) -> io::Result<NamedTempFile> {
-        let new_count = self.0.ancestors().take_while(|dir| !dir.exists()).count();
-        fs::create_dir_all(&self.0)?;
-        self.0.ancestors().skip(1).take(new_count).try_for_each(sync_dir)?;
+        create_dir_durable(&self.0)?;
         NamedTempFile::with_prefix_in(UNFINISHED, &self.0)
     }
 

@@ -1,15 +1,15 @@
 //! The user's file of profiles.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
+use std::{env, fs, io};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use thalweg_admin::failure::Failure;
 use thalweg_common::text_file;
+use thalweg_world::disk::create_dir_durable;
+use thalweg_world::whole_file::{self, Access};
 
 use super::credentials::Credentials;
 
@@ -134,13 +134,9 @@ impl Profiles {
         let text = toml::to_string(self).map_err(|error| Failure::failed(error.to_string()))?;
         let replace = || {
             if let Some(folder) = path.parent() {
-                fs::create_dir_all(folder)?;
+                create_dir_durable(folder)?;
             }
-            let beside = path.with_extension(format!("toml.{}", std::process::id()));
-            // A leftover would keep its permissions.
-            let _ = fs::remove_file(&beside);
-            fs::File::options().write(true).create_new(true).mode(0o600).open(&beside)?.write_all(text.as_bytes())?;
-            fs::rename(&beside, path)
+            whole_file::replace(path, text.as_bytes(), Access::Owner)
         };
         replace().map_err(|error: io::Error| Failure::failed(format!("cannot write {}: {error}", path.display())))
     }
