@@ -63,6 +63,13 @@ class Response(io.BytesIO):
             raise Refused(code)
 
 
+def api_versions(address: Address) -> dict[int, tuple[int, int]]:
+    """The least and the greatest version of each API key."""
+    response = call(address, frame(18, 0, b""))
+    response.check_error()
+    return {response.number("h"): (response.number("h"), response.number("h")) for _ in range(response.number("i"))}
+
+
 def metadata(address: Address) -> dict[Partition, Placement]:
     response = call(address, frame(3, 1, struct.pack(">i", -1)), timeout=3)
     for _ in range(response.number("i")):
@@ -84,6 +91,14 @@ def brokers(address: Address) -> tuple[str, dict[int, str]]:
         broker_id, host, _, _ = response.number("i"), response.string(), response.number("i"), response.string()
         hosts[broker_id] = host
     return response.string(), hosts
+
+
+def create_topic(address: Address, name: str, partition_count: int, replica_count: int, configs: dict[str, str]) -> None:
+    body = struct.pack(">i", 1) + string(name) + struct.pack(">ihii", partition_count, replica_count, 0, len(configs))
+    body += b"".join(string(key) + string(value) for key, value in configs.items())
+    response = call(address, frame(19, 2, body + struct.pack(">i?", TIMEOUT_S * 1000, False)))
+    response.number("i"), response.number("i"), response.string()
+    response.check_error()
 
 
 def reassign(address: Address, targets: dict[Partition, list[int]]) -> None:
@@ -163,6 +178,15 @@ def committed(address: Address, group: str, tp: Partition) -> int:
     return offset
 
 
+def describe_group(address: Address, group: str) -> tuple[str, int]:
+    """The state and the member count of a classic group."""
+    response = call(address, frame(15, 0, struct.pack(">i", 1) + string(group)))
+    response.number("i")
+    response.check_error()
+    _, state, _, _ = (response.string() for _ in range(4))
+    return state, response.number("i")
+
+
 def list_offset(address: Address, tp: Partition, timestamp: int) -> int:
     response = call(address, frame(2, 1, struct.pack(">i", -1) + partition(tp) + struct.pack(">q", timestamp)))
     response.skip_to_partition()
@@ -171,13 +195,13 @@ def list_offset(address: Address, tp: Partition, timestamp: int) -> int:
     return response.number("q")
 
 
-def fetch_request(tp: Partition, offset: int) -> bytes:
-    """Asks for one byte, to which a broker responds with the one batch that holds `offset`."""
-    return frame(1, 4, struct.pack(">iiiib", -1, 0, 0, 1, 0) + partition(tp) + struct.pack(">qi", offset, 1))
+def fetch_request(tp: Partition, offset: int, bytes_max: int = 1) -> bytes:
+    """To a limit of one byte, a broker responds with the one batch that holds `offset`."""
+    return frame(1, 4, struct.pack(">iiiib", -1, 0, 0, bytes_max, 0) + partition(tp) + struct.pack(">qi", offset, bytes_max))
 
 
-def fetch(address: Address, tp: Partition, offset: int, timeout: int = TIMEOUT_S) -> bytes:
-    return fetched(call(address, fetch_request(tp, offset), timeout))
+def fetch(address: Address, tp: Partition, offset: int, timeout: int = TIMEOUT_S, bytes_max: int = 1) -> bytes:
+    return fetched(call(address, fetch_request(tp, offset, bytes_max), timeout))
 
 
 def fetched(response: Response) -> bytes:
@@ -258,4 +282,4 @@ def crc32c(data: bytes) -> int:
 
 
 def string(text: str | None) -> bytes:
-    return struct.pack(">h", -1) if text is None else struct.pack(">h", len(text)) + text.encode()
+    return struct.pack(">h", -1) if text is None else struct.pack(">h", len(text.encode())) + text.encode()
