@@ -1,11 +1,15 @@
 """Apache Kafka in the place of Thalweg's nodes, so that both systems get the same network and faults."""
 
 import json
+import shlex
 import subprocess
 from pathlib import Path
 
-from cluster import KAFKA, NODES, RAFT, Cluster, Node, run
+from cluster import KAFKA, NODES, RAFT, Cluster, Node
+from harness.apache_kafka import Launcher, node_settings, properties_text
 from harness.nodes import ROOT
+
+JVM_FLAGS = ["-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"]
 
 
 class KafkaNodes(Cluster):
@@ -23,15 +27,11 @@ class KafkaNodes(Cluster):
         return self.directory / f"{node.number}.properties"
 
     def config(self, node: Node) -> str:
-        return "".join(f"{key}={value}\n" for key, value in self.settings(node).items())
+        return properties_text(self.settings(node))
 
     def settings(self, node: Node) -> dict[str, object]:
-        return self.properties | {
-            "process.roles": "broker,controller", "node.id": node.number, "log.dirs": node.home / "logs",
-            "controller.quorum.voters": ",".join(f"{peer.number}@{peer.host}:{RAFT}" for peer in self.nodes.values()),
-            "listeners": ",".join([*self.listeners(node), f"CONTROLLER://{node.host}:{RAFT}"]),
-            "controller.listener.names": "CONTROLLER",
-        }
+        controllers = {peer.number: f"{peer.host}:{RAFT}" for peer in self.nodes.values()}
+        return self.properties | node_settings(node.number, controllers, self.listeners(node), node.home / "logs")
 
     def listeners(self, node: Node) -> list[str]:
         return [f"PLAINTEXT://{node.host}:{KAFKA}"]
@@ -39,12 +39,10 @@ class KafkaNodes(Cluster):
     def configure(self) -> None:
         super().configure()
         for node in self.nodes.values():
-            run(["java", "-XX:TieredStopAtLevel=1", "-cp", self.class_path, "kafka.tools.StorageTool", "format",
-                 "-t", "chaoschaoschaoschaoscA", "-c", str(self.config_file(node))])
+            Launcher(self.class_path, []).format(self.config_file(node))
 
     def command(self, node: Node) -> list[str]:
-        return ["java", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
-                "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"'{self.class_path}'", "kafka.Kafka", str(self.config_file(node))]
+        return [shlex.quote(word) for word in Launcher(self.class_path, JVM_FLAGS).server(self.config_file(node))]
 
     def coordinator_leader(self) -> int | None:
         leader = self.newest_election()[1]

@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 
 from cluster import NODES, Broken, free_ports, spawn
+from harness.apache_kafka import Launcher, node_settings, properties_text
 from jvm import FLAGS
 from peers import LIBS, ROOT
 
@@ -12,6 +13,7 @@ sys.path.append(str(ROOT / "tests/clients"))
 
 import secured_node
 
+LAUNCHER = Launcher(f"{LIBS}/*", FLAGS)
 USER, PASSWORD = "link", "link-secret"
 PLAIN_MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule"
 SCRAM_MODULE = "org.apache.kafka.common.security.scram.ScramLoginModule"
@@ -38,31 +40,24 @@ class KafkaCluster:
         return ",".join(f"127.0.0.1:{ports[listener]}" for ports in self.ports.values())
 
     def found(self):
-        cluster_id = self.storage_tool("random-uuid").split()[-1]
         user = ["--add-scram", f"SCRAM-SHA-512=[name={USER},password={PASSWORD}]"] if self.is_secured else []
         for node in NODES:
             write_properties(self.config_file(node), self.config(node))
-            self.storage_tool("format", "-t", cluster_id, "-c", self.config_file(node), *user)
+            LAUNCHER.format(self.config_file(node), *user)
         for node in NODES:
             self.start(node)
 
     def config(self, node):
         names = ["PLAINTEXT", *(["SECURED"] if self.is_secured else [])]
-        listeners = [f"{name}://127.0.0.1:{self.ports[node][name]}" for name in [*names, "CONTROLLER"]]
-        config = {
-            "process.roles": "broker,controller",
-            "node.id": node,
-            "controller.quorum.voters": ",".join(f"{peer}@127.0.0.1:{self.ports[peer]['CONTROLLER']}" for peer in NODES),
-            "controller.listener.names": "CONTROLLER",
-            "listeners": ",".join(listeners),
-            "advertised.listeners": ",".join(listeners[:-1]),
+        listeners = [f"{name}://127.0.0.1:{self.ports[node][name]}" for name in names]
+        controllers = {peer: f"127.0.0.1:{self.ports[peer]['CONTROLLER']}" for peer in NODES}
+        config = node_settings(node, controllers, listeners, self.log_dir(node)) | {
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SECURED:SASL_SSL,CONTROLLER:SASL_PLAINTEXT",
             # Until a quorum exists, the authorizer admits only super users.
             "super.users": "User:node",
             "sasl.mechanism.controller.protocol": "PLAIN",
             "listener.name.controller.sasl.enabled.mechanisms": "PLAIN",
             "listener.name.controller.plain.sasl.jaas.config": f'{PLAIN_MODULE} required username="node" password="node" user_node="node";',
-            "log.dirs": self.log_dir(node),
             "default.replication.factor": 3,
             "min.insync.replicas": 2,
             "auto.create.topics.enable": "false",
@@ -108,11 +103,8 @@ class KafkaCluster:
     def log_file(self, node):
         return self.directory / f"{node}.log"
 
-    def storage_tool(self, *arguments):
-        return subprocess.run(java("kafka.tools.StorageTool", *arguments), check=True, capture_output=True, text=True).stdout
-
     def start(self, node):
-        self.processes[node] = spawn(java("kafka.Kafka", self.config_file(node)), self.log_file(node))
+        self.processes[node] = spawn(LAUNCHER.server(self.config_file(node)), self.log_file(node))
 
     def kill(self, *nodes):
         for process in (self.processes.pop(node) for node in nodes if node in self.processes):
@@ -125,10 +117,6 @@ class KafkaCluster:
                 raise Broken(f"Kafka node {node} exited:\n{self.log_file(node).read_text()[-4000:]}")
 
 
-def java(*arguments):
-    return ["java", *FLAGS, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{LIBS}/*", *arguments]
-
-
 def write_properties(file, properties):
     file.touch(0o600)
-    file.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
+    file.write_text(properties_text(properties))

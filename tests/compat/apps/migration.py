@@ -13,7 +13,7 @@ from cluster import NODES, Broken, say
 from confluent_kafka import OFFSET_BEGINNING, KafkaError, Producer, TopicCollection, TopicPartition
 from confluent_kafka.admin import AclOperation, NewTopic
 from jvm import compile_class, jars
-from kafka_cluster import KafkaCluster, java
+from kafka_cluster import LAUNCHER, KafkaCluster
 from manual import Manual
 from mirror import committed
 from peers import ROOT
@@ -49,7 +49,7 @@ class Test(streams.Test):
         self.event_producers, self.event_count = event_producers(self.source), 0
         self.readers = None
         self.manual = Manual("migrate/links.md", start="## Moving with a link", values={
-            "thalweg": [cluster.binary], "kafka-acls.sh": java("org.apache.kafka.tools.AclCommand"),
+            "thalweg": [cluster.binary], "kafka-acls.sh": LAUNCHER.java("org.apache.kafka.tools.AclCommand"),
             "kafka-1:9092": [self.kafka.link_address], "$ADMIN": ["--bootstrap-server", self.kafka.brokers],
             "old.properties": [self.kafka.link_login()], "orders.*": [",".join(f"{prefix}.*" for prefix in PREFIXES)],
             "orders": " --topic ".join(PREFIXES).split(),

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2]))
+from harness.apache_kafka import Launcher, node_settings, properties_text  # noqa: E402
 from harness.nodes import ROOT, binary, free_address, free_port, spawn, until  # noqa: E402
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "thalweg"
@@ -44,39 +45,27 @@ class Process:
 
 class Kafka(Process):
     name = "Kafka"
+    launcher = Launcher(f"{LIBS}/*", ["-Xmx768m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"])
 
     def __init__(self, directory):
         setup = subprocess.run([str(ROOT / "tests/clients/java/setup")], capture_output=True, text=True)
         if setup.returncode != 0:
             raise Unavailable(setup.stdout.strip().splitlines()[-1])
-        self.port, controller = free_port(), free_port()
+        self.port = free_port()
         config = Path(directory) / "server.properties"
         self.log = Path(directory) / "kafka.log"
-        lines = {
-            "process.roles": "broker,controller", "node.id": "1",
-            "controller.quorum.voters": f"1@127.0.0.1:{controller}",
-            "listeners": f"PLAINTEXT://127.0.0.1:{self.port},CONTROLLER://127.0.0.1:{controller}",
-            "advertised.listeners": f"PLAINTEXT://127.0.0.1:{self.port}", "controller.listener.names": "CONTROLLER",
-            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
-            "log.dirs": f"{directory}/kafka", "offsets.topic.replication.factor": "1", "offsets.topic.num.partitions": "4",
+        lines = node_settings(1, {1: free_address()}, [f"PLAINTEXT://127.0.0.1:{self.port}"], Path(directory) / "kafka") | {
+            "offsets.topic.replication.factor": "1", "offsets.topic.num.partitions": "4",
             "transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1",
             "transaction.state.log.num.partitions": "1", "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
             "share.coordinator.state.topic.replication.factor": "1", "share.coordinator.state.topic.min.isr": "1",
             "share.coordinator.state.topic.num.partitions": "1",
             **PROPERTIES,
         }
-        config.write_text("".join(f"{key}={value}\n" for key, value in lines.items()))
-        identity = self.run("kafka.tools.StorageTool", "random-uuid").split()[-1]
-        self.run("kafka.tools.StorageTool", "format", "-t", identity, "-c", str(config))
-        self.process = spawn(self.java("-Xmx768m", "kafka.Kafka", str(config)), self.log)
+        config.write_text(properties_text(lines))
+        self.launcher.format(config)
+        self.process = spawn(self.launcher.server(config), self.log)
         self.await_port()
-
-    def java(self, *args):
-        return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
-                "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{LIBS}/*", *args]
-
-    def run(self, *args):
-        return subprocess.run(self.java("-Xmx256m", *args), check=True, capture_output=True, text=True).stdout
 
 
 class Thalweg(Process):
