@@ -5,6 +5,7 @@ mod epochs;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp, TopicPartition};
 use thalweg_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use thalweg_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
@@ -79,7 +80,7 @@ impl Client {
         let mut backoff = self.backoff();
         let deadline = std::time::Instant::now() + self.config().request_timeout;
         loop {
-            let left: BTreeMap<_, _> = specs.iter().filter(|(tp, _)| !found.contains_key(*tp)).collect();
+            let left: BTreeMap<_, _> = specs.iter().filter(|(tp, _)| !found.contains_key(*tp)).collect_tree();
             if left.is_empty() {
                 return Ok(found);
             }

@@ -4,6 +4,8 @@
 
 pub mod acl;
 pub mod clock;
+#[doc(hidden)]
+pub mod collect;
 pub mod epoch;
 pub mod error_code;
 #[doc(hidden)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use prometheus_client::encoding::text;
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::Api;
 
 use super::access::table::{Action, Row, TABLE};
@@ -31,7 +32,7 @@ fn rows(text: &str) -> impl Iterator<Item = Vec<String>> {
 fn the_table_of_apis_is_what_api_versions_lists() {
     let text = document("reference/kafka-apis.md");
     let documented: BTreeMap<i16, (String, String)> =
-        rows(&text).filter_map(|row| Some((row[0].parse().ok()?, (row[1].clone(), row[2].clone())))).collect();
+        rows(&text).filter_map(|row| Some((row[0].parse().ok()?, (row[1].clone(), row[2].clone())))).collect_tree();
     let served = Api::ALL.iter().map(|key| {
         let versions = key.advertised_versions();
         let (min, max) = (versions.start(), versions.end());

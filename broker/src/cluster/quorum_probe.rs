@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use thalweg_model::collect::CollectTree;
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::{DescribeCoordinatorsRequest, DescribeCoordinatorsResponse};
@@ -68,7 +69,7 @@ fn connect(addresses: Vec<String>, tls: Option<&Arc<NodeTls>>) -> BTreeMap<Strin
         let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
         Some((address, thalweg_node_tls::channel(endpoint.connect_timeout(REQUEST_TIMEOUT), tls)))
     };
-    addresses.into_iter().filter_map(connect).collect()
+    addresses.into_iter().filter_map(connect).collect_tree()
 }
 
 async fn query(channels: &BTreeMap<String, Channel>, cluster_id: &str) -> Responses {

@@ -5,6 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
+use thalweg_model::collect::CollectTree;
+
 /// Lets clients read and change the log levels. Only the first call in a process counts.
 ///
 /// `filter` is the filter in force, such as `info,audit=warn`. `reload` replaces it with another one of that syntax.
@@ -46,7 +48,7 @@ impl ProcessLog {
         let mut set = self.configured.clone();
         set.extend(self.keeping_audit(&self.changed.lock().unwrap_or_else(PoisonError::into_inner)));
         let loggers: BTreeSet<&str> =
-            LOGGERS.into_iter().chain(MODULES).chain(set.keys().map(String::as_str)).collect();
+            LOGGERS.into_iter().chain(MODULES).chain(set.keys().map(String::as_str)).collect_tree();
         loggers.into_iter().map(|logger| (logger.replace("::", "."), in_force(&set, logger))).collect()
     }
 

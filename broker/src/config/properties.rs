@@ -4,6 +4,7 @@ mod table;
 
 use std::collections::BTreeMap;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::topic_config::{self, ConfigType};
 use thalweg_proto::BUCKET_URL_KEY;
 use thiserror::Error;
@@ -141,7 +142,7 @@ impl Properties {
     /// What was given of the defaults for topics, under the topics' own keys.
     pub fn topic_defaults(&self) -> BTreeMap<String, String> {
         let given = self.given.iter();
-        given.filter_map(|(name, value)| Some((topic_key(name)?.to_owned(), value.clone()))).collect()
+        given.filter_map(|(name, value)| Some((topic_key(name)?.to_owned(), value.clone()))).collect_tree()
     }
 }
 

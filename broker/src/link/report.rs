@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{PartitionIndex, TopicId};
 use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::v1::linked_item_record::Item;
@@ -123,7 +124,7 @@ fn topic(image: &Image, record: &LinkedTopicRecord) -> LinkedTopic {
 
 fn changed_configs(image: &Image, record: &LinkedTopicRecord) -> Vec<String> {
     let (before, now) = (&record.configs, image.overrides(&ConfigScope::Topic(record.name.clone())));
-    let keys: BTreeSet<&String> = before.keys().chain(now.keys()).collect();
+    let keys: BTreeSet<&String> = before.keys().chain(now.keys()).collect_tree();
     keys.into_iter().filter(|key| before.get(*key) != now.get(*key)).cloned().collect()
 }
 

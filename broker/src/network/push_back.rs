@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::obstacles::Resource;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -124,7 +125,7 @@ fn take_waiting(appends: &mut Vec<Append>) -> Vec<Append> {
     let waiting: BTreeSet<u64> = appends
         .iter_mut()
         .filter_map(|append| append.ack.commit_share.as_mut()?.must_wait().then_some(append.partition.number))
-        .collect();
+        .collect_tree();
     appends.extract_if(.., |append| waiting.contains(&append.partition.number)).collect()
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::headers::with_access;
 use thalweg_proto::v1::recovery_client::RecoveryClient;
 use thalweg_proto::v1::{
@@ -101,8 +102,10 @@ fn describe(found: &[FoundLog]) -> Vec<TopicLogs> {
 
 /// Returns the logs that are not named.
 async fn set_aside(found: Vec<FoundLog>, topics: &[TopicPartitions]) -> Vec<FoundLog> {
-    let named: BTreeSet<(&[u8], i32)> =
-        topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&topic.topic_id[..], *index))).collect();
+    let named: BTreeSet<(&[u8], i32)> = topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|index| (&topic.topic_id[..], *index)))
+        .collect_tree();
     let (superseded, kept): (Vec<_>, Vec<_>) = found
         .into_iter()
         .partition(|one| named.contains(&(&one.log.topic_id().0[..], one.log.topic_partition().partition.0)));

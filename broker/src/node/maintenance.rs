@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_model::Offset;
+use thalweg_model::collect::CollectTree;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
@@ -151,7 +152,8 @@ async fn write_recovery_points(dirs: &Arc<LogDirs>) {
 async fn write_high_watermarks(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     let (services, dirs) = (Arc::clone(services), Arc::clone(dirs));
     let written = tokio::task::spawn_blocking(move || {
-        let used: BTreeSet<PathBuf> = services.partitions.all().iter().map(|partition| partition.dir.clone()).collect();
+        let used: BTreeSet<PathBuf> =
+            services.partitions.all().iter().map(|partition| partition.dir.clone()).collect_tree();
         for dir in dirs.all().iter().filter(|dir| !dir.is_offline() && used.contains(dir.path())) {
             let current = || {
                 let own = services.partitions.all().into_iter().filter(|partition| partition.dir == dir.path());

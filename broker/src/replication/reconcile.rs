@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, PartitionEpoch, PartitionIndex, TopicConfig, TopicId, TopicName, TopicPartition};
 use thalweg_storage::LogConfig;
 use tracing::info;
@@ -304,7 +305,7 @@ impl Reconciler {
     /// Of topics that have partitions here and another configuration than before.
     fn configurations(&self, changes: &Changes) -> BTreeMap<TopicName, Configuration> {
         let is_here = |name: &&TopicName| self.manager.partitions.topic(name.as_str()).is_some();
-        changes.configs.iter().filter(is_here).map(|name| (name.clone(), self.configuration(name))).collect()
+        changes.configs.iter().filter(is_here).map(|name| (name.clone(), self.configuration(name))).collect_tree()
     }
 
     fn configuration(&self, name: &TopicName) -> Configuration {

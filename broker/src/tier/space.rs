@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use thalweg_bucket::BucketError;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{NodeId, Offset, PartitionIndex, TopicId};
 use thalweg_storage::AppendError;
 use thalweg_wire::Question;
@@ -51,7 +52,7 @@ async fn watch_volumes(manager: &ReplicaManager, dirs: &Arc<LogDirs>) {
                 let total_bytes = measured.total_bytes(dir.path()).unwrap_or(0);
                 Some((dir.path().to_owned(), Volume { total_bytes, spare_bytes, bytes_per_second }))
             });
-            volumes.collect::<BTreeMap<PathBuf, Volume>>()
+            volumes.collect_tree::<BTreeMap<PathBuf, Volume>>()
         });
         let volumes = volumes.await.unwrap_or_default();
         manager.resources.set_volumes(volumes);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{NodeId, Offset, TopicId, TopicPartition};
 use thalweg_wire::messages::create_partitions::CreatePartitionsTopic;
 use thalweg_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
@@ -164,7 +165,7 @@ impl Admin {
         before: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<BTreeMap<TopicPartition, Offset>> {
         // The request is not repeated, because `Offset::NONE` would then cover later records. So find the leaders now.
-        let names: BTreeSet<String> = before.keys().map(|tp| tp.topic.to_string()).collect();
+        let names: BTreeSet<String> = before.keys().map(|tp| tp.topic.to_string()).collect_tree();
         self.client.ask_topics(names.into_iter().collect()).await?;
 
         let mut by_leader: BTreeMap<NodeId, BTreeMap<&str, Vec<DeleteRecordsPartition>>> = BTreeMap::new();

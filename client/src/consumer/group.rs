@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{MonoTime, TopicPartition};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tracing::warn;
@@ -75,7 +76,7 @@ impl Consumer {
     /// # Errors
     /// There is no group, or a name is not valid.
     pub fn subscribe<T: AsRef<str>>(&mut self, topics: impl IntoIterator<Item = T>) -> Result<()> {
-        let topics: BTreeSet<String> = topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect();
+        let topics: BTreeSet<String> = topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect_tree();
         topics.iter().try_for_each(|topic| topic_name(topic).map(drop))?;
         self.positions.context.added.set_topics(&topics);
         self.set_subscription(Subscription { topics, pattern: None })

@@ -25,6 +25,7 @@ mod stats;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, MonoTime, Offset, PartitionIndex, TopicName, TopicPartition};
 
 pub use assignor::Assignor;
@@ -140,7 +141,7 @@ impl Consumer {
         if self.group.as_ref().is_some_and(|group| group.subscription.is_some()) {
             return Err(invalid_use("a subscribed consumer cannot be assigned", "use one or the other"));
         }
-        let wanted: BTreeMap<TopicPartition, StartAt> = partitions.into_iter().collect();
+        let wanted: BTreeMap<TopicPartition, StartAt> = partitions.into_iter().collect_tree();
         wanted.values().try_for_each(|start| self.check_start(*start))?;
 
         self.positions.remove(&self.assignment().into_iter().filter(|tp| !wanted.contains_key(tp)).collect());
@@ -153,7 +154,7 @@ impl Consumer {
 
     /// Partitions that are read now.
     pub fn assignment(&self) -> BTreeSet<TopicPartition> {
-        self.positions.partitions().keys().cloned().collect()
+        self.positions.partitions().keys().cloned().collect_tree()
     }
 
     /// Goes on elsewhere; takes effect with the next poll.
@@ -175,7 +176,7 @@ impl Consumer {
 
     /// All known positions, as a commit stores them.
     pub fn positions(&self) -> BTreeMap<TopicPartition, Offset> {
-        self.positions.partitions().keys().filter_map(|tp| Some((tp.clone(), self.position(tp)?))).collect()
+        self.positions.partitions().keys().filter_map(|tp| Some((tp.clone(), self.position(tp)?))).collect_tree()
     }
 
     /// The log's end as of the last fetch; exclusive.

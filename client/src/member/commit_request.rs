@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, PartitionIndex, TopicPartition};
 use thalweg_wire::messages::OffsetCommitRequest;
 use thalweg_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -49,7 +50,7 @@ impl Coordinator {
                 Err(error) => Outcome::Retry(error),
             }
         };
-        positions.iter().map(|(tp, position)| (tp.clone(), outcome(tp, position))).collect()
+        positions.iter().map(|(tp, position)| (tp.clone(), outcome(tp, position))).collect_tree()
     }
 
     /// Returns the error codes.
@@ -85,7 +86,8 @@ impl Coordinator {
         };
         let response = self.call(&request, version).await?;
 
-        let names: BTreeMap<_, _> = positions.iter().map(|(tp, position)| (position.topic_id, &tp.topic)).collect();
+        let names: BTreeMap<_, _> =
+            positions.iter().map(|(tp, position)| (position.topic_id, &tp.topic)).collect_tree();
         for topic in response.topics {
             let name = match names.get(&topic.topic_id) {
                 Some(name) if topic.name.is_empty() => (*name).clone(),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, TopicId};
 use thalweg_wire::messages::join_group::{JoinGroupRequestProtocol, JoinGroupResponseMember};
 use thalweg_wire::messages::sync_group::SyncGroupRequestAssignment;
@@ -116,7 +117,8 @@ impl Coordinator {
 
     /// Of every topic that a member wants; 0 for one that does not exist.
     async fn partition_counts(&self, members: &BTreeMap<String, Member>) -> Result<BTreeMap<String, i32>> {
-        let topics: BTreeSet<String> = members.values().flat_map(|member| member.subscription.topics.clone()).collect();
+        let topics: BTreeSet<String> =
+            members.values().flat_map(|member| member.subscription.topics.clone()).collect_tree();
         let metadata = self.client.ask_topics(topics.iter().cloned().collect()).await?;
         let with_count = |name: String| {
             let topic = metadata.topic(&name).filter(|topic| topic.error.is_none());

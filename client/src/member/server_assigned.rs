@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, MonoTime, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use super::handover::{Assignment, ChangeKind, Generation, Handover};
@@ -76,7 +77,7 @@ impl ServerAssigned {
     }
 
     pub(super) fn on_metadata(&mut self, metadata: &Metadata) {
-        let used: BTreeSet<TopicId> = self.target.iter().map(|(id, _)| *id).collect();
+        let used: BTreeSet<TopicId> = self.target.iter().map(|(id, _)| *id).collect_tree();
         let topics = metadata.topics.values().filter(|topic| used.contains(&topic.id));
         self.names.extend(topics.filter_map(|topic| Some((topic.id, TopicName::new(&topic.name).ok()?))));
         self.names.retain(|id, _| used.contains(id));

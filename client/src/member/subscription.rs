@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use regex::bytes::Regex;
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::re2::{self, Alphabet};
 
 use crate::error::{ClientError, Result};
@@ -34,6 +35,6 @@ impl Pattern {
 
     pub(crate) fn matches_in(&self, all: &Metadata) -> BTreeSet<String> {
         let names = all.topics.values().filter(|topic| !topic.is_internal).map(|topic| &topic.name);
-        names.filter(|name| self.regex.is_match(name.as_bytes())).cloned().collect()
+        names.filter(|name| self.regex.is_match(name.as_bytes())).cloned().collect_tree()
     }
 }

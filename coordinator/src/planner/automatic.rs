@@ -9,6 +9,7 @@ mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{MonoTime, NodeId};
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::{DiskReport, PlanRecord, StartAutomaticPlan};
@@ -100,7 +101,7 @@ impl Automatic {
             };
         }
         let is_open = |id: &NodeId| state.takes_replicas(*id) && !has_shortage(state, *id) && disks.contains_key(id);
-        let open: BTreeSet<NodeId> = settled.iter().copied().filter(is_open).collect();
+        let open: BTreeSet<NodeId> = settled.iter().copied().filter(is_open).collect_tree();
         if settings.balances_traffic && settings.threshold_percent < 100 && state.plan().is_none() {
             self.traffic.judge(now, state, &open, settings.threshold_percent);
         } else {

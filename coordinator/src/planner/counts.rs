@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use thalweg_model::collect::CollectTree;
+
 use super::Reason;
 use super::cost::{Band, Measure, Rank, Trade};
 use super::draft::Draft;
@@ -176,7 +178,7 @@ impl Chains {
     }
 
     fn even_out(&mut self, draft: &mut Draft<'_>) {
-        let mut givers: BTreeSet<usize> = self.edges.keys().map(|(leader, _)| *leader).collect();
+        let mut givers: BTreeSet<usize> = self.edges.keys().map(|(leader, _)| *leader).collect_tree();
         while let Some(from) = givers.iter().copied().max_by_key(|at| self.counter.of(draft, *at)) {
             let (came_by, end) = self.search(draft, from);
             let Some(mut to) = end else {

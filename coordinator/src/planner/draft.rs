@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 
 use super::cost::{Band, Measure, Trade};
 use super::{Cluster, Goals, Move, Partition, Reason};
@@ -52,7 +53,7 @@ struct TopicState {
 impl<'a> Draft<'a> {
     pub fn new(cluster: &'a Cluster, goals: Goals) -> Draft<'a> {
         let mut ids: Vec<NodeId> = cluster.brokers.iter().map(|broker| broker.id).collect();
-        let mut numbers: BTreeMap<NodeId, usize> = ids.iter().copied().zip(0..).collect();
+        let mut numbers: BTreeMap<NodeId, usize> = ids.iter().copied().zip(0..).collect_tree();
         let mut number = |id: &NodeId| {
             *numbers.entry(*id).or_insert_with(|| {
                 ids.push(*id);

@@ -9,6 +9,7 @@ mod tests;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId, TopicName};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
@@ -39,7 +40,7 @@ pub fn awaited(state: &State, command: &AdoptLogs) -> Vec<i32> {
         None => state.brokers().map(|(id, _)| id.0).collect(),
     };
     let reported: BTreeSet<i32> =
-        command.reports.iter().flat_map(|report| &report.broker).map(|one| one.broker_id).collect();
+        command.reports.iter().flat_map(|report| &report.broker).map(|one| one.broker_id).collect_tree();
     brokers.retain(|id| !reported.contains(id) && !recovery.absent_brokers.contains(id));
     brokers
 }
@@ -59,7 +60,7 @@ pub fn superseded(state: &State, report: &LogReport) -> Vec<TopicPartitions> {
 /// Removes the logs of deleted topics from complete reports; the brokers then set them aside. A topic was deleted if the newest
 /// source lacks it and an older one lists it. `listed` has the topics of all reported catalogs.
 pub(crate) fn omit_deleted(state: &State, command: &mut AdoptLogs, listed: &BTreeSet<TopicId>) {
-    let registered: BTreeSet<TopicId> = state.topics().map(|(_, topic)| topic.id).collect();
+    let registered: BTreeSet<TopicId> = state.topics().map(|(_, topic)| topic.id).collect_tree();
     let live = match state.recovery().and_then(|recovery| newer_catalog(recovery, command)) {
         Some(catalog) => topic_ids(catalog).collect(),
         None => registered.clone(),
@@ -203,7 +204,7 @@ impl Draft<'_> {
     fn take_topics(&mut self, catalog: &Catalog) {
         let listed = catalog.topics.iter().filter(|topic| TopicName::new(&topic.name).is_ok());
         let listed: BTreeMap<_, _> =
-            listed.filter_map(|topic| Some((topic_id(&topic.topic_id).ok()?, topic))).collect();
+            listed.filter_map(|topic| Some((topic_id(&topic.topic_id).ok()?, topic))).collect_tree();
         let deleted = self.state.topics().filter(|(_, topic)| !listed.contains_key(&topic.id));
         for name in deleted.map(|(name, _)| name.to_owned()).collect::<Vec<_>>() {
             self.remove_topic(&name);
@@ -238,8 +239,8 @@ impl Draft<'_> {
     }
 
     fn take_brokers(&mut self, catalog: &Catalog) {
-        let known: BTreeSet<i32> = self.state.brokers().map(|(id, _)| id.0).collect();
-        let listed: BTreeSet<i32> = catalog.brokers.iter().copied().collect();
+        let known: BTreeSet<i32> = self.state.brokers().map(|(id, _)| id.0).collect_tree();
+        let listed: BTreeSet<i32> = catalog.brokers.iter().copied().collect_tree();
         for id in known.difference(&listed) {
             self.put(Kind::BrokerRemoved(BrokerRemoved { id: *id }));
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId, TopicId, mutant};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
@@ -323,7 +324,7 @@ fn validate(
     if request.log_dirs.is_empty() || request.log_dirs.iter().any(|dir| dir.dir_id.len() != 16) {
         return invalid("a broker needs at least one log directory, each with an id of 16 bytes");
     }
-    let ids: BTreeSet<&Bytes> = request.log_dirs.iter().map(|dir| &dir.dir_id).collect();
+    let ids: BTreeSet<&Bytes> = request.log_dirs.iter().map(|dir| &dir.dir_id).collect_tree();
     if ids.len() < request.log_dirs.len() {
         return invalid("two log directories have the same id; one is a copy of the other");
     }

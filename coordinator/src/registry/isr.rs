@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId, PartitionEpoch, TopicId, mutant};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::BrokerRecord;
@@ -107,7 +108,7 @@ fn check(
         return Err(error(ErrorCode::InvalidRequest, format!("broker {sender} does not lead this partition")));
     }
 
-    let members: BTreeSet<NodeId> = ids(wanted).collect();
+    let members: BTreeSet<NodeId> = ids(wanted).collect_tree();
     let is_unchecked = mutant!("partition-epoch-cas") || (mutant!("handover-epoch") && !members.contains(&sender));
     if wanted.partition_epoch < partition_epoch && !is_unchecked {
         let message = format!("the partition epoch is {partition_epoch}, not {}", wanted.partition_epoch);

@@ -9,6 +9,7 @@ pub(crate) mod schemas;
 use std::collections::BTreeMap;
 
 use prost::Message;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::limits::{CHANGES_MAX, STRING_BYTES_MAX};
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::metadata::command::Kind;
@@ -239,7 +240,7 @@ fn check_new_topics(topics: &[NewTopic], per_topic_max: i32) -> Checked {
 
 fn check_growth(state: &State, topics: &[GrowTopic], per_topic_max: i32) -> Checked {
     // The registry refuses a topic that is named twice, so counting its partitions once is enough.
-    let wanted: BTreeMap<&str, i32> = topics.iter().map(|topic| (topic.name.as_str(), topic.partitions)).collect();
+    let wanted: BTreeMap<&str, i32> = topics.iter().map(|topic| (topic.name.as_str(), topic.partitions)).collect_tree();
     let added = wanted.into_iter().filter_map(|(name, count)| {
         usize::try_from(count).ok()?.checked_sub(state.partitions_of(state.topic(name)?.id).count())
     });

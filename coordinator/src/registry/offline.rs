@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::TakeOffline;
 
@@ -23,7 +24,8 @@ pub(crate) fn take_offline(state: &State, context: &Context, command: &TakeOffli
     }
     let mut records = Vec::new();
     let topics = command.topics.iter().filter_map(|named| Some((topic_id(&named.topic_id).ok()?, &named.partitions)));
-    let named: BTreeSet<_> = topics.flat_map(|(topic, all)| all.iter().map(move |index| (topic, *index))).collect();
+    let named: BTreeSet<_> =
+        topics.flat_map(|(topic, all)| all.iter().map(move |index| (topic, *index))).collect_tree();
     for (topic, index, partition) in state.partitions_on(id) {
         let is_known = !partition.isr.contains(&id) && !partition.elr.contains(&id) && partition.lost.contains(&id);
         if is_known || !(command.all || named.contains(&(topic, index))) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, mutant};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
@@ -231,7 +232,7 @@ fn staged_removals<'a>(state: &State, group_id: &str, named: impl Iterator<Item 
     if staged.count() == 0 {
         return Vec::new();
     }
-    let distinct: BTreeSet<_> = named.collect();
+    let distinct: BTreeSet<_> = named.collect_tree();
     distinct.into_iter().flat_map(|(topic, partition)| staged.removals(group_id, topic, partition, u64::MAX)).collect()
 }
 

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 
 use super::context::Seed;
 
@@ -76,12 +77,12 @@ pub(super) fn even_out_racks(
 ) {
     let brokers: Vec<&Candidate> = live.iter().chain(away).collect();
     // Brokers go by their position, and a rack by that of its last broker.
-    let numbers: BTreeMap<Option<&str>, usize> = brokers.iter().map(|one| one.rack.as_deref()).zip(0..).collect();
+    let numbers: BTreeMap<Option<&str>, usize> = brokers.iter().map(|one| one.rack.as_deref()).zip(0..).collect_tree();
     if numbers.len() < 2 {
         return;
     }
     let racks: Vec<usize> = brokers.iter().map(|one| numbers[&one.rack.as_deref()]).collect();
-    let positions: BTreeMap<NodeId, usize> = brokers.iter().map(|one| one.id).zip(0..).collect();
+    let positions: BTreeMap<NodeId, usize> = brokers.iter().map(|one| one.id).zip(0..).collect_tree();
     let has_rack: Vec<bool> = brokers.iter().map(|one| one.rack.is_some()).collect();
     let is_away = |at: usize| at >= live.len();
     let mut loads = vec![0usize; brokers.len()];
@@ -126,7 +127,7 @@ impl Successions {
 
     /// `partitions` with the followers that come after their leaders in `ring`, the rarest successor first.
     fn round(&self, partitions: &[Vec<NodeId>], ring: &[NodeId]) -> Vec<Vec<NodeId>> {
-        let positions: BTreeMap<NodeId, usize> = ring.iter().copied().zip(0..).collect();
+        let positions: BTreeMap<NodeId, usize> = ring.iter().copied().zip(0..).collect_tree();
         let with_followers = |before: &Vec<NodeId>| {
             let (leader, start) = (before[0], positions[&before[0]]);
             let mut replicas: Vec<NodeId> = (0..before.len()).map(|i| ring[(start + i) % ring.len()]).collect();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId, TopicId};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
@@ -39,7 +40,7 @@ pub(crate) fn report(state: &State, context: &Context, command: &ReportResources
     }
     let named = command.stalled_replicas.iter().filter_map(|named| Some((topic_id(&named.topic_id).ok()?, named)));
     let stalled: BTreeSet<(TopicId, i32)> =
-        named.flat_map(|(topic, named)| named.partitions.iter().map(move |index| (topic, *index))).collect();
+        named.flat_map(|(topic, named)| named.partitions.iter().map(move |index| (topic, *index))).collect_tree();
     let has_room = |other| other != id && state.is_eligible(other) && !has_shortage(state, other);
     for (topic, index, partition) in state.partitions_on(id).filter(|(_, _, partition)| partition.isr.contains(&id)) {
         let rules = rules(state, context, topic, partition, &has_room);

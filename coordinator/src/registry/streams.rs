@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, mutant};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
@@ -96,7 +97,7 @@ impl StoredGroup {
         }
         let subtopologies = self.topology.subtopologies.iter();
         let readers: BTreeMap<&str, &str> =
-            subtopologies.flat_map(|one| inputs_of(one).map(move |topic| (topic, one.id.as_str()))).collect();
+            subtopologies.flat_map(|one| inputs_of(one).map(move |topic| (topic, one.id.as_str()))).collect_tree();
         let is_kept = |offset: &CommitOffset| {
             let since = readers.get(offset.topic.as_str()).and_then(|id| owned_since.get(&(*id, offset.partition)));
             since.is_some_and(|since| *since <= epoch || mutant!("streams-task-epoch"))

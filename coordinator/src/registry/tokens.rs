@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, Timestamp};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
@@ -36,7 +37,7 @@ pub(crate) fn create_token(state: &State, context: &Context, command: &CreateTok
     }
     let now = context.time.0;
     let forgotten = |token: &&TokenRecord| token.expires_at_ms.saturating_add(EXPIRED_KEPT_MS) <= now;
-    let old: BTreeSet<&str> = state.tokens().filter(forgotten).map(|token| token.id.as_str()).collect();
+    let old: BTreeSet<&str> = state.tokens().filter(forgotten).map(|token| token.id.as_str()).collect_tree();
     if state.tokens().count() - old.len() >= TOKENS_MAX {
         return refuse(format!("there are {TOKENS_MAX} tokens already; revoke some from `thalweg cluster token list`"));
     }

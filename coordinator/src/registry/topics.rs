@@ -4,6 +4,7 @@ mod candidates;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId, TopicConfig, TopicId, TopicName};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
@@ -75,7 +76,7 @@ pub(crate) fn create_topics(
 pub(crate) fn delete_topics(state: &State, topics: &[TopicRef]) -> (Vec<DeletedTopic>, Vec<Record>) {
     let found = |is_by_id: bool| -> BTreeSet<TopicId> {
         let named = topics.iter().filter(|topic| topic.name.is_empty() == is_by_id);
-        named.filter_map(|topic| Some(find(state, topic).ok()?.1)).collect()
+        named.filter_map(|topic| Some(find(state, topic).ok()?.1)).collect_tree()
     };
     // The broker checks this too, but it may not know a new topic's id yet.
     let is_checked = state.feature_level(features::VERSION) >= LEVEL_OF_NAME_OR_ID;
@@ -363,7 +364,7 @@ fn assigned(
             return refuse(format!("replicas are assigned to partition {index} where {expected} comes next"));
         }
         let replicas: Vec<NodeId> = assignment.replicas.iter().copied().map(NodeId).collect();
-        let distinct: BTreeSet<NodeId> = replicas.iter().copied().collect();
+        let distinct: BTreeSet<NodeId> = replicas.iter().copied().collect_tree();
         if replicas.is_empty() || distinct.len() != replicas.len() {
             return refuse(format!("partition {index} needs replicas, each broker once"));
         }

@@ -22,6 +22,7 @@ mod sync;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, MonoTime, mutant};
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{
@@ -210,7 +211,7 @@ impl Group {
     /// The topics that members subscribe to. `None` if a subscription cannot be parsed, so that it may name any topic.
     pub fn subscribed_topics(&self) -> Option<BTreeSet<&str>> {
         let protocols = self.members.values().flat_map(|member| &member.protocols);
-        let distinct: BTreeSet<&[u8]> = protocols.map(|protocol| &protocol.metadata[..]).collect();
+        let distinct: BTreeSet<&[u8]> = protocols.map(|protocol| &protocol.metadata[..]).collect_tree();
         let mut topics = BTreeSet::new();
         for metadata in distinct {
             topics.extend(subscription::topics(metadata)?);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::{ListRequest, ListResponse, ListedGroup};
 
 use super::Session;
@@ -28,7 +29,7 @@ impl LiveGroups {
     /// Adds the next groups in order of id. Returns whether they were the last.
     pub fn read_slice(&mut self, session: &Session) -> bool {
         let from = self.0.last_key_value().map_or(Bound::Unbounded, |(id, _)| Bound::Excluded(id.as_str()));
-        let mut ids: BTreeSet<&str> = session.groups.ids_from(from).take(SLICE_GROUPS).collect();
+        let mut ids: BTreeSet<&str> = session.groups.ids_from(from).take(SLICE_GROUPS).collect_tree();
         ids.extend(session.consumers.ids_from(from).take(SLICE_GROUPS));
         ids.extend(session.streams.ids_from(from).take(SLICE_GROUPS));
         let is_last = ids.len() < SLICE_GROUPS;

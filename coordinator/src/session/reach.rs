@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{NodeId, TopicId, mutant};
 use thalweg_proto::LEVEL_OF_REPAIR;
 use thalweg_proto::metadata::command::Kind;
@@ -31,7 +32,7 @@ impl ReachReport {
     pub fn new(state: &State, request: &BrokerHeartbeatRequest) -> ReachReport {
         let current = |peers: &[IsrMember]| -> BTreeSet<Life> {
             let lives = peers.iter().map(|peer| Life { id: NodeId(peer.broker_id), epoch: peer.broker_epoch });
-            lives.filter(|life| state.broker(life.id).is_some_and(|stored| stored.epoch == life.epoch)).collect()
+            lives.filter(|life| state.broker(life.id).is_some_and(|stored| stored.epoch == life.epoch)).collect_tree()
         };
         ReachReport { reached: current(&request.reached_brokers), unreached: current(&request.unreached_brokers) }
     }

@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use thalweg_model::Offset;
+use thalweg_model::collect::CollectTree;
 use tracing::{info, warn};
 
 use self::scan::Scanned;
@@ -233,7 +234,7 @@ impl Recovery<'_> {
 
     /// What a crash left half done and nobody will miss.
     fn remove_leftovers(&mut self, files: &Files, start_marker: Option<Offset>) -> Result<(), OpenError> {
-        let bases: BTreeSet<Offset> = files.logs.iter().map(|(base, _)| *base).collect();
+        let bases: BTreeSet<Offset> = files.logs.iter().map(|(base, _)| *base).collect_tree();
         let orphan = |name: &str| {
             DERIVED
                 .iter()

@@ -12,6 +12,7 @@ use std::io;
 use std::path::PathBuf;
 
 use thalweg_model::Offset;
+use thalweg_model::collect::CollectTree;
 use thalweg_world::disk::OpenMode;
 use tracing::{info, warn};
 
@@ -77,7 +78,7 @@ pub(crate) fn recover(partition_dir: &PartitionDir, names: &BTreeSet<String>) ->
     partition_dir.sync_dir()?;
     let uncommitted_from = names.iter().filter(|name| name.ends_with(CLEANED)).filter_map(|name| base_of(name)).min();
     let is_committed = |base: Offset| uncommitted_from.is_none_or(|from| base < from);
-    let bases: BTreeSet<Offset> = names.iter().filter_map(|name| partition_dir::offset_of(name, LOG)).collect();
+    let bases: BTreeSet<Offset> = names.iter().filter_map(|name| partition_dir::offset_of(name, LOG)).collect_tree();
     let (mut committed, mut replaced) = (Vec::new(), Vec::new());
     for name in names.iter().filter_map(|name| name.strip_suffix(SWAP)) {
         let Some(base) = base_of(name) else { continue };

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use thalweg_client::{Client, Isolation, ListedOffset, OffsetSpec};
 use thalweg_common::{time, values};
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{Offset, Timestamp, TopicPartition};
 
 use crate::failure::Failure;
@@ -76,7 +77,8 @@ impl LogOffsets {
         isolation: Isolation,
     ) -> Result<LogOffsets, Failure> {
         let ask = |spec: OffsetSpec| {
-            let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions.iter().map(|tp| (tp.clone(), spec)).collect();
+            let specs: BTreeMap<TopicPartition, OffsetSpec> =
+                partitions.iter().map(|tp| (tp.clone(), spec)).collect_tree();
             async move { client.list_offsets(&specs, isolation).await }
         };
         // Read the end first. Else: 1. no record is as new as the time; 2. records are appended; 3. the end, which then

@@ -7,6 +7,7 @@ use thalweg_client::ClientError;
 use thalweg_client::admin::Admin;
 use thalweg_client::consumer::topic_partition;
 use thalweg_model::TopicPartition;
+use thalweg_model::collect::CollectTree;
 
 use crate::failure::Failure;
 
@@ -46,7 +47,7 @@ pub async fn existing(admin: &Admin, selections: &[Selection]) -> Result<BTreeSe
             let topic = selection.topic.clone();
             return Err(ClientError::UnknownPartition { topic, partition: *partition, partition_count: count }.into());
         }
-        let all: BTreeSet<i32> = (0..count).collect();
+        let all: BTreeSet<i32> = (0..count).collect_tree();
         for index in if selection.partitions.is_empty() { &all } else { &selection.partitions } {
             found.insert(topic_partition(&selection.topic, *index)?);
         }

@@ -5,6 +5,7 @@ use std::ops::ControlFlow::Continue;
 
 use thalweg_model::acl::ResourceType::{Cluster, Topic};
 use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, TopicId};
 use thalweg_wire::Api;
 use thalweg_wire::messages::alter_replica_log_dirs::{
@@ -238,7 +239,7 @@ impl Guarded for DescribeUserScramCredentialsRequest {
 impl Guarded for AlterUserScramCredentialsRequest {
     fn admit(&mut self, access: &Access<'_>) -> Admission<Self::Response> {
         let deleted = self.deletions.iter().map(|one| &one.name);
-        let users: BTreeSet<&String> = deleted.chain(self.upsertions.iter().map(|one| &one.name)).collect();
+        let users: BTreeSet<&String> = deleted.chain(self.upsertions.iter().map(|one| &one.name)).collect_tree();
         let has_super_user = users.iter().any(|user| access.services.authorizer.is_super_user(&format!("User:{user}")));
         let denial =
             if has_super_user { access.to(Action::AlterSuperUser).cluster_denial() } else { access.cluster_denial() };

@@ -5,6 +5,7 @@ use std::fmt::Display;
 
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::{AclFilter, ResourceType};
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::SECURITY_CHANGES_MAX;
 use thalweg_wire::obstacles::RefusalCause;
 use thalweg_wire::{Api, Request, messages};
@@ -48,7 +49,7 @@ pub(super) fn denied(access: &Access<'_>, resource_type: ResourceType, name: &st
 }
 
 pub fn requested(access: &Access<'_>, changes: &[String]) {
-    let distinct: BTreeSet<&String> = changes.iter().collect();
+    let distinct: BTreeSet<&String> = changes.iter().collect_tree();
     for change in distinct.iter().take(SECURITY_CHANGES_MAX) {
         audit!(access, "admin", change = shortened(change));
     }

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, TopicId};
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_client::AdminClient;
@@ -117,7 +118,7 @@ fn new_topic(topic: &CreatableTopic) -> v1::NewTopic {
     // As in Kafka, the last value of a repeated key counts. Kafka also ignores spaces around a value, and the coordinators do
     // not for every key.
     let values: BTreeMap<&String, Option<&str>> =
-        topic.configs.iter().map(|config| (&config.name, config.value.as_deref().map(str::trim))).collect();
+        topic.configs.iter().map(|config| (&config.name, config.value.as_deref().map(str::trim))).collect_tree();
     let configs =
         values.into_iter().map(|(key, value)| v1::ConfigEntry { key: key.clone(), value: value.map(str::to_owned) });
     v1::NewTopic {

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName};
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_client::AdminClient;
@@ -127,7 +128,7 @@ async fn create_missing(
             image.topic(name).is_none() && TopicName::new(name).is_ok() && !KAFKA_INTERNAL_TOPICS.contains(name)
         })
         .filter(|name| !image.is_linked_name(name))
-        .collect();
+        .collect_tree();
     let (mut allowed, denied): (BTreeSet<&str>, BTreeSet<&str>) =
         missing.into_iter().partition(|name| access.is_none_or(|access| access.may_create(name)));
     remove_standby_names(&image, &mut allowed);
@@ -244,8 +245,8 @@ fn withhold(
     is_suspect: impl Fn(NodeId) -> bool,
     is_granted: impl Fn(TopicId, PartitionIndex) -> bool,
 ) {
-    let leaders: BTreeSet<i32> = topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.leader_id).collect();
-    let suspects: BTreeSet<i32> = leaders.into_iter().filter(|id| is_suspect(NodeId(*id))).collect();
+    let leaders: BTreeSet<i32> = topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.leader_id).collect_tree();
+    let suspects: BTreeSet<i32> = leaders.into_iter().filter(|id| is_suspect(NodeId(*id))).collect_tree();
     if suspects.is_empty() {
         return;
     }

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
 use thalweg_proto::v1;
 use thalweg_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
@@ -77,7 +78,7 @@ fn lookups(image: &Image, group: &v1::FetchedGroup) -> BTreeMap<Key, Lookup> {
         let lookup = Lookup { leader: partition.leader, leader_epoch: partition.leader_epoch, lost_epoch };
         Some(((row.topic.clone(), row.partition), lookup))
     };
-    held.filter(|row| !kafka_code(row.error.as_ref()).is_error()).filter_map(lookup).collect()
+    held.filter(|row| !kafka_code(row.error.as_ref()).is_error()).filter_map(lookup).collect_tree()
 }
 
 /// Leaves out the partitions whose leader does not answer.

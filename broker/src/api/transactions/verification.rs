@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use thalweg_model::ErrorCode;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1;
 use thalweg_wire::Api;
 
@@ -47,7 +48,7 @@ pub async fn verify(services: &Services, appends: Vec<Append>) -> Vec<Append> {
         }
     }
     let results = join_all(calls.into_values().map(|call| call.run(services))).await;
-    let mut results: BTreeMap<_, _> = results.into_iter().flatten().chain(refused).collect();
+    let mut results: BTreeMap<_, _> = results.into_iter().flatten().chain(refused).collect_tree();
     let mut verified = Vec::with_capacity(appends.len());
     for (position, mut append) in appends.into_iter().enumerate() {
         match results.remove(&position).transpose() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use thalweg_client::Client;
 use thalweg_client::link::catalog::LogBound;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1;
 use thalweg_wire::link::{LinkPlan, PlannedTopic};
 
@@ -33,7 +34,7 @@ pub(crate) async fn plan(
     let mut image = Arc::clone(&cluster.next_image());
     // A reversed link takes the local topics over, so they are no conflicts.
     let is_held = |name: &&str| is_reversed && selection.has_topic(name) && image.topic(name).is_some();
-    let held: BTreeSet<&str> = source.catalog.keys().map(String::as_str).filter(is_held).collect();
+    let held: BTreeSet<&str> = source.catalog.keys().map(String::as_str).filter(is_held).collect_tree();
     for name in &held {
         Arc::make_mut(&mut image).topics.remove_mut(*name);
     }
@@ -67,7 +68,7 @@ pub(crate) async fn plan(
     let mut offsets = Offsets::default();
     if !link.groups.is_empty() {
         let (groups, listing) = source.groups(&selection, BTreeMap::new(), &mut denials).await;
-        let copied: BTreeSet<&str> = names.iter().copied().collect();
+        let copied: BTreeSet<&str> = names.iter().copied().collect_tree();
         offsets.observe(
             now,
             groups,

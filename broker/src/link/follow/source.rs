@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use thalweg_client::link::catalog::{self, LogBound};
 use thalweg_client::link::groups;
 use thalweg_client::{Client, ClientError, Metadata, TopicInfo};
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::v1;
 use thalweg_wire::link::LinkedTopic;
@@ -138,7 +139,7 @@ impl<'a> Source<'a> {
         self.count(others.len());
         let unused =
             others.iter().map(String::as_str).filter(|id| reach.selection.has_group(id) && reach.offsets.is_unused(id));
-        let ids = Vec::from_iter(unused.chain(reach.offsets.group_ids()).collect::<BTreeSet<_>>());
+        let ids = Vec::from_iter(unused.chain(reach.offsets.group_ids()).collect_tree::<BTreeSet<_>>());
         if ids.is_empty() {
             return Ok(SourceSettings::new());
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::history::{GroupLag, ThroughputSample};
 
 #[derive(Debug, Default)]
@@ -101,7 +102,7 @@ impl History {
             sample.lags.iter().filter(|(key, _)| is_wanted(key)).for_each(|(_, lag)| sum.merge(*lag));
             (sample.time_ms, sum)
         };
-        self.lag_samples.iter().map(sum).collect()
+        self.lag_samples.iter().map(sum).collect_tree()
     }
 }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_world::Shortage;
 use thalweg_world::disk::Disk;
 use tokio::sync::oneshot;
@@ -111,7 +112,7 @@ fn next_step(due: Instant, rested: Instant, lag_max: Duration) -> Instant {
 
 fn hurried(waiting: BTreeSet<Deletion>, dir: &Path, now: Instant) -> BTreeSet<Deletion> {
     let is_hurried = |path: &Path| path.starts_with(dir) && path.extension().is_some_and(|suffix| suffix == "deleted");
-    waiting.into_iter().map(|(at, path)| (if is_hurried(&path) { at.min(now) } else { at }, path)).collect()
+    waiting.into_iter().map(|(at, path)| (if is_hurried(&path) { at.min(now) } else { at }, path)).collect_tree()
 }
 
 /// Takes one step on the path that is due first.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use thalweg_bucket::BucketError;
 use thalweg_bucket::layout::{TOPICS, topic_folder};
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{MonoTime, TopicId};
 use thalweg_proto::v1::EmptiedTopics;
 use tracing::{debug, info, warn};
@@ -111,7 +112,7 @@ pub(super) async fn unknown_topics(
 ) -> Result<BTreeSet<String>, BucketError> {
     let before = cluster.next_image().clone();
     let names = cluster.bucket_at(&own.url)?.folders(TOPICS).await?;
-    let mut folders: BTreeSet<String> = names.iter().map(|name| format!("{TOPICS}/{name}")).collect();
+    let mut folders: BTreeSet<String> = names.iter().map(|name| format!("{TOPICS}/{name}")).collect_tree();
     // Topics come and go during the listing.
     for image in [before, cluster.next_image().clone()] {
         for id in image.names.keys().chain(image.bucket_topics.keys()) {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{MonoTime, NodeId};
 
 use crate::planner::Flow;
@@ -82,7 +83,7 @@ impl Traffic {
         open: &BTreeSet<NodeId>,
         moved: &BTreeMap<Key, &[NodeId]>,
     ) -> BTreeMap<NodeId, Flow> {
-        let mut loads: BTreeMap<NodeId, Flow> = open.iter().map(|id| (*id, Flow::default())).collect();
+        let mut loads: BTreeMap<NodeId, Flow> = open.iter().map(|id| (*id, Flow::default())).collect_tree();
         for (key, flow) in self.present.iter().flatten() {
             let Some(partition) = state.partition(key.0, key.1) else { continue };
             let replicas = moved.get(key).copied().unwrap_or(&partition.replicas);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::{ShareCommand, ShareReset, SourceGroup, SourceOffset};
 
@@ -37,7 +38,7 @@ impl Change<'_> {
     fn delete_of_group(&mut self, group: &SourceGroup) {
         let (state, id) = (self.state, &group.group_id);
         let named: BTreeSet<_> =
-            group.offsets.iter().filter_map(|one| Some((self.copied_topic_of(one)?, one.partition))).collect();
+            group.offsets.iter().filter_map(|one| Some((self.copied_topic_of(one)?, one.partition))).collect_tree();
         let (gone, kept): (Vec<_>, Vec<_>) = partitions_of(state, id).into_iter().partition(|one| named.contains(one));
         if kept.is_empty() {
             let delete = if state.has_share_group(id) { shares::delete_group } else { groups::delete_group };

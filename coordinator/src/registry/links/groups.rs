@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::ErrorCode;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::link_kinds::Item;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::metadata::{Record, command};
@@ -176,7 +177,7 @@ pub(super) fn consequences(state: &State, context: &Context, kind: &command::Kin
         Kind::ShareMember(member) => Some(member.group_id.as_str()),
         _ => None,
     });
-    let taken: BTreeSet<&str> = used.chain(reset).filter(|id| state.links.holds_group(id)).collect();
+    let taken: BTreeSet<&str> = used.chain(reset).filter(|id| state.links.holds_group(id)).collect_tree();
     taken
         .into_iter()
         .flat_map(|id| [restarted_retention(state, context, id), marks(id, Mark::Local)])

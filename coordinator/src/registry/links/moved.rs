@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD, are_opposed};
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, TopicId};
 use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
 use thalweg_proto::link_kinds::ItemRef;
@@ -25,7 +26,7 @@ pub(crate) fn check_deletion(state: &State, name: &str, id: TopicId) -> Checked 
     let committed = state.offsets_in(name).map(|(group, _)| group);
     let started = state.shares.partitions_in(id).filter(|one| start_offset(one).is_some());
     let shared = started.filter_map(|one| Some(one.key.as_ref()?.group_id.as_str()));
-    let moved: BTreeSet<&str> = committed.chain(shared).filter(|group| is_in_use(state, group)).collect();
+    let moved: BTreeSet<&str> = committed.chain(shared).filter(|group| is_in_use(state, group)).collect_tree();
     if moved.is_empty() {
         return Ok(());
     }
@@ -70,13 +71,14 @@ impl Change<'_> {
             return vec![Ok(()); changes.len()];
         }
         let moved = Moved::of(self);
-        let local_ids: BTreeSet<&str> = state.transactions().all().map(|one| one.transactional_id.as_str()).collect();
+        let local_ids: BTreeSet<&str> =
+            state.transactions().all().map(|one| one.transactional_id.as_str()).collect_tree();
         // An old primary still knows the groups and transactional ids of the applications that have left it.
         let owned = state.links.items_of(self.id).filter(|_| self.link.is_standby).filter_map(|record| {
             let Some(ItemRef::Acl(acl)) = record.content() else { return None };
             acl.to_acl().map(|acl| (acl.resource_type, acl.name))
         });
-        let owned: BTreeSet<(ResourceType, String)> = owned.collect();
+        let owned: BTreeSet<(ResourceType, String)> = owned.collect_tree();
         let is_local = |acl: &Acl| {
             let is_known = (acl.resource_type == ResourceType::Group && is_in_use(state, &acl.name))
                 || (acl.resource_type == ResourceType::TransactionalId && local_ids.contains(acl.name.as_str()));

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId, TopicId};
 use thalweg_proto::link_kinds::ReportRef as Kind;
 use thalweg_proto::metadata::record::Kind as RecordKind;
@@ -83,7 +84,7 @@ impl<'a> Change<'a> {
         let (state, mut reported) = (self.state, Reported::new());
         let results = reports.iter().map(|report| self.take_report(sender, report, &mut reported)).collect();
         let cleared = reported.iter().filter(|(_, partition)| partition.cleared_end_offset.is_some());
-        for id in cleared.map(|((id, _), _)| *id).collect::<BTreeSet<_>>() {
+        for id in cleared.map(|((id, _), _)| *id).collect_tree::<BTreeSet<_>>() {
             let is_cleared = |index| {
                 let partition = reported.get(&(id, index)).or_else(|| state.links.partition(id, index));
                 partition.is_some_and(|partition| partition.cleared_end_offset.is_some())

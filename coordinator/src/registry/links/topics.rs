@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, TopicId};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
@@ -181,7 +182,7 @@ fn partition_count(state: &State, name: &str) -> i32 {
 }
 
 fn config_changes(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> Vec<ConfigChange> {
-    let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+    let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect_tree();
     let change = |key: &String| {
         let value = after.get(key).cloned();
         ConfigChange { key: key.clone(), op: if value.is_some() { Op::Set } else { Op::Delete }.into(), value }

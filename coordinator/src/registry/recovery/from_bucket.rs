@@ -7,6 +7,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{Timestamp, TopicConfig, TopicId, TopicName};
 use thalweg_proto::BUCKET_URL_KEY;
 use thalweg_proto::metadata::Record;
@@ -231,7 +232,7 @@ fn descriptions<'a>(
 }
 
 fn configs_of(footer: &ObjectFooter) -> BTreeMap<String, String> {
-    footer.configs.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
+    footer.configs.iter().map(|(key, value)| (key.clone(), value.clone())).collect_tree()
 }
 
 /// The records that brokers see.
@@ -246,7 +247,7 @@ pub(crate) fn deleted_topics(state: &State) -> BTreeSet<TopicId> {
         Kind::DeletedTopic(deleted) => Some(deleted.topic_id),
         _ => None,
     });
-    ids.filter_map(|id| topic_id(&id).ok()).collect()
+    ids.filter_map(|id| topic_id(&id).ok()).collect_tree()
 }
 
 /// Keeps a copy of a cluster away from the original's bucket and coordinators.

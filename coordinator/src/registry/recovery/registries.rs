@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::streams_record::Part;
@@ -159,7 +160,7 @@ impl Registry {
 /// One line for each registry, under a heading for each origin.
 pub(crate) fn describe(source: &State) -> Vec<String> {
     let held: BTreeSet<Registry> =
-        source.all_records().filter_map(|record| Some(Registry::of(&record.kind?))).collect();
+        source.all_records().filter_map(|record| Some(Registry::of(&record.kind?))).collect_tree();
     let mut sections: Vec<(&str, Vec<String>)> = Vec::new();
     for &registry in Registry::ALL {
         let (heading, is_lost) = match registry.origin() {

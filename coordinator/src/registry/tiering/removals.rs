@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::TopicId;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{BucketTopicRecord, EmptiedTopics};
@@ -35,7 +36,7 @@ pub fn remember(state: &State, index: u64, mut records: Vec<Record>) -> Vec<Reco
 
 /// Unknown ids are skipped, so a repeat succeeds.
 pub fn forget(state: &State, emptied: &EmptiedTopics) -> (Outcome, Vec<Record>) {
-    let ids: BTreeSet<TopicId> = emptied.topic_ids.iter().filter_map(|id| topic_id(id).ok()).collect();
+    let ids: BTreeSet<TopicId> = emptied.topic_ids.iter().filter_map(|id| topic_id(id).ok()).collect_tree();
     (Outcome::Done, ids.into_iter().filter_map(|id| cancel(state, id)).collect())
 }
 

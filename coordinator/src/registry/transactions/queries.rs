@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, Timestamp, mutant};
 use thalweg_proto::v1::transactional_id_record::Phase;
 use thalweg_proto::v1::{
@@ -65,8 +66,8 @@ pub(crate) fn describe(state: &State, transactional_id: &str) -> DescribedTransa
 }
 
 pub(crate) fn list(state: &State, request: &ListTransactionsRequest, now: Timestamp) -> ListTransactionsResponse {
-    let states: BTreeSet<&str> = request.states.iter().map(String::as_str).collect();
-    let producer_ids: BTreeSet<i64> = request.producer_ids.iter().copied().collect();
+    let states: BTreeSet<&str> = request.states.iter().map(String::as_str).collect_tree();
+    let producer_ids: BTreeSet<i64> = request.producer_ids.iter().copied().collect_tree();
     let unknown_states =
         states.iter().filter(|name| !STATE_NAMES.contains(name)).map(|name| (*name).to_owned()).collect();
     let mut response = ListTransactionsResponse { unknown_states, ..ListTransactionsResponse::default() };

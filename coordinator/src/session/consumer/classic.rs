@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, MonoTime, mutant};
 use thalweg_proto::v1::{
     ClassicProfile, ClassicProtocol, ConsumerProfile, ConsumerSubscription, GroupMember, GroupProtocol, GroupRecord,
@@ -286,7 +287,7 @@ fn offers(member: &Member, protocol: &str) -> bool {
 /// Leaves out partitions that do not exist.
 fn resolve(state: &State, named: Vec<(&str, i32)>) -> BTreeSet<Tp> {
     let resolved = named.into_iter().filter_map(|(name, index)| Some((state.topic(name)?.id, index)));
-    resolved.filter(|tp| exists(state, tp)).collect()
+    resolved.filter(|tp| exists(state, tp)).collect_tree()
 }
 
 fn encoded_assignment(state: &State, member: &Member) -> Bytes {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::invariant::InvariantId;
 use thalweg_model::{ErrorCode, MonoTime, check, mutant};
 use thalweg_proto::v1::{
@@ -254,7 +255,8 @@ impl Group {
     /// Dropped topics leave the member's target at once, without waiting for the assignor.
     fn subscribe(&mut self, state: &State, member: &mut Member, subscription: ConsumerSubscription) {
         if !member.ownership.target.is_empty() {
-            let topics: BTreeSet<_> = topics_of(&subscription).filter_map(|name| Some(state.topic(name)?.id)).collect();
+            let topics: BTreeSet<_> =
+                topics_of(&subscription).filter_map(|name| Some(state.topic(name)?.id)).collect_tree();
             let count = member.ownership.target.len();
             member.ownership.target.retain(|(topic, _)| topics.contains(topic));
             if member.ownership.target.len() < count {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::{ConsumerSubscription, ConsumerSubscriptionRecord};
 
 use crate::registry::consumers::StoredGroup;
@@ -39,7 +40,7 @@ impl Subscriptions {
     }
 
     pub fn topics(&self) -> BTreeSet<&str> {
-        self.iter().flat_map(|(_, subscription)| topics_of(subscription)).collect()
+        self.iter().flat_map(|(_, subscription)| topics_of(subscription)).collect_tree()
     }
 
     /// Counts one more member with this subscription. Ids start at 1.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, MonoTime, NodeId, TopicId, mutant};
 use thalweg_proto::v1::{Assignor, ConsumerLoad, ConsumerMove, KafkaError, MovedPartition, RebalanceConsumersResponse};
 
@@ -248,9 +249,10 @@ struct RackBits<'a> {
 impl<'a> RackBits<'a> {
     fn new(group: &'a Group, state: &State) -> RackBits<'a> {
         let brokers = || state.brokers().filter_map(|(id, broker)| Some((id, broker.rack.as_deref()?)));
-        let mut names: BTreeSet<&str> = group.members.values().filter_map(|one| one.profile.rack.as_deref()).collect();
+        let mut names: BTreeSet<&str> =
+            group.members.values().filter_map(|one| one.profile.rack.as_deref()).collect_tree();
         names.retain(|name| brokers().any(|(_, rack)| rack == *name));
-        let by_name: BTreeMap<&str, Racks> = names.into_iter().zip((0..Racks::BITS).map(|bit| 1 << bit)).collect();
+        let by_name: BTreeMap<&str, Racks> = names.into_iter().zip((0..Racks::BITS).map(|bit| 1 << bit)).collect_tree();
         let by_broker = brokers().filter_map(|(id, rack)| Some((id, *by_name.get(rack)?))).collect();
         RackBits { by_name, by_broker }
     }

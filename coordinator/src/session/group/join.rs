@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::ErrorCode;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{JoinRequest, JoinResponse, JoinedMember, KafkaError, ReplaceMember};
 
@@ -205,7 +206,8 @@ impl Group {
         let Some((old, new)) = parsed.filter(|_| self.protocol_type() == Some(PROTOCOL_TYPE)) else { return true };
 
         // A cooperative rebalance leaves a moving partition unassigned until its owner joins again. A restarted owner never would.
-        let mut moving: BTreeSet<_> = old.owned.into_iter().filter(|(topic, _)| old.topics.contains(topic)).collect();
+        let mut moving: BTreeSet<_> =
+            old.owned.into_iter().filter(|(topic, _)| old.topics.contains(topic)).collect_tree();
         for member in self.members.values() {
             for tp in subscription::partitions(&member.assignment).unwrap_or_default() {
                 moving.remove(&tp);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use thalweg_model::MonoTime;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::{GroupMember, GroupProtocol, JoinRequest};
 
 use super::super::Ticket;
@@ -116,7 +117,7 @@ impl Member {
     }
 
     pub fn protocol_names(&self) -> BTreeSet<&str> {
-        self.protocols.iter().map(|protocol| protocol.name.as_str()).collect()
+        self.protocols.iter().map(|protocol| protocol.name.as_str()).collect_tree()
     }
 
     /// Its requests that wait for a response.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use thalweg_model::ErrorCode;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{KafkaError, SaveAssignment, SyncAssignment, SyncRequest, SyncResponse};
 
@@ -95,7 +96,7 @@ impl Group {
         self.phase = Phase::Stable { sync_deadline };
 
         let mut given: BTreeMap<String, Bytes> =
-            assignments.into_iter().map(|one| (one.member_id, one.assignment)).collect();
+            assignments.into_iter().map(|one| (one.member_id, one.assignment)).collect_tree();
         let mut answers = Vec::new();
         self.members.edit_all(|id, member| {
             member.assignment = given.remove(id).unwrap_or_default();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::v1::streams_status::Code;
 use thalweg_proto::v1::{
@@ -236,7 +237,7 @@ impl Group {
                 let exists = (0..*self.layout.task_counts.get(subtopology)?).contains(&one.partition);
                 exists.then_some(((subtopology, one.partition), one.offset))
             });
-            known.collect()
+            known.collect_tree()
         };
         if let Some(offsets) = &request.offsets {
             member.offsets = read(offsets);

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::ErrorCode;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::streams_status::Code;
 use thalweg_proto::v1::{KafkaError, StreamsStatus, StreamsSubtopology, StreamsTopic, StreamsTopology};
 
@@ -193,8 +194,8 @@ fn in_passes<'a>(topology: &'a StreamsTopology, fixed: &Counts<'a>) -> Counts<'a
     // They are sorted as text, so this gives the order of their numbers.
     ordered.sort_by_key(|one| one.id.len());
     let inputs = |(at, one): (usize, &'a StreamsSubtopology)| inputs_of(one).map(move |name| (name, at));
-    let readers: BTreeMap<&str, usize> = ordered.iter().copied().enumerate().flat_map(inputs).collect();
-    let mut waiting: BTreeSet<(usize, usize)> = (0..ordered.len()).map(|at| (0, at)).collect();
+    let readers: BTreeMap<&str, usize> = ordered.iter().copied().enumerate().flat_map(inputs).collect_tree();
+    let mut waiting: BTreeSet<(usize, usize)> = (0..ordered.len()).map(|at| (0, at)).collect_tree();
     let (mut counts, mut visited) = (fixed.clone(), BTreeSet::new());
     while let Some((pass, at)) = waiting.pop_first() {
         let known = inputs_of(ordered[at]).filter_map(|name| counts.get(name).copied());
@@ -214,7 +215,7 @@ fn as_found<'a>(
     fixed: &Counts<'a>,
     existing: &dyn Fn(&str) -> Option<i32>,
 ) -> Counts<'a> {
-    let possible: BTreeSet<i32> = fixed.values().copied().collect();
+    let possible: BTreeSet<i32> = fixed.values().copied().collect_tree();
     let mut counts = in_passes(topology, fixed);
     for (name, count) in counts.iter_mut().filter(|(name, _)| !fixed.contains_key(**name)) {
         *count = existing(name).filter(|found| possible.contains(found)).unwrap_or(*count);
@@ -227,8 +228,8 @@ fn as_found<'a>(
 /// The highest counts spread first, so each subtopology is visited once.
 fn highest_first<'a>(topology: &'a StreamsTopology, fixed: &Counts<'a>) -> Counts<'a> {
     let inputs = |one: &'a StreamsSubtopology| inputs_of(one).map(move |name| (name, one));
-    let readers: BTreeMap<&str, &StreamsSubtopology> = topology.subtopologies.iter().flat_map(inputs).collect();
-    let mut waiting: BTreeSet<_> = fixed.iter().map(|(name, count)| (Reverse(*count), *name)).collect();
+    let readers: BTreeMap<&str, &StreamsSubtopology> = topology.subtopologies.iter().flat_map(inputs).collect_tree();
+    let mut waiting: BTreeSet<_> = fixed.iter().map(|(name, count)| (Reverse(*count), *name)).collect_tree();
     let (mut counts, mut visited) = (fixed.clone(), BTreeSet::new());
     while let Some((Reverse(count), name)) = waiting.pop_first() {
         let reader = readers.get(name).copied().filter(|reader| visited.insert(reader.id.as_str()));

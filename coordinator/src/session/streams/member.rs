@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{MonoTime, mutant};
 use thalweg_proto::v1::{
     StreamsMember, StreamsProfile, StreamsSettings, StreamsTaskSet, StreamsTasks, StreamsTopology,
@@ -79,7 +80,7 @@ impl Claims<Replica> for ProcessClaims<'_> {
 impl Member {
     pub fn restore(topology: &StreamsTopology, stored: &StreamsMember) -> Member {
         let read = |tasks: &Option<StreamsTasks>| -> BTreeMap<Replica, i32> {
-            tasks.iter().flat_map(|tasks| replicas(topology, tasks)).collect()
+            tasks.iter().flat_map(|tasks| replicas(topology, tasks)).collect_tree()
         };
         Member {
             profile: stored.profile.clone().unwrap_or_default(),

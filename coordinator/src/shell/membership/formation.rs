@@ -20,6 +20,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use thalweg_model::ErrorCode;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::headers::with_access;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::nodes_client::NodesClient;
@@ -190,7 +191,7 @@ impl Formation {
 
     /// Everybody's answer by the address that was asked: of configured nodes and of those that the membership has.
     async fn ask_all(&self) -> Answers {
-        let mut known: BTreeSet<CoordinatorPeer> = self.peers.iter().cloned().collect();
+        let mut known: BTreeSet<CoordinatorPeer> = self.peers.iter().cloned().collect_tree();
         {
             let metrics = self.raft.server_metrics();
             let now = metrics.borrow_watched();

@@ -9,6 +9,7 @@ use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use thalweg_model::ErrorCode;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{AdmitCoordinator, KafkaError, Levels, NodeLevels, OfferCoordinator, RetireCoordinator};
 use tracing::{info, warn};
@@ -76,7 +77,7 @@ impl Members {
     /// # Errors
     /// As of [`Members::add`] and [`Members::remove`]; with the node that is to blame, if one is. Then the voters are as before.
     pub async fn replace(&self, add: BTreeMap<u64, String>, drop: &[u64]) -> Result<(), (Option<u64>, MembersError)> {
-        let ids: BTreeSet<u64> = add.keys().copied().collect();
+        let ids: BTreeSet<u64> = add.keys().copied().collect_tree();
         for (id, address) in add {
             self.learn(id, address).await.map_err(|cause| (Some(id), cause))?;
         }
@@ -352,7 +353,7 @@ impl Members {
     fn successor(&self) -> Option<u64> {
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
-        let voters: BTreeSet<u64> = now.membership_config.membership().voter_ids().collect();
+        let voters: BTreeSet<u64> = now.membership_config.membership().voter_ids().collect_tree();
         let others = now.replication.iter().flatten().filter(|(id, _)| **id != self.me.node_id && voters.contains(id));
         let others = others.filter(|(id, _)| !self.network.is_failing(**id));
         others.max_by_key(|(_, matched)| **matched).map(|(id, _)| *id)

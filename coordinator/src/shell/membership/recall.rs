@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
+use thalweg_model::collect::CollectTree;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::formation::CoordinatorPeer;
@@ -46,7 +47,8 @@ pub async fn run(members: Members, own_address: String, joined_with: Vec<Coordin
 
 /// The addresses of the coordinators that Raft's own requests do not reach, by id.
 fn missing(members: &Members, joined_with: &[CoordinatorPeer]) -> BTreeMap<u64, String> {
-    let mut expected: BTreeMap<u64, String> = joined_with.iter().map(|peer| (peer.id, peer.address.clone())).collect();
+    let mut expected: BTreeMap<u64, String> =
+        joined_with.iter().map(|peer| (peer.id, peer.address.clone())).collect_tree();
     for node in members.shared.machine().state().coordinators() {
         if node.removed {
             expected.remove(&node.id);

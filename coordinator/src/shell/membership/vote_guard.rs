@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::IdentifyResponse;
 use tokio::time::{Instant, sleep};
 
@@ -57,7 +58,7 @@ impl VoteGuard {
         let members = membership.membership().nodes().map(|(id, node)| (*id, &node.address));
         let known = members.chain(self.peers.iter().map(|peer| (peer.id, &peer.address)));
         let addresses: BTreeSet<String> =
-            known.filter(|(id, _)| *id != self.me.node_id).map(|(_, address)| address.clone()).collect();
+            known.filter(|(id, _)| *id != self.me.node_id).map(|(_, address)| address.clone()).collect_tree();
         let requests = addresses.into_iter().map(|address| async move { self.network.identify(&address).await });
         let responses = futures_util::future::join_all(requests).await;
         let cluster = self.me.cluster();

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::config_record::Resource;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -139,7 +140,7 @@ impl Staffing {
     /// Adds the voters' racks to `racks`, and returns the voters that do not answer.
     pub(super) async fn ask_voters(&self, racks: &mut Racks) -> BTreeSet<u64> {
         let membership = self.members.membership();
-        let mut unheard: BTreeSet<u64> = membership.voter_ids().filter(|id| *id != self.me).collect();
+        let mut unheard: BTreeSet<u64> = membership.voter_ids().filter(|id| *id != self.me).collect_tree();
         let mut asked = Vec::new();
         for id in &unheard {
             if let Some(node) = membership.get_node(id).filter(|_| !self.members.network.is_failing(*id)) {

@@ -5,6 +5,7 @@ use std::io;
 
 use openraft::EntryPayload;
 use prost::{DecodeError, Message};
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::metadata::Record;
 use thalweg_proto::v1;
 use thalweg_proto::v1::log_entry::Payload;
@@ -52,7 +53,7 @@ pub fn membership_from(membership: &v1::Membership) -> io::Result<Membership> {
     let configs: Vec<BTreeSet<u64>> =
         membership.configs.iter().map(|voters| voters.ids.iter().copied().collect()).collect();
     let nodes: BTreeMap<u64, CoordinatorNode> =
-        membership.nodes.iter().map(|node| (node.id, node_from(node))).collect();
+        membership.nodes.iter().map(|node| (node.id, node_from(node))).collect_tree();
     Membership::new(configs, nodes).map_err(|cause| invalid(format!("a stored membership is not valid: {cause}")))
 }
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use thalweg_client::admin::placement::{PlacedBroker, PlacedPartition, PlacementReport};
+use thalweg_model::collect::CollectTree;
 
 /// One sentence for each cause that keeps replicas on the `leaving` brokers; empty if a drain can finish.
 pub fn obstacles(report: &PlacementReport, leaving: &[i32]) -> Vec<String> {
     let ids = |holds: &dyn Fn(&PlacedBroker) -> bool| -> BTreeSet<i32> {
-        report.brokers.iter().filter(|broker| holds(broker)).map(|broker| broker.id).collect()
+        report.brokers.iter().filter(|broker| holds(broker)).map(|broker| broker.id).collect_tree()
     };
     let open = ids(&|broker| takes_replicas(broker) && !leaving.contains(&broker.id));
     let draining = ids(&|broker| broker.is_draining || leaving.contains(&broker.id));

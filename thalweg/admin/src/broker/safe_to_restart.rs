@@ -6,6 +6,7 @@ use thalweg_client::admin::Admin;
 use thalweg_client::{Metadata, PartitionInfo};
 use thalweg_common::format::list;
 use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::health::{BrokerHealth, MemberHealth, MemberState, QuorumReport};
 
 use crate::failure::{Failure, is_denial};
@@ -68,7 +69,7 @@ fn discount_impaired(cluster: &mut Metadata, survey: &Survey, id: NodeId) -> BTr
     for partition in cluster.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
         // If `id` leads, any member of the ISR may be its successor.
         let leaders = if partition.leader == Some(id) { partition.isr.as_slice() } else { partition.leader.as_slice() };
-        let cut: BTreeSet<NodeId> = leaders.iter().flat_map(|leader| survey.cut_from(*leader)).collect();
+        let cut: BTreeSet<NodeId> = leaders.iter().flat_map(|leader| survey.cut_from(*leader)).collect_tree();
         let is_impaired = |node: &NodeId| *node != id && (survey.is_unavailable(*node) || cut.contains(node));
         impaired.extend(partition.isr.iter().copied().filter(is_impaired));
         partition.isr.retain(|node| !is_impaired(node));

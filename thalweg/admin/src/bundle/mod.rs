@@ -15,6 +15,7 @@ use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource, ConfigSource};
 use thalweg_common::redact::redact_all;
 use thalweg_common::time;
 use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::DiagnoseRequest;
 use thalweg_proto::v1::node_operations_client::NodeOperationsClient;
@@ -54,8 +55,12 @@ impl Bundle {
     pub async fn add_brokers(&mut self, admin: &Admin) {
         let Some(cluster) = self.read("metadata", admin.cluster()).await else { return };
         let placement = self.read("placement", admin.placement()).await.unwrap_or_default();
-        let ids: BTreeSet<i32> =
-            cluster.brokers.keys().map(|id| id.0).chain(placement.brokers.iter().map(|broker| broker.id)).collect();
+        let ids: BTreeSet<i32> = cluster
+            .brokers
+            .keys()
+            .map(|id| id.0)
+            .chain(placement.brokers.iter().map(|broker| broker.id))
+            .collect_tree();
         let mut brokers = Vec::new();
         for (broker, one) in join_all(ids.into_iter().map(|id| of_broker(admin, &placement, id))).await {
             self.missing.extend(one.missing);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource};
 use thalweg_common::text::printable;
 use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 
 use super::findings::Finding;
 use crate::commands::Commands;
@@ -56,7 +57,7 @@ fn settings(entries: &[ConfigEntry]) -> Vec<(&'static str, String)> {
 
 fn normalized(key: &str, value: &str) -> String {
     let sorted = |list: &str, separator: &str| {
-        let items: BTreeSet<&str> = list.split(separator).map(str::trim).filter(|item| !item.is_empty()).collect();
+        let items: BTreeSet<&str> = list.split(separator).map(str::trim).filter(|item| !item.is_empty()).collect_tree();
         Vec::from_iter(items).join(separator)
     };
     match key {

@@ -9,6 +9,7 @@ use thalweg_client::admin::report::{ArrivalReport, EndpointReport, NodeReport};
 use thalweg_client::cause::ConnectionFault;
 use thalweg_client::{Client, ClientConfig, ClientError, Security};
 use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 
 use crate::failure::Failure;
 
@@ -64,7 +65,7 @@ async fn try_all(
         };
         ((node, address), tried)
     });
-    join_all(asked).await.into_iter().collect()
+    join_all(asked).await.into_iter().collect_tree()
 }
 
 /// The listener of an address, unless it is the one that this command came in on.

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use thalweg_client::admin::Admin;
 use thalweg_client::{Client, ClientError, Consumer, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, StartAt};
 use thalweg_common::time;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, Offset, Timestamp, TopicPartition};
 
 use crate::Notes;
@@ -67,7 +68,7 @@ pub async fn measure(
             notes.push(format!("{} partition(s) have no leader and are not counted in the lag", count - present.len()));
         }
     }
-    let ask = |spec| present.iter().map(|tp| (tp.clone(), spec)).collect::<BTreeMap<_, _>>();
+    let ask = |spec| present.iter().map(|tp| (tp.clone(), spec)).collect_tree::<BTreeMap<_, _>>();
     let starts = client.list_offsets(&ask(OffsetSpec::Earliest), Isolation::ReadUncommitted).await?;
     let ends = client.list_offsets(&ask(OffsetSpec::Latest), Isolation::ReadUncommitted).await?;
     let since = ask(OffsetSpec::AtTime(Timestamp(now.0 - RATE_WINDOW_MS)));

@@ -8,6 +8,7 @@ use thalweg_client::consumer::CommittedOffset;
 use thalweg_client::{Client, ClientError, Isolation};
 use thalweg_common::text::{last_argument, printable, shell_word};
 use thalweg_common::time;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 
 use super::history::GroupHistory;
@@ -158,7 +159,7 @@ impl Seek {
 }
 
 fn refuse(group: &GroupDescription) -> Failure {
-    let clients: BTreeSet<&str> = group.members.iter().map(|member| member.client_id.as_str()).collect();
+    let clients: BTreeSet<&str> = group.members.iter().map(|member| member.client_id.as_str()).collect_tree();
     let clients: Vec<&str> = clients.into_iter().take(5).collect();
     Failure::failed(format!(
         "group {} has {} member(s) ({}) that would overwrite the new offsets; stop them, or use --live",

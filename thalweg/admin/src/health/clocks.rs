@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use thalweg_client::Metadata;
 use thalweg_client::admin::Admin;
 use thalweg_common::time::span;
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::clocks::{ClockDoubt, DoubtCause};
 
 use super::{Check, Examination, Fault};
@@ -18,7 +19,7 @@ pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> 
         return found;
     }
     let doubts: BTreeMap<&str, &ClockDoubt> =
-        reports.iter().flat_map(|(_, report)| &report.doubts).map(|doubt| (doubt.node.as_str(), doubt)).collect();
+        reports.iter().flat_map(|(_, report)| &report.doubts).map(|doubt| (doubt.node.as_str(), doubt)).collect_tree();
     let accept = commands.line("cluster accept-clocks");
     for doubt in doubts.into_values() {
         let problem = format!("{}, so expiry is held back", describe(doubt));

@@ -10,6 +10,7 @@ use thalweg_client::admin::Admin;
 use thalweg_common::format::list;
 use thalweg_common::time::span;
 use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::obstacles::{DiskDelay, Obstacles, Resource, Saturated};
 use tokio::time::timeout;
 
@@ -42,7 +43,7 @@ impl Survey {
     /// A fenced broker that still runs may know why it is fenced.
     pub async fn add_fenced(&mut self, admin: &Admin) {
         let fenced: BTreeMap<i32, String> =
-            self.reports.values().flat_map(|report| report.fenced_addresses.clone()).collect();
+            self.reports.values().flat_map(|report| report.fenced_addresses.clone()).collect_tree();
         let requests: Vec<_> =
             fenced.values().map(|address| timeout(FENCED_TIMEOUT, admin.obstacles_at(address))).collect();
         let responses = join_all(requests).await;
@@ -65,7 +66,7 @@ impl Survey {
 
     /// The brokers that cannot fetch from `leader`.
     pub fn cut_from(&self, leader: NodeId) -> BTreeSet<NodeId> {
-        self.reports.iter().filter(|(_, report)| report.unreached.contains(&leader.0)).map(|(id, _)| *id).collect()
+        self.reports.iter().filter(|(_, report)| report.unreached.contains(&leader.0)).map(|(id, _)| *id).collect_tree()
     }
 
     pub fn judge(&self, cluster: &Metadata, commands: &Commands) -> Examination {

@@ -8,6 +8,7 @@ use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_client::{Client, Metadata};
 use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::link::{
     FailedPartition, LinkReport, LinkSettings, LinkSummary, LinkWarning, LinkedPartitionStatus, LinkedState,
     LinkedTopic, Missing, SupervisorStatus,
@@ -91,7 +92,7 @@ impl LinkStatus {
         let newest = &reports[0];
         let new = |topic: &LinkedTopic| TopicStatus { stored: topic.clone(), partitions: BTreeMap::new() };
         let mut topics: BTreeMap<&str, TopicStatus> =
-            newest.topics.iter().map(|topic| (topic.name.as_str(), new(topic))).collect();
+            newest.topics.iter().map(|topic| (topic.name.as_str(), new(topic))).collect_tree();
         let reports = || reports.iter().filter(|report| report.link.id == newest.link.id);
         for partition in reports().flat_map(|report| &report.partitions) {
             if let Some(topic) = topics.get_mut(partition.topic.as_str()) {

@@ -8,6 +8,7 @@ use thalweg_client::admin::placement::{Order, PlanStep};
 use thalweg_common::format::bytes;
 use thalweg_coordinator::planner::{self, Cluster, Goals, Move, Reason};
 use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 
 use super::shares::{ShareChange, limits, shares};
 use super::situation::Situation;
@@ -79,7 +80,7 @@ pub fn plan_moves(situation: &Situation, goals: Goals, grow_to: usize) -> Moves 
         Some(_) | None => one.reason.text().to_owned(),
     };
     let ids: BTreeMap<&str, &str> =
-        situation.report.topics.iter().map(|topic| (topic.name.as_str(), topic.id.as_str())).collect();
+        situation.report.topics.iter().map(|topic| (topic.name.as_str(), topic.id.as_str())).collect_tree();
     let numbers = |nodes: &[NodeId]| nodes.iter().map(|id| id.0).collect::<Vec<_>>();
     let steps = plan.moves.iter().filter_map(|one| {
         let (topic, partition) = *names.get(one.partition)?;
@@ -177,7 +178,7 @@ pub fn seconds(steps: &[PlanStep], rate: u64) -> u64 {
 
 /// Moves never take in-sync replicas away before others are there. What lacks some already is a risk all the same.
 pub fn risk(situation: &Situation, steps: &[PlanStep]) -> String {
-    let named: BTreeSet<(&str, i32)> = steps.iter().map(|step| (step.topic.as_str(), step.partition)).collect();
+    let named: BTreeSet<(&str, i32)> = steps.iter().map(|step| (step.topic.as_str(), step.partition)).collect_tree();
     let mut tight = Vec::new();
     for topic in &situation.report.topics {
         for (index, partition) in (0..).zip(&topic.partitions) {

@@ -6,6 +6,7 @@ use serde::Serialize;
 use thalweg_common::format::bytes;
 use thalweg_coordinator::planner::{Cluster, Goals, Move, Partition};
 use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 
 #[derive(Serialize)]
 pub struct ShareChange {
@@ -31,7 +32,7 @@ pub fn shares(cluster: &Cluster, moves: &[Move], knows_traffic: bool) -> Vec<Sha
     let rate = knows_traffic.then_some(0);
     let empty = [Share { bytes_in_per_second: rate, bytes_out_per_second: rate, ..Share::default() }; 2];
     let mut shares: BTreeMap<NodeId, [Share; 2]> = cluster.brokers.iter().map(|broker| (broker.id, empty)).collect();
-    let moved: BTreeMap<usize, &Vec<NodeId>> = moves.iter().map(|one| (one.partition, &one.to)).collect();
+    let moved: BTreeMap<usize, &Vec<NodeId>> = moves.iter().map(|one| (one.partition, &one.to)).collect_tree();
     for (index, partition) in cluster.partitions.iter().enumerate() {
         let after = moved.get(&index).copied().unwrap_or(&partition.replicas);
         for (when, replicas) in [&partition.replicas, after].into_iter().enumerate() {

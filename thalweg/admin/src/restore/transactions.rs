@@ -6,6 +6,7 @@ use serde::Serialize;
 use thalweg_coordinator::shell::backup::Registries;
 use thalweg_coordinator::shell::restore::bucket::Merged;
 use thalweg_model::Offset;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::ObjectFooter;
 use thalweg_proto::v1::transactional_id_record::Phase;
 use thalweg_storage::ProducerReplay;
@@ -59,7 +60,7 @@ pub fn take_writers(footer: &mut ObjectFooter) -> Vec<Writer> {
 /// By partition and producer id.
 pub fn last_markers(writers: &BTreeMap<PartitionKey, Vec<Writer>>) -> BTreeMap<(PartitionKey, i64), i32> {
     let all = writers.iter().flat_map(|(key, writers)| writers.iter().map(move |writer| (*key, writer)));
-    all.map(|(key, writer)| ((key, writer.producer_id), writer.last_transaction)).collect()
+    all.map(|(key, writer)| ((key, writer.producer_id), writer.last_transaction)).collect_tree()
 }
 
 pub fn decided(backup: &Registries) -> Decided {
@@ -78,7 +79,7 @@ pub fn torn(
     whole: &Decided,
     newest: &Decided,
 ) -> Vec<Torn> {
-    let mut found: BTreeMap<i64, Vec<TornPartition>> = newest.keys().map(|id| (*id, Vec::new())).collect();
+    let mut found: BTreeMap<i64, Vec<TornPartition>> = newest.keys().map(|id| (*id, Vec::new())).collect_tree();
     for (key @ (id, partition), writers) in writers {
         let Some((head, topic)) = merged.heads.get(key).zip(merged.state.topic_name(*id)) else { continue };
         // An idle partition's footer keeps producers that the coordinators forgot long ago.

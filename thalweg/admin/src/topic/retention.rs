@@ -7,6 +7,7 @@ use serde::Serialize;
 use thalweg_client::TopicInfo;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::report::{PartitionReport, TopicReport};
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::compaction::ReplicaCompaction;
 use thalweg_wire::holds::GroupHold;
@@ -71,7 +72,8 @@ pub struct RetentionView<'a> {
 /// The compacted replicas on the brokers that respond.
 async fn compaction(admin: &Admin, info: &TopicInfo, notes: &mut Notes) -> Result<Vec<ReplicaCompaction>, Failure> {
     let (live, topic) = (admin.cluster().await?.brokers, info.name.as_str());
-    let nodes: BTreeSet<NodeId> = info.partitions.iter().flat_map(|partition| &partition.replicas).copied().collect();
+    let nodes: BTreeSet<NodeId> =
+        info.partitions.iter().flat_map(|partition| &partition.replicas).copied().collect_tree();
     let calls = nodes.iter().filter(|node| live.contains_key(node)).map(|node| admin.compaction_status(*node, topic));
     let mut replicas = Vec::new();
     for response in join_all(calls).await {

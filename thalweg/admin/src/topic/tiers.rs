@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use thalweg_client::TopicInfo;
 use thalweg_client::admin::Admin;
 use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::tiering::{PartitionTier, UploadState};
 use tokio::time::timeout;
 
@@ -18,7 +19,7 @@ pub struct Tiers(pub BTreeMap<i32, PartitionTier>);
 impl Tiers {
     /// Leaves out the partitions whose leader does not respond.
     pub async fn fetch(admin: &Admin, topic: &TopicInfo, notes: &mut Notes) -> Tiers {
-        let leaders: BTreeSet<NodeId> = topic.partitions.iter().filter_map(|partition| partition.leader).collect();
+        let leaders: BTreeSet<NodeId> = topic.partitions.iter().filter_map(|partition| partition.leader).collect_tree();
         let calls = leaders.iter().map(|node| timeout(RESPONSE_TIMEOUT, admin.partition_tiers(*node, &topic.name)));
         let (mut tiers, mut failures) = (BTreeMap::new(), Vec::new());
         for (node, response) in leaders.iter().zip(join_all(calls).await) {

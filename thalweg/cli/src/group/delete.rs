@@ -10,6 +10,7 @@ use thalweg_client::admin::Admin;
 use thalweg_client::{ClientError, ErrorCode};
 use thalweg_common::format;
 use thalweg_common::text::shell_word;
+use thalweg_model::collect::CollectTree;
 
 use crate::shared::confirm::Confirm;
 use crate::shared::connection::Connection;
@@ -49,7 +50,7 @@ impl Delete {
             };
             // A group whose offsets cannot be read can still be deleted.
             let offsets = Progress::stored(admin, name, kind).await.unwrap_or_default().committed;
-            let topics: BTreeSet<&str> = offsets.keys().map(|tp| tp.topic.as_str()).collect();
+            let topics: BTreeSet<&str> = offsets.keys().map(|tp| tp.topic.as_str()).collect_tree();
             let place = if topics.is_empty() { String::new() } else { format!(" in {}", format::list(topics)) };
             losses.push(format!(
                 "This deletes group {} and its offsets{place}. {}",

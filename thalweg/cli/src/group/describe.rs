@@ -12,6 +12,7 @@ use thalweg_client::admin::GroupKind;
 use thalweg_common::format::{grouped, list};
 use thalweg_common::time;
 use thalweg_model::TopicPartition;
+use thalweg_model::collect::CollectTree;
 
 use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_line, print_reports};
@@ -130,7 +131,7 @@ fn print(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
 
 fn print_partitions(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
     let mut headings = vec!["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "TIME-LAG", "CLIENT", "HOST"];
-    let clients: BTreeSet<_> = status.group.members.iter().map(|one| (&one.client_id, &one.client_host)).collect();
+    let clients: BTreeSet<_> = status.group.members.iter().map(|one| (&one.client_id, &one.client_host)).collect_tree();
     let shows_member = is_wide || clients.len() < status.group.members.len();
     headings.extend(shows_member.then_some("MEMBER"));
     headings.extend(is_wide.then_some("METADATA"));

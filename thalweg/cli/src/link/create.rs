@@ -10,6 +10,7 @@ use thalweg_admin::failure::Failure;
 use thalweg_admin::link::status::LinkStatus;
 use thalweg_admin::link::{distribute_login, order};
 use thalweg_client::Client;
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::link::{CreatedLink, LinkOrder, LinkPlan, LinkSettings, LinkWarning};
 
 use super::settings::{Settings, local_config};
@@ -107,7 +108,7 @@ pub async fn wait_for_topics(client: &Client, name: &str, plan: &LinkPlan) {
     {
         let linked = status.topics.iter().map(|topic| &topic.stored.name);
         let refused = status.supervisor.warnings.iter().filter(|warning| warning.kind == "topic");
-        let settled: BTreeSet<&String> = linked.chain(refused.map(|warning| &warning.subject)).collect();
+        let settled: BTreeSet<&String> = linked.chain(refused.map(|warning| &warning.subject)).collect_tree();
         if plan.topics.iter().all(|topic| settled.contains(&topic.name)) {
             return;
         }

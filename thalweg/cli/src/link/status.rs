@@ -10,6 +10,7 @@ use thalweg_admin::link::warning_line;
 use thalweg_common::format::list;
 use thalweg_common::text::printable;
 use thalweg_common::time::span;
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::link::{LinkWarning, Missing, SupervisorStatus};
 
 use crate::shared::connection::Connection;
@@ -47,7 +48,7 @@ impl Status {
 }
 
 pub fn print_findings(missing: &[Missing], warnings: &[LinkWarning]) -> Result<(), Failure> {
-    let missing: BTreeSet<&LinkWarning> = missing.iter().map(|one| &one.warning).collect();
+    let missing: BTreeSet<&LinkWarning> = missing.iter().map(|one| &one.warning).collect_tree();
     print_warnings(&Vec::from_iter(warnings.iter().filter(|one| !missing.contains(one)).cloned()))?;
     print_section("Missing, so a promotion needs --force", &Vec::from_iter(missing.into_iter().map(warning_line)))
 }

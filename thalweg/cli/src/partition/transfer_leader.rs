@@ -7,6 +7,7 @@ use thalweg_admin::failure::Failure;
 use thalweg_admin::selection::{Selection, existing};
 use thalweg_client::PartitionInfo;
 use thalweg_common::format::list;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{NodeId, TopicPartition};
 
 use super::partitions;
@@ -31,7 +32,7 @@ impl TransferLeader {
         let selected: Vec<TopicPartition> = existing(&admin, &self.selections).await?.into_iter().collect();
         if let Some(to) = self.to.map(NodeId) {
             let cluster = admin.cluster().await?;
-            let known: BTreeMap<TopicPartition, &PartitionInfo> = partitions(&cluster)?.into_iter().collect();
+            let known: BTreeMap<TopicPartition, &PartitionInfo> = partitions(&cluster)?.into_iter().collect_tree();
             let mut wanted = BTreeMap::new();
             for tp in &selected {
                 let Some(partition) = known.get(tp) else { continue };

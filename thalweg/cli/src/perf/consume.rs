@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use thalweg_admin::failure::Failure;
 use thalweg_client::{Consumer, ConsumerConfig, Isolation, OffsetSpec, StartAt};
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{Offset, TopicPartition};
 
 use super::summary::{Latencies, Summary};
@@ -42,7 +43,7 @@ impl Consume {
         let topic = client.topic(&self.topic, false).await?;
         let logs = client.admin().topic_ends(&topic, Isolation::ReadUncommitted).await?;
         let ends: BTreeMap<TopicPartition, Offset> =
-            logs.into_iter().filter(|(_, log)| log.end > log.start).map(|(tp, log)| (tp, log.end)).collect();
+            logs.into_iter().filter(|(_, log)| log.end > log.start).map(|(tp, log)| (tp, log.end)).collect_tree();
         if ends.is_empty() {
             return Err(Failure::failed(format!(
                 "topic {} is empty; fill it with `thalweg perf produce {}`",

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use thalweg_model::collect::CollectTree;
+
 /// The variables that are not empty.
 pub fn variables() -> BTreeMap<String, String> {
     let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
     let all = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-    all.filter(|(_, value)| !value.trim().is_empty()).collect()
+    all.filter(|(_, value)| !value.trim().is_empty()).collect_tree()
 }
 
 /// The root of the container image's files, which deploy/Dockerfile sets. `None` outside the image.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer};
 use thalweg_broker::config::Network;
 use thalweg_broker::{Advertised, ListenerConfig};
 use thalweg_common::values;
+use thalweg_model::collect::CollectTree;
 
 /// Where to listen: `[NAME://]ADDRESS:PORT`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,7 +115,8 @@ pub fn listeners(
             }
             None => listener.advertised = Some(address),
             Some(network) => {
-                let networks: BTreeSet<Network> = listener.advertised_to.iter().map(|(network, _)| *network).collect();
+                let networks: BTreeSet<Network> =
+                    listener.advertised_to.iter().map(|(network, _)| *network).collect_tree();
                 if networks.contains(&network) {
                     bail!("broker.advertised has two addresses for {network} of listener {name}; keep one");
                 }

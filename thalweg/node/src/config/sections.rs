@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Result, anyhow, bail};
 use serde::Deserialize;
 use thalweg_coordinator::CoordinatorPeer;
+use thalweg_model::collect::CollectTree;
 
 use super::listeners::{Advertise, Listen};
 
@@ -81,11 +82,11 @@ impl CoordinatorSection {
             bail!("coordinator.advertised must be host:port, such as a.example:9093, not '{advertised}'");
         }
         let peers = self.parsed_peers()?;
-        let ids: BTreeSet<u64> = peers.iter().map(|peer| peer.id).collect();
+        let ids: BTreeSet<u64> = peers.iter().map(|peer| peer.id).collect_tree();
         if ids.len() < peers.len() {
             bail!("coordinator.peers names an id twice; each coordinator has its own");
         }
-        let addresses: BTreeSet<&str> = peers.iter().map(|peer| peer.address.as_str()).collect();
+        let addresses: BTreeSet<&str> = peers.iter().map(|peer| peer.address.as_str()).collect_tree();
         if addresses.len() < peers.len() {
             bail!("coordinator.peers names an address twice");
         }

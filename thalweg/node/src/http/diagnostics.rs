@@ -12,6 +12,7 @@ use thalweg_broker::topic_metrics::MetricsDetail;
 use thalweg_common::redact::{HIDDEN, is_secret_name, redact_all};
 use thalweg_common::time;
 use thalweg_coordinator::Coordinator;
+use thalweg_model::collect::CollectTree;
 
 use super::Status;
 use super::metrics::Exposition;
@@ -70,7 +71,7 @@ fn configuration(config: &NodeConfig) -> Result<Value> {
         let is_safe = property(&key).is_some() && !is_secret_name(&key);
         (key, if is_safe { value } else { HIDDEN.to_owned() })
     };
-    let properties: BTreeMap<String, String> = config.property_texts()?.into_iter().map(shown).collect();
+    let properties: BTreeMap<String, String> = config.property_texts()?.into_iter().map(shown).collect_tree();
     let (broker, coordinator) = (&config.broker, &config.coordinator);
     Ok(json!({
         "data_dir": config.data_dir.display().to_string(),

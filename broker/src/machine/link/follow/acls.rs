@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
 use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::v1;
@@ -86,7 +87,7 @@ impl Reach<'_> {
             return BTreeSet::new();
         }
         let rules = Rules::of(source);
-        self.owned().into_iter().filter(|acl| !self.is_selected(acl) && rules.has(acl)).collect()
+        self.owned().into_iter().filter(|acl| !self.is_selected(acl) && rules.has(acl)).collect_tree()
     }
 
     /// An ACL for one topic or group outside the link would apply to an unrelated local one.
@@ -113,7 +114,7 @@ impl Reach<'_> {
         // An old primary has the originals, and other applications there may need one that leaves the link's reach.
         let rules = Rules::of(source);
         let stays = |acl: &&Acl| local.link.is_standby && !needs_wide_link(acl) && rules.has(acl);
-        let mut wanted: BTreeSet<Acl> = owned.iter().filter(stays).cloned().collect();
+        let mut wanted: BTreeSet<Acl> = owned.iter().filter(stays).cloned().collect_tree();
         for acl in source {
             // Until --wide-acls can be stored, the link keeps what an earlier release copied.
             if local.image.level() < LEVEL_OF_COMPLETE_LINKS && owned.contains(acl) {
@@ -153,7 +154,7 @@ impl Reach<'_> {
     /// With those that the link is to create.
     fn topics(&self) -> BTreeSet<&str> {
         let new = self.catalog.iter().filter(|(name, topic)| is_new(self.local, self.selection, name, topic));
-        new.map(|(name, _)| name).chain(self.local.topics.keys()).map(String::as_str).collect()
+        new.map(|(name, _)| name).chain(self.local.topics.keys()).map(String::as_str).collect_tree()
     }
 }
 
@@ -164,7 +165,7 @@ impl<'a> Names<'a> {
             acls.iter().copied().filter(move |acl| acl.resource_type == kind && acl.permission == Permission::Allow)
         };
         let users = allowed(ResourceType::Topic).filter(|acl| covered(acl, &topics).next().is_some());
-        let users: BTreeSet<&str> = users.map(|acl| acl.principal.as_str()).collect();
+        let users: BTreeSet<&str> = users.map(|acl| acl.principal.as_str()).collect_tree();
         let is_of_user =
             |acl: &&Acl| !is_wide(acl) && (users.contains(acl.principal.as_str()) || users.contains(EVERYONE));
         let named =
@@ -213,7 +214,7 @@ pub(super) fn acls_of<'a>(items: impl Iterator<Item = &'a v1::LinkedItemRecord>)
         let Some(ItemRef::Acl(acl)) = record.content() else { return None };
         acl.to_acl()
     });
-    acls.collect()
+    acls.collect_tree()
 }
 
 /// Whether only a link with wide ACLs copies this one as it is.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::topic_config::{SchemaValidation, is_schema_key};
 use thalweg_model::{TopicConfig, topic_config};
 use thalweg_proto::LEVEL_OF_SCHEMA_VALIDATION;
@@ -145,7 +146,7 @@ impl<'a> LocalConfig<'a> {
 
     /// A sentence for each key that would have another value under the overrides of the `source`.
     pub fn differences(self, source: &'a BTreeMap<String, String>) -> Vec<String> {
-        let keys: BTreeSet<&String> = source.keys().chain(self.overrides.keys()).collect();
+        let keys: BTreeSet<&String> = source.keys().chain(self.overrides.keys()).collect_tree();
         let difference = |key: &String| {
             let (source, here) = (self.effective(source, key), self.effective(self.overrides, key));
             (source != here).then(|| format!("{key} is {source:.200} at the source; the local value {here:.200} stays"))

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_model::MonoTime;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1;
 
 use super::findings::Findings;
@@ -47,7 +48,7 @@ impl Deletions {
     pub fn held_groups(&self, local: &Local, catalog: &Catalog) -> BTreeMap<String, bool> {
         let topics = intact_topics(local, catalog);
         let held = self.groups.iter().filter(|(_, held)| held.offsets.keys().any(|(id, _)| topics.contains_key(id)));
-        held.map(|(id, held)| (id.clone(), held.is_share)).collect()
+        held.map(|(id, held)| (id.clone(), held.is_share)).collect_tree()
     }
 
     /// The offsets to delete. `groups` were read after `catalog`.
@@ -59,14 +60,14 @@ impl Deletions {
         groups: &[SourceGroup],
     ) -> Vec<v1::SourceGroup> {
         let topics = intact_topics(local, catalog);
-        let read: BTreeMap<_, _> = groups.iter().map(|group| (&group.id, group)).collect();
+        let read: BTreeMap<_, _> = groups.iter().map(|group| (&group.id, group)).collect_tree();
         self.groups.retain(|_, held| !held.offsets.is_empty());
         self.findings = Findings::default();
         let mut deleted = Vec::new();
         for (id, held) in &mut self.groups {
             let present = read.get(id).and_then(|group| {
                 let offsets = group.offsets.as_ref().ok()?.iter().filter(|_| group.is_share == held.is_share);
-                Some(offsets.map(|one| (one.topic.as_str(), one.partition)).collect::<BTreeSet<_>>())
+                Some(offsets.map(|one| (one.topic.as_str(), one.partition)).collect_tree::<BTreeSet<_>>())
             });
             let mut offsets = Vec::new();
             for ((topic_id, partition), absent_since) in &mut held.offsets {
@@ -101,7 +102,7 @@ fn intact_topics<'a>(local: &'a Local, catalog: &Catalog) -> BTreeMap<&'a Bytes,
             catalog.get(*name).filter(|source| source.partition_count.is_some() && !topic.is_recreated(source));
         source.is_some() && topic.is_copied() && topic.failure.is_none()
     });
-    intact.map(|(name, topic)| (&topic.record.topic_id, name.as_str())).collect()
+    intact.map(|(name, topic)| (&topic.record.topic_id, name.as_str())).collect_tree()
 }
 
 /// The broker that lists the topics may learn of a deletion later than the group's coordinator.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::limits::prefix;
 use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::v1;
@@ -44,8 +45,9 @@ impl Findings {
         let is_final =
             |one: &Missing| is_finished || local.topics.get(&one.topic).is_some_and(|topic| !topic.is_copied());
         let doubted: BTreeSet<(&str, &str)> =
-            self.doubts.iter().map(|one| (&*one.warning.kind, &*one.warning.subject)).collect();
-        let renewed: BTreeSet<_> = self.missing.iter().map(|one| (&one.warning.kind, &one.warning.subject)).collect();
+            self.doubts.iter().map(|one| (&*one.warning.kind, &*one.warning.subject)).collect_tree();
+        let renewed: BTreeSet<_> =
+            self.missing.iter().map(|one| (&one.warning.kind, &one.warning.subject)).collect_tree();
         let is_doubted =
             |kind: &str, subject: &str| doubted.contains(&(kind, subject)) || doubted.contains(&(kind, ""));
         let is_open = |one: &&Missing| {
@@ -59,7 +61,7 @@ impl Findings {
 
         // No number of unread items may fail the health check, or hide an item that does.
         open.sort_by_key(|one| one.warning.is_unread());
-        let mut all: BTreeSet<Missing> = open.iter().copied().take(MISSING_MAX).cloned().collect();
+        let mut all: BTreeSet<Missing> = open.iter().copied().take(MISSING_MAX).cloned().collect_tree();
         if let Some(next) = open.get(MISSING_MAX) {
             let kind = if next.warning.is_unread() { LinkWarning::UNREAD } else { "link" };
             all.insert(Missing {
@@ -88,7 +90,7 @@ pub(crate) fn stored(image: &Image, link_id: &[u8]) -> BTreeSet<Missing> {
         let Some(ItemRef::Missing(item)) = record.content() else { return None };
         Some(Missing { topic: item.topic.clone(), warning: warning(&item.kind, &item.subject, &item.text) })
     });
-    items.collect()
+    items.collect_tree()
 }
 
 fn record(missing: &Missing) -> v1::MissingItem {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{MonoTime, NodeId};
 use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::{LEVEL_OF_COMPLETE_LINKS, v1};
@@ -95,7 +96,7 @@ impl Here<'_> {
         };
         let wanted =
             values.iter().filter(|one| !is_needless_group_key(&one.key) && (one.is_own || is_other_default(one)));
-        let wanted: BTreeMap<&String, &String> = wanted.map(|one| (&one.key, &one.value)).collect();
+        let wanted: BTreeMap<&String, &String> = wanted.map(|one| (&one.key, &one.value)).collect_tree();
         for key in present.keys().filter(|key| !wanted.contains_key(key) && !owned.contains_key(*key)) {
             if self.local.must_equal_source() && !self.offsets.is_local(id) {
                 self.miss(

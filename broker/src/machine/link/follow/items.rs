@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::MonoTime;
 use thalweg_model::acl::{Acl, Permission, ResourceType, WILDCARD, are_opposed};
+use thalweg_model::collect::CollectTree;
 use thalweg_model::quota::{EntityName, QuotaEntity, QuotaKey};
 use thalweg_proto::v1;
 use thalweg_proto::v1::linked_item_record::Item;
@@ -96,7 +97,7 @@ impl Wanted {
         let users = in_acls.chain(in_quotas.filter_map(EntityName::name)).chain(scram_users.iter().map(String::as_str));
         // A name with '=' is the subject of a certificate.
         let users = users.filter(|user| ![WILDCARD, "ANONYMOUS"].contains(user) && !user.contains('='));
-        for user in users.filter(|user| !local.image.users.contains_key(*user)).collect::<BTreeSet<_>>() {
+        for user in users.filter(|user| !local.image.users.contains_key(*user)).collect_tree::<BTreeSet<_>>() {
             let text = "passwords cannot be copied; unless it logs in with a certificate or a token, run `thalweg user create`";
             self.warnings.push(warning("user", user, text));
         }
@@ -163,7 +164,7 @@ impl Items {
     }
 
     fn acl_changes(&mut self, local: &Local, owned: &BTreeSet<Acl>, wanted: &BTreeSet<Acl>) -> Vec<v1::AclRecord> {
-        let present: BTreeSet<&Acl> = local.image.acls.iter().collect();
+        let present: BTreeSet<&Acl> = local.image.acls.iter().collect_tree();
         // The source has narrowed the wide ACLs of an old primary. Copies of those parts would outlast a later revocation here.
         let narrows = local.link.is_standby && !local.link.copies_wide_acls;
         let own = Rules::of(present.iter().copied().filter(|acl| narrows && !owned.contains(*acl)));

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use prost::Message;
 use thalweg_model::MonoTime;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1;
 use thalweg_wire::link::{LinkedGroupStatus, RepeatedJobs};
 
@@ -158,7 +159,7 @@ impl Offsets {
             let (name, topic) = local.topics.get_key_value(name)?;
             entries.values().any(|entry| !entry.is_equal(&topic.record.topic_id)).then_some(name.as_str())
         });
-        differing.collect()
+        differing.collect_tree()
     }
 
     /// The offsets to write, none above the local high watermark. A large group comes in several parts.
@@ -194,7 +195,7 @@ impl Offsets {
                 let topics = group.topics.iter_mut();
                 let mut by_id: BTreeMap<&[u8], _> = topics
                     .filter_map(|(name, entries)| Some((&local.topics.get(name)?.record.topic_id[..], entries)))
-                    .collect();
+                    .collect_tree();
                 for offset in change.offsets {
                     let entries = by_id.get_mut(&offset.topic_id[..]);
                     if let Some(entry) = entries.and_then(|entries| entries.get_mut(&offset.partition)) {

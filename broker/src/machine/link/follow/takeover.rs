@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::acl::{Acl, ResourceType};
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::link_kinds::Item;
 use thalweg_proto::v1;
 
@@ -28,7 +29,7 @@ pub(crate) fn items<'a>(
     let is_deleted = |name: &&str| selections.iter().all(|selection| selection.has_topic(name));
     topics.extend(image.topics().map(|topic| topic.name.as_str()).filter(is_deleted));
     let has_group = |id: &str| selections.iter().all(|selection| selection.has_group(id));
-    let groups: BTreeSet<&str> = groups.filter(|id| has_group(id)).collect();
+    let groups: BTreeSet<&str> = groups.filter(|id| has_group(id)).collect_tree();
     let mut items = Vec::new();
 
     if ours.copies_acls && theirs.copies_acls {
@@ -64,7 +65,7 @@ pub(crate) fn items<'a>(
 
     let others = image.links().filter(|link| link.name != ours.name);
     let of_others = others.flat_map(|link| image.linked_items(&link.link_id));
-    let of_others: BTreeSet<Vec<u8>> = of_others.map(v1::LinkedItemRecord::item_key).collect();
+    let of_others: BTreeSet<Vec<u8>> = of_others.map(v1::LinkedItemRecord::item_key).collect_tree();
     let record = |item| v1::LinkedItemRecord { link_id: ours.link_id.clone(), ..Default::default() }.with(item);
     Ok(items.into_iter().map(record).filter(|item| !of_others.contains(&item.item_key())).collect())
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_model::topic_config::TierConfig;
 use thalweg_model::{Timestamp, TopicId};
 use thalweg_proto::metadata::record::Kind;
@@ -96,7 +97,7 @@ impl Merged {
     /// The consumer and share groups that had read beyond a restored end.
     pub fn lowered_groups(&self) -> BTreeSet<&str> {
         let lowered = self.groups.positions.iter().filter(|(_, position)| position.committed > position.log.end);
-        lowered.map(|((group, ..), _)| group.as_str()).collect()
+        lowered.map(|((group, ..), _)| group.as_str()).collect_tree()
     }
 
     fn position(&self, committed: i64, log: Range<i64>) -> Position {

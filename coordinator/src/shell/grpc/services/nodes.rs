@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::ErrorCode;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::nodes_server::Nodes;
 use thalweg_proto::v1::{
@@ -146,7 +147,7 @@ impl Services {
 
     /// Whether a coordinator or a broker of this cluster has one of these addresses.
     fn has_node_at(&self, addresses: &str) -> bool {
-        let addresses: BTreeSet<&str> = addresses.split(',').filter(|address| !address.is_empty()).collect();
+        let addresses: BTreeSet<&str> = addresses.split(',').filter(|address| !address.is_empty()).collect_tree();
         let (membership, machine) = (self.members.membership(), self.shared.machine());
         let members = membership.nodes().map(|(_, node)| node.address.clone());
         let spares = machine.state().coordinators().map(|node| node.address.clone());

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
+use thalweg_model::collect::CollectTree;
+
 /// A coordinator as configuration names it: `id@host:port`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CoordinatorPeer {
@@ -34,7 +36,7 @@ impl FromStr for CoordinatorPeer {
 
 /// As nodes compare theirs.
 pub fn peer_list(peers: &[CoordinatorPeer]) -> Vec<String> {
-    let peers: BTreeSet<&CoordinatorPeer> = peers.iter().collect();
+    let peers: BTreeSet<&CoordinatorPeer> = peers.iter().collect_tree();
     peers.into_iter().map(ToString::to_string).collect()
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::IdentifyResponse;
 
 use super::peer::{CoordinatorPeer, peer_list};
@@ -111,7 +112,7 @@ pub fn drop_strangers(answers: &mut Answers, id: u64, cluster: Option<Bytes>) ->
         };
         answer.take_if(is_stranger).map(|_| peer.clone())
     });
-    strangers.collect()
+    strangers.collect_tree()
 }
 
 fn prevailing_cluster(answers: &Answers, id: u64) -> Option<Bytes> {

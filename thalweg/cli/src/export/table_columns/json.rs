@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use thalweg_model::collect::CollectTree;
 use thalweg_schema::columns::Leaf;
 use thalweg_schema::columns::stored::{Form, Slot, Target};
 
@@ -53,7 +54,8 @@ pub fn write_fields(kind: &mut Value, slots: &[Slot], never_null: &[&str]) -> Re
     if let Some(name) = required.filter_map(|field| field["name"].as_str()).find(|name| !never_null.contains(name)) {
         return Err(name.to_owned());
     }
-    let positions: BTreeMap<Option<i32>, usize> = fields.iter().map(|field| read_id(&field["id"])).zip(0..).collect();
+    let positions: BTreeMap<Option<i32>, usize> =
+        fields.iter().map(|field| read_id(&field["id"])).zip(0..).collect_tree();
     for slot in slots.iter().filter(|slot| slot.is_written(Target::Table)) {
         let position = positions.get(&Some(slot.id)).copied().unwrap_or_else(|| {
             fields.push(json!({ "id": slot.id, "required": false }));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use thalweg_broker::machine::link::stays_local;
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::link::ConfigValue;
 
 /// A topic's effective values in one cluster.
@@ -29,7 +30,7 @@ pub struct Difference {
 /// are not known, each value follows that cannot delete more records.
 pub fn compare(here: &Values, source: &Values, changed: Option<&[String]>) -> Comparison {
     let set_at_source = source.iter().filter(|(_, one)| one.is_own).map(|(key, _)| key);
-    let keys: BTreeSet<&String> = here.keys().chain(set_at_source).filter(|key| !stays_local(key)).collect();
+    let keys: BTreeSet<&String> = here.keys().chain(set_at_source).filter(|key| !stays_local(key)).collect_tree();
     let mut comparison = Comparison::default();
     for key in keys.into_iter().filter(|key| here.get(*key) != source.get(*key)) {
         let [ours, theirs] = [here, source].map(|values| values.get(key).map(|one| one.value.clone()));
@@ -53,7 +54,7 @@ fn may_delete_more(key: &str, here: Option<&str>, source: Option<&str>) -> bool 
     let limit = |value: Option<&str>| value?.parse().ok().map(|limit: i64| if limit < 0 { i64::MAX } else { limit });
     let words = |value: Option<&str>| -> BTreeSet<String> {
         let words = value.unwrap_or_default().split(',').map(str::trim);
-        words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
+        words.filter(|word| !word.is_empty()).map(str::to_owned).collect_tree()
     };
     match key {
         "retention.ms" | "retention.bytes" | "delete.retention.ms" | "min.compaction.lag.ms" => {

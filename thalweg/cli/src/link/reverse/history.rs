@@ -6,6 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use thalweg_admin::failure::Failure;
 use thalweg_broker::machine::link::copy::batches::agree;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{Offset, ProducerId};
 use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::records::{ControlRecord, Record, Records, stored_unpacked_bytes_max};
@@ -255,7 +256,7 @@ impl Batch {
         if self.header.crc == other.header.crc {
             return Ok(true);
         }
-        let ours: BTreeSet<Offset> = self.records()?.iter().map(|record| record.offset).collect();
+        let ours: BTreeSet<Offset> = self.records()?.iter().map(|record| record.offset).collect_tree();
         Ok(other.records()?.iter().any(|record| ours.contains(&record.offset)))
     }
 }

@@ -8,6 +8,7 @@ use thalweg_admin::Notes;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::link::order;
 use thalweg_admin::link::status::LinkStatus;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, Offset};
 use thalweg_wire::link::{Held, HeldTopic, LinkOrder, PartitionRewind};
 use thalweg_wire::records::Record;
@@ -31,7 +32,7 @@ impl Failback {
         let at_source = offsets(&self.source.client).await?;
         let names = survey.pending.iter().map(|subject| &subject.local.name).chain(&survey.source_only);
         let partitions = names.filter_map(|name| at_source.get(name)).flatten();
-        let groups: BTreeSet<String> = partitions.flat_map(|(_, groups)| groups.keys().cloned()).collect();
+        let groups: BTreeSet<String> = partitions.flat_map(|(_, groups)| groups.keys().cloned()).collect_tree();
         let topics = survey.pending.iter().map(|subject| HeldTopic {
             name: subject.local.name.clone(),
             topic_id: subject.local.id.0,
@@ -80,7 +81,7 @@ impl Failback {
 
     /// Until its next round, the supervisor has not followed the source's ACLs, and may take the topics for conflicts.
     pub async fn wait_for_supervisor(&self, survey: &Survey) {
-        let held: BTreeSet<&str> = survey.pending.iter().map(|subject| subject.local.name.as_str()).collect();
+        let held: BTreeSet<&str> = survey.pending.iter().map(|subject| subject.local.name.as_str()).collect_tree();
         let deadline = Instant::now() + SUPERVISOR_WAIT;
         while Instant::now() < deadline
             && let Ok(status) = LinkStatus::fetch(&self.local.client, &self.link, &mut Notes::new()).await

@@ -8,6 +8,7 @@ use thalweg_admin::link::status::LinkStatus;
 use thalweg_client::link::catalog::topic_configs;
 use thalweg_client::link::groups::group_offsets;
 use thalweg_client::{Client, Metadata, TopicInfo};
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::link::{ConfigValue, LinkPlan, LinkSettings, LinkSummary, LinkedState, LinkedTopic};
 use thalweg_wire::re2::Alphabet;
 
@@ -268,7 +269,8 @@ fn copied_by(status: &LinkStatus, deleted: &[String]) -> LinkSettings {
 /// A group that the link no longer selected at the promotion, or whose offsets were missing, was not the copy of the one here.
 fn copied_and_deleted_groups(status: &LinkStatus) -> Result<BTreeSet<&String>, Failure> {
     let was_selected = matcher_in(&status.link.settings.groups, Alphabet::Unicode)?;
-    let mut groups: BTreeSet<&String> = status.deleted_groups.iter().filter(|id| was_selected(id.as_str())).collect();
+    let mut groups: BTreeSet<&String> =
+        status.deleted_groups.iter().filter(|id| was_selected(id.as_str())).collect_tree();
     for one in status.stored_missing.iter().filter(|one| one.warning.kind == "offsets") {
         groups.remove(&one.warning.subject);
     }
@@ -295,7 +297,7 @@ type Linked<'a> = (&'a str, &'a LinkedTopic);
 fn by_topic(links: &[LinkStatus]) -> BTreeMap<&str, Linked<'_>> {
     let all =
         links.iter().flat_map(|status| status.topics.iter().map(|topic| (status.link.name.as_str(), &topic.stored)));
-    all.filter(|(_, topic)| topic.partition_count > 0).map(|linked| (linked.1.name.as_str(), linked)).collect()
+    all.filter(|(_, topic)| topic.partition_count > 0).map(|linked| (linked.1.name.as_str(), linked)).collect_tree()
 }
 
 /// The copies of local topics, by id, that a standby has promoted and then deleted. A topic that a link copies here is left out,

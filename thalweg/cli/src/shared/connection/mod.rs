@@ -14,6 +14,7 @@ use thalweg_admin::failure::Failure;
 use thalweg_client::{Client, ClientConfig, ClientError, Identity, Security};
 use thalweg_common::text::shell_word;
 use thalweg_common::values;
+use thalweg_model::collect::CollectTree;
 use thalweg_schema_registry::client::Options;
 
 use self::credentials::Credentials;
@@ -123,7 +124,7 @@ impl Connection {
             Some((host, port)) if !port.ends_with(']') => host.to_owned(),
             _ => address.to_owned(),
         });
-        Ok(hosts.collect::<BTreeSet<_>>().into_iter().collect())
+        Ok(hosts.collect_tree::<BTreeSet<_>>().into_iter().collect())
     }
 
     /// The cluster's CA, certificate and login, for its own schema registry.

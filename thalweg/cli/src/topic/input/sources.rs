@@ -8,6 +8,7 @@ use thalweg_admin::failure::Failure;
 use thalweg_bucket::Bucket;
 use thalweg_common::file_argument::{self, DASH, input_name, is_dash};
 use thalweg_common::format::list;
+use thalweg_model::collect::CollectTree;
 
 pub enum Source {
     File(PathBuf),
@@ -98,7 +99,7 @@ fn select(names: impl Iterator<Item = String>, topics: &[String]) -> Result<Vec<
     }
     names.sort_by(|a, b| (Exported::parse(a), a).cmp(&(Exported::parse(b), b)));
     let exported: Vec<_> = names.iter().filter_map(|name| Some((name, Exported::parse(name)?))).collect();
-    let found: BTreeSet<&str> = exported.iter().map(|(_, name)| name.topic).collect();
+    let found: BTreeSet<&str> = exported.iter().map(|(_, name)| name.topic).collect_tree();
     if topics.is_empty() && found.len() > 1 {
         return Err(Failure::usage(format!("the files are of topics {}; choose with --source-topic", list(found))));
     }

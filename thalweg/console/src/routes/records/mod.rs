@@ -21,6 +21,7 @@ use thalweg_client::consumer::topic_partition;
 use thalweg_client::{
     Client, Consumer, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, Producer, ProducerConfig, ProducerRecord,
 };
+use thalweg_model::collect::CollectTree;
 
 use self::decoder::Decoder;
 use self::encoder::Encoder;
@@ -170,7 +171,7 @@ async fn mark_open(client: &Client, topic: &str, records: &mut [Value]) {
     let is_pending = |record: &Value| record["transaction"]["state"] == PENDING;
     let indexes = records.iter().filter(|record| is_pending(record)).filter_map(|record| record["partition"].as_i64());
     let (metadata, admin, mut by_leader) = (client.metadata(), client.admin(), BTreeMap::<_, Vec<_>>::new());
-    for index in indexes.filter_map(|index| i32::try_from(index).ok()).collect::<BTreeSet<_>>() {
+    for index in indexes.filter_map(|index| i32::try_from(index).ok()).collect_tree::<BTreeSet<_>>() {
         if let Some(leader) = metadata.topic(topic).and_then(|info| info.partition(index)?.leader) {
             by_leader.entry(leader).or_default().extend(topic_partition(topic, index));
         }
@@ -178,7 +179,7 @@ async fn mark_open(client: &Client, topic: &str, records: &mut [Value]) {
     let reports = join_all(by_leader.iter().map(|(leader, all)| admin.open_transactions(*leader, all))).await;
     let open = reports.into_iter().flatten().flatten();
     let first_offsets: BTreeMap<_, _> =
-        open.map(|one| ((Some(one.tp.partition.0.into()), Some(one.producer_id.0)), one.first_offset.0)).collect();
+        open.map(|one| ((Some(one.tp.partition.0.into()), Some(one.producer_id.0)), one.first_offset.0)).collect_tree();
     for record in records.iter_mut().filter(|record| is_pending(record)) {
         let writer = (record["partition"].as_i64(), record["transaction"]["producer_id"].as_i64());
         if first_offsets.get(&writer).is_some_and(|first| Some(*first) <= record["offset"].as_i64()) {

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Consumer, Offset, Record, RecordSet, StartAt};
 use thalweg_common::text::{as_base64, as_text};
+use thalweg_model::collect::CollectTree;
 
 use super::decoder::{Decoded, Decoder};
 use super::filter::{Filter, Match, cost_bytes};
@@ -65,7 +66,7 @@ impl Scan<'_> {
                     queue.push_back((partition, (window.offsets.end - window.offsets.start).saturating_mul(growth)));
                 }
             }
-            let full: BTreeSet<i32> = page.trim().into_iter().collect();
+            let full: BTreeSet<i32> = page.trim().into_iter().collect_tree();
             queue.retain(|(partition, _)| !full.contains(partition));
             scanned.is_partial = open.iter().any(|windows| !windows.is_empty()) || !queue.is_empty();
         }
