@@ -4,14 +4,15 @@ mod connections;
 mod metadata_task;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId};
 use thalweg_wire::codec::Request;
 use thalweg_wire::messages::FindCoordinatorRequest;
 use thalweg_world::Clock;
+use thalweg_world::sync::Mutex;
 use tracing::debug;
 
 use self::connections::Slots;
@@ -143,17 +144,17 @@ impl Client {
 
     /// Reaches a broker at `address` (`host:port`), whatever it advertises.
     pub fn set_broker_address(&self, node: NodeId, address: String) {
-        self.inner.broker_addresses.lock().unwrap_or_else(PoisonError::into_inner).insert(node, address);
+        self.inner.broker_addresses.lock().insert(node, address);
     }
 
     /// Sets `client.rack`. Consumers then read from the replica that the leader chooses for this rack, and from the leader while
     /// that replica fails (KIP-392). An empty name stands for no rack.
     pub fn set_rack(&self, rack: &str) {
-        *self.inner.rack.lock().unwrap_or_else(PoisonError::into_inner) = rack.to_owned();
+        *self.inner.rack.lock() = rack.to_owned();
     }
 
     pub(crate) fn rack(&self) -> String {
-        self.inner.rack.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.inner.rack.lock().clone()
     }
 
     /// A name for a new producer or consumer.
@@ -392,7 +393,7 @@ impl Client {
     }
 
     fn last_asked(&self) -> std::sync::MutexGuard<'_, Option<String>> {
-        self.inner.last_asked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.last_asked.lock()
     }
 }
 

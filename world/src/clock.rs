@@ -1,12 +1,14 @@
 //! Time as a value that is passed in.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 use thalweg_model::clock::{Estimate, Reading, TimeBounds};
 use thalweg_model::{MonoTime, Timestamp};
+
+use crate::sync::RwLock;
 
 /// Reads both clocks. Cheap to clone; clones read the same clocks.
 #[derive(Clone, Debug)]
@@ -60,13 +62,13 @@ impl Clock {
 
     /// For dating and expiring data. Both bounds are the wall clock until [`Clock::set_estimate`] is called.
     pub fn bounds(&self) -> TimeBounds {
-        let estimate = *self.estimate.read().unwrap_or_else(PoisonError::into_inner);
+        let estimate = *self.estimate.read();
         estimate.map_or_else(|| TimeBounds::exact(self.wall()), |estimate| estimate.bounds(self.reading()))
     }
 
     /// Applies to all clones.
     pub fn set_estimate(&self, estimate: Estimate) {
-        *self.estimate.write().unwrap_or_else(PoisonError::into_inner) = Some(estimate);
+        *self.estimate.write() = Some(estimate);
     }
 
     fn uptime_ms(&self) -> i64 {

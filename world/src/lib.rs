@@ -16,6 +16,8 @@ pub mod send;
 #[cfg(target_os = "linux")]
 mod shortage;
 #[doc(hidden)]
+pub mod sync;
+#[doc(hidden)]
 pub mod whole_file;
 
 pub use clock::Clock;

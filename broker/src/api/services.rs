@@ -2,7 +2,7 @@
 
 use std::io;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -12,6 +12,7 @@ use thalweg_wire::health::MetadataLag;
 use thalweg_wire::inspect::ClientReport;
 use thalweg_wire::obstacles::RefusalCause;
 use thalweg_world::Clock;
+use thalweg_world::sync::Mutex;
 
 use super::state::codec_pool::CodecPool;
 use super::state::connection_registry::ConnectionRegistry;
@@ -88,7 +89,7 @@ impl Services {
 
     /// For the process that hosts this broker, which compares the clocks.
     pub fn set_clock_report(&self, report: ClockReport) {
-        *self.clock_report.lock().unwrap_or_else(PoisonError::into_inner) = Some(report);
+        *self.clock_report.lock() = Some(report);
     }
 
     /// How far this broker's metadata is behind the coordinators'.
@@ -119,7 +120,7 @@ impl Services {
     }
 
     pub(crate) fn clock_report(&self) -> Option<ClockReport> {
-        self.clock_report.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.clock_report.lock().clone()
     }
 
     /// # Errors
@@ -242,6 +243,6 @@ impl SeenClients {
     }
 
     fn kinds(&self) -> MutexGuard<'_, ClientKinds> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -1,8 +1,9 @@
 //! What this broker knows of the replication paths to and from other brokers, readable from any thread.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use thalweg_model::NodeId;
+use thalweg_world::sync::Mutex;
 
 use super::context::ClusterContext;
 use crate::config::keys;
@@ -24,11 +25,11 @@ pub(crate) struct OpenFetch<'a> {
 
 impl Connectivity {
     pub fn contacts(&self) -> MutexGuard<'_, Contacts> {
-        self.contacts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.contacts.lock()
     }
 
     pub fn reach(&self) -> MutexGuard<'_, Reach> {
-        self.reach.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reach.lock()
     }
 
     pub fn open_fetch<'a>(&'a self, cluster: &'a ClusterContext, follower: NodeId) -> OpenFetch<'a> {

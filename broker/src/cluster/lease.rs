@@ -1,9 +1,10 @@
 //! The broker's lease, readable from any thread.
 
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use thalweg_model::MonoTime;
+use thalweg_world::sync::Mutex;
 
 use crate::machine::replication::follower_lease::FollowerLease;
 
@@ -25,6 +26,6 @@ impl LeaseCell {
 
     /// What remains when the coordinators' lease has ended. Requests take this lock only then.
     pub(crate) fn followers(&self) -> MutexGuard<'_, FollowerLease> {
-        self.followers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.followers.lock()
     }
 }

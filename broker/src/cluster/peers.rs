@@ -1,12 +1,13 @@
 //! Requests to other brokers, over reused connections.
 
 use std::error::Error;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use thalweg_model::NodeId;
 use thalweg_wire::codec::Reader;
 use thalweg_wire::{Message, Request, header};
+use thalweg_world::sync::Mutex;
 
 use super::context::ClusterContext;
 use super::endpoints;
@@ -68,7 +69,7 @@ impl PeerPool {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(NodeId, Peer)>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock()
     }
 }
 

@@ -1,11 +1,11 @@
 //! Collects the waits for this broker's resources, for health reports and metrics.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use thalweg_wire::obstacles::{Resource, Saturated};
 use thalweg_world::Clock;
+use thalweg_world::sync::Mutex;
 
 use crate::machine::cluster::saturation::Contention;
 
@@ -38,7 +38,7 @@ impl Saturation {
     }
 
     fn with<T>(&self, act: impl FnOnce(&mut Contention) -> T) -> T {
-        let mut contention = self.contention.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut contention = self.contention.lock();
         let result = act(&mut contention);
         self.is_contended.store(!contention.is_empty(), Ordering::Relaxed);
         result

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use thalweg_model::Timestamp;
 use thalweg_security::authority;
 use thalweg_security::tls::FileStatus;
 use thalweg_wire::exposure::{CertificateReport, ExposureReport, OpenPort};
+use thalweg_world::sync::Mutex;
 
 use super::security::{Protocol, authenticates, client_auth};
 use super::{ListenerConfig, Properties, authorizer, keys};
@@ -64,13 +64,13 @@ impl Exposure {
 
     /// Reports the files that `statuses` names by what was loaded from them. It must not block.
     pub fn observe(&self, statuses: impl Fn() -> Vec<FileStatus> + Send + 'static) {
-        self.users.lock().unwrap_or_else(PoisonError::into_inner).push(CertificateUser(Box::new(statuses)));
+        self.users.lock().push(CertificateUser(Box::new(statuses)));
     }
 
     /// Reads only the certificate files that nothing has loaded yet.
     pub fn report(&self, now: Timestamp) -> ExposureReport {
         let (mut expiries, mut rejected) = (BTreeMap::<PathBuf, SystemTime>::new(), BTreeSet::new());
-        for status in self.users.lock().unwrap_or_else(PoisonError::into_inner).iter().flat_map(|user| user.0()) {
+        for status in self.users.lock().iter().flat_map(|user| user.0()) {
             if let FileStatus::InUse { file, expires_at } = status {
                 expiries.entry(file).and_modify(|first| *first = expires_at.min(*first)).or_insert(expires_at);
             } else if let FileStatus::Rejected { file } = status {

@@ -1,7 +1,7 @@
 //! Applies the limits on client connections to one listener.
 
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -82,7 +82,7 @@ impl ClientGate {
             .map(|secured| secured.pending.admit(self.listener, address).map(|slot| (Arc::clone(secured), slot)));
         let login = login.transpose().map_err(|holder| (Resource::UnfinishedLogins, holder))?;
         let rates = self.rates(services, address);
-        let mut buckets = self.of_broker.rates.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buckets = self.of_broker.rates.lock();
         let wait = buckets.charge(services.clock.mono(), &rates).map_err(|holder| (Resource::CreationRate, holder))?;
         Ok(Ticket { slots, login, turn: (!wait.is_zero()).then(|| Instant::now() + wait) })
     }

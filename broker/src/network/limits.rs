@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use thalweg_world::sync::Mutex;
 
 use crate::machine::network::connection_limits::{ConnectionRates, Holder};
 
@@ -56,7 +58,7 @@ impl ConnectionLimits {
         owner: Holder,
         address: IpAddr,
     ) -> Result<Slot, Holder> {
-        let mut open = self.open.lock().expect("no code panics while it holds this lock");
+        let mut open = self.open.lock();
         if open.total >= total_max {
             return Err(owner);
         }
@@ -72,7 +74,7 @@ impl ConnectionLimits {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut open = self.limits.open.lock().expect("no code panics while it holds this lock");
+        let mut open = self.limits.open.lock();
         open.total -= 1;
         if let Some(of_address) = open.by_address.get_mut(&self.address) {
             *of_address -= 1;
@@ -102,13 +104,13 @@ mod tests {
         assert_eq!(admit(3).err(), Some(Holder::Broker));
         drop(first);
         assert!(admit(1).is_ok());
-        assert_eq!(limits.open.lock().unwrap().total, 2);
+        assert_eq!(limits.open.lock().total, 2);
     }
 
     #[test]
     fn refusals_leave_nothing_behind() {
         let limits = ConnectionLimits::new(10, 0);
         assert!(limits.admit(Holder::Broker, address(1)).is_err());
-        assert_eq!(limits.open.lock().unwrap().total, 0);
+        assert_eq!(limits.open.lock().total, 0);
     }
 }

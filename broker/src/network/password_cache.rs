@@ -1,12 +1,13 @@
 //! Remembers accepted passwords, because a check takes milliseconds. HTTP sends one with every request, and PLAIN with every connection.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::{fmt, io};
 
 use siphasher::sip128::SipHasher24;
 use thalweg_security::sasl::{PasswordCheck, SaslError};
 use thalweg_security::scram::{Credential, Mechanism};
+use thalweg_world::sync::Mutex;
 
 use crate::machine::image::Image;
 use crate::transport::crypto_pool::CryptoPool;
@@ -69,7 +70,7 @@ impl PasswordCache {
     }
 
     fn accepted(&self) -> MutexGuard<'_, HashMap<String, Attempt>> {
-        self.accepted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.accepted.lock()
     }
 }
 

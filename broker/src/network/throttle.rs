@@ -4,13 +4,14 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_model::quota::QuotaKey;
 use thalweg_wire::Api;
 use thalweg_world::send::Part;
+use thalweg_world::sync::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
@@ -156,7 +157,7 @@ impl BusyTime {
     }
 
     fn stopwatch(&self) -> Option<MutexGuard<'_, Stopwatch>> {
-        self.is_measured.load(Ordering::Relaxed).then(|| self.stopwatch.lock().unwrap_or_else(PoisonError::into_inner))
+        self.is_measured.load(Ordering::Relaxed).then(|| self.stopwatch.lock())
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use thalweg_world::sync::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -34,7 +35,7 @@ impl WaitingRoom {
     }
 
     fn make_room(&self, address: IpAddr) -> CancellationToken {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         waiting.retain(|(_, evicted)| !evicted.is_cancelled());
         if waiting.len() >= self.capacity {
             let mut counts = HashMap::from([(address, 1usize)]);

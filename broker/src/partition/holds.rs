@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use thalweg_model::{MonoTime, Offset, Timestamp};
 use thalweg_proto::v1::ObjectEntry;
 use thalweg_storage::PartitionLog;
 use thalweg_wire::holds::GroupHold;
+use thalweg_world::sync::Mutex;
 use tracing::warn;
 
 use super::manager::ReplicaManager;
@@ -71,7 +72,7 @@ impl Holds {
     }
 
     fn state(&self) -> MutexGuard<'_, Option<Box<State>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,12 +3,13 @@
 //! A stream wrapper would need a read buffer for as long as it waits, and would sign handshakes on the network threads.
 
 use std::io::{self, BufRead, ErrorKind, IoSlice, Write};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::{Buf, Bytes, BytesMut};
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use thalweg_world::send::{Part, Sent};
+use thalweg_world::sync::Mutex;
 use tokio::net::TcpStream;
 
 use super::crypto_pool::CryptoPool;
@@ -178,7 +179,7 @@ impl TlsSession {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The connections of a client: one for each node and lane, and the choice of a broker for calls that any can serve.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use thalweg_model::NodeId;
@@ -31,7 +31,7 @@ pub(super) struct Slot {
 impl Client {
     /// A connection to a node of the snapshot; made if there is none, after the wait that earlier failures demand.
     pub(crate) async fn connection(&self, node: NodeId, lane: Lane) -> Result<Connection> {
-        let address = self.inner.broker_addresses.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned();
+        let address = self.inner.broker_addresses.lock().get(&node).cloned();
         let address = address.or_else(|| self.metadata().brokers.get(&node).map(crate::metadata::BrokerInfo::address));
         match address {
             Some(address) => self.connect_to(Target::Node(node), lane, &address).await,
@@ -62,13 +62,13 @@ impl Client {
     /// Whether the broker at the other end could say what it was asked.
     pub(super) fn note(&self, connection: &Connection, knows: bool) {
         let address = (!knows).then(|| connection.address().to_owned());
-        *self.inner.at_a_loss.lock().unwrap_or_else(PoisonError::into_inner) = address;
+        *self.inner.at_a_loss.lock() = address;
     }
 
     /// Has the metadata refreshed, by another broker than `silent` if there is one.
     pub(crate) fn request_refresh_avoiding(&self, silent: NodeId) {
         if let Some(broker) = self.metadata().brokers.get(&silent) {
-            *self.inner.at_a_loss.lock().unwrap_or_else(PoisonError::into_inner) = Some(broker.address());
+            *self.inner.at_a_loss.lock() = Some(broker.address());
             self.request_refresh();
         }
     }
@@ -85,7 +85,7 @@ impl Client {
         }
         let bootstrap = self.inner.config.bootstrap.iter();
         targets.extend(bootstrap.map(|address| (Target::Bootstrap(address.clone()), address.clone())));
-        let at_a_loss = self.inner.at_a_loss.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let at_a_loss = self.inner.at_a_loss.lock().clone();
         if let Some(at_a_loss) = at_a_loss {
             let others = targets.iter().filter(|(_, address)| *address != at_a_loss);
             for (target, address) in others {
@@ -181,7 +181,7 @@ impl Client {
     }
 
     fn slots(&self) -> std::sync::MutexGuard<'_, Slots> {
-        self.inner.slots.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.slots.lock()
     }
 }
 

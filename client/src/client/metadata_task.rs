@@ -1,11 +1,13 @@
 //! The task that sends all of a client's Metadata requests and publishes the snapshots.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_model::collect::CollectTree;
 use thalweg_wire::messages::MetadataRequest;
 use thalweg_wire::messages::metadata::MetadataRequestTopic;
+use thalweg_world::sync::Mutex;
 use tokio::runtime::{self, Handle};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio_util::task::AbortOnDropHandle;
@@ -81,7 +83,7 @@ impl Client {
     /// Starts a task on the current runtime unless it has one. Returns `false` outside a runtime, and within the task.
     pub(super) fn ensure_metadata_task(&self) -> bool {
         let (Some(tasks), Ok(runtime)) = (&self.metadata_tasks, Handle::try_current()) else { return false };
-        let mut tasks = tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = tasks.lock();
         tasks.retain(|(_, task)| !task.is_finished());
         if tasks.iter().all(|(id, _)| *id != runtime.id()) {
             let client = Client { inner: Arc::clone(&self.inner), metadata_tasks: None };
@@ -119,7 +121,7 @@ impl MetadataHandle {
 
     /// Publishes the snapshot if `action` changes it.
     fn with_tracker<T>(&self, action: impl FnOnce(&mut Tracker) -> T) -> T {
-        let mut tracker = self.tracker.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tracker = self.tracker.lock();
         let result = action(&mut tracker);
         if !Arc::ptr_eq(&self.snapshot(), tracker.snapshot()) {
             self.snapshots.send_replace(Arc::clone(tracker.snapshot()));
@@ -132,7 +134,7 @@ impl MetadataWatch {
     /// Replaces the topics that this watch holds. They stay in the snapshot when they are deleted, and are asked for
     /// every `backoff_max` while they are missing or lack a leader.
     pub(crate) fn set_topics(&mut self, topics: impl IntoIterator<Item = String>) {
-        let topics: BTreeSet<String> = topics.into_iter().collect();
+        let topics: BTreeSet<String> = topics.into_iter().collect_tree();
         if topics != self.topics {
             self.handle.report(|tracker| {
                 topics.difference(&self.topics).for_each(|name| tracker.hold(name));

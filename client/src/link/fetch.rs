@@ -1,6 +1,5 @@
 //! Connections of a link's own to the source's brokers. None reconnects by itself, and each checks the cluster id first.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -9,6 +8,7 @@ use thalweg_model::NodeId;
 use thalweg_wire::codec::Request;
 use thalweg_wire::messages::MetadataRequest;
 use thalweg_wire::messages::metadata::MetadataRequestTopic;
+use thalweg_world::sync::Mutex;
 
 use crate::client::Client;
 use crate::error::{ClientError, Result};
@@ -96,7 +96,7 @@ impl Source {
     }
 
     fn brokers(&self) -> std::sync::MutexGuard<'_, Vec<BrokerInfo>> {
-        self.brokers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.brokers.lock()
     }
 }
 

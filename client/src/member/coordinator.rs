@@ -1,10 +1,11 @@
 //! The way to a group's coordinator.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::codec::Request;
+use thalweg_world::sync::Mutex;
 
 use super::MemberConfig;
 use crate::client::{Client, Lane, OwnerId};
@@ -71,7 +72,7 @@ impl Coordinator {
     }
 
     fn node(&self) -> MutexGuard<'_, Option<NodeId>> {
-        self.node.lock().unwrap_or_else(PoisonError::into_inner)
+        self.node.lock()
     }
 }
 

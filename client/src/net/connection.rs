@@ -5,8 +5,8 @@ mod writer;
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -15,6 +15,7 @@ use thalweg_wire::api::Api;
 use thalweg_wire::codec::{Message, Reader, Request, Structure};
 use thalweg_wire::header::encode_request;
 use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use thalweg_world::sync::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -439,7 +440,7 @@ fn close(pending: &Mutex<Pending>, error: ClientError) {
 }
 
 fn lock(pending: &Mutex<Pending>) -> std::sync::MutexGuard<'_, Pending> {
-    pending.lock().unwrap_or_else(PoisonError::into_inner)
+    pending.lock()
 }
 
 fn disconnected(address: &str, cause: impl Into<String>) -> ClientError {

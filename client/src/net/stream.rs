@@ -2,12 +2,13 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use thalweg_world::names;
 use thalweg_world::net::end_after_silence;
+use thalweg_world::sync::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio_rustls::TlsConnector;
@@ -62,7 +63,7 @@ struct SharedWrite(Arc<Mutex<OwnedWriteHalf>>);
 
 impl SharedWrite {
     fn half(&self) -> MutexGuard<'_, OwnedWriteHalf> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

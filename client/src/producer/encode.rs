@@ -1,6 +1,6 @@
 //! Records as bytes. A record is encoded when it joins its batch, and the batch's header when it is sent.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_model::topic_config::TimestampType;
@@ -8,6 +8,7 @@ use thalweg_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use thalweg_wire::batch::{Attributes, BATCH_HEADER_BYTES, BatchHeader, LOG_OVERHEAD_BYTES};
 use thalweg_wire::compression::compress;
 use thalweg_wire::records::{Record, RecordHeader, Records, replace_header};
+use thalweg_world::sync::Mutex;
 
 use super::batch::Sequence;
 use super::record::{BatchRecord, Header};
@@ -97,7 +98,7 @@ impl EncodedRecords {
             remedy: "send smaller records".to_owned(),
         };
         let sealed = self.sealed.as_ref().expect("a batch is sealed before it is sent");
-        let mut plain = sealed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut plain = sealed.lock();
         let compressed =
             (compression != Compression::None).then(|| compress(compression, &plain[BATCH_HEADER_BYTES..]));
         let compressed = compressed.transpose().map_err(|error| invalid(error.to_string()))?;

@@ -13,11 +13,12 @@ mod stats;
 mod topics;
 mod transaction;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use thalweg_model::{Timestamp, TopicName};
+use thalweg_world::sync::Mutex;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::task::JoinHandle;
 
@@ -345,7 +346,7 @@ impl Drop for Shared {
 impl Shared {
     /// Locks the state and brings it up to the latest snapshot.
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if let Some(metadata) = state.watch.try_changed() {
             self.apply_snapshot(&mut state, metadata);
         }

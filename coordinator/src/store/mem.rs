@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound;
-use std::sync::{PoisonError, RwLock};
+
+use thalweg_world::sync::RwLock;
 
 use super::{Batch, KvStore, Op, Snapshots, Space, View, Visit};
 
@@ -34,14 +35,14 @@ impl MemStore {
     /// A store with what was synced, and only that.
     #[must_use]
     pub fn power_cut(&self) -> MemStore {
-        let durable = self.inner.read().unwrap_or_else(PoisonError::into_inner).durable.clone();
+        let durable = self.inner.read().durable.clone();
         let inner = Inner { now: durable.clone(), durable, ..Inner::default() };
         MemStore { inner: RwLock::new(inner), snapshots: self.snapshots.copy_memory() }
     }
 
     /// How often [`KvStore::sync`] was called.
     pub fn sync_count(&self) -> u64 {
-        self.inner.read().unwrap_or_else(PoisonError::into_inner).sync_count
+        self.inner.read().sync_count
     }
 }
 
@@ -53,28 +54,28 @@ impl Default for MemStore {
 
 impl View for MemStore {
     fn value(&self, space: Space, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        self.inner.read().unwrap_or_else(PoisonError::into_inner).now.value(space, key)
+        self.inner.read().now.value(space, key)
     }
 
     fn scan(&self, space: Space, from: &[u8], visit: Visit<'_>) -> io::Result<()> {
-        self.inner.read().unwrap_or_else(PoisonError::into_inner).now.scan(space, from, visit)
+        self.inner.read().now.scan(space, from, visit)
     }
 
     fn last(&self, space: Space) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
-        self.inner.read().unwrap_or_else(PoisonError::into_inner).now.last(space)
+        self.inner.read().now.last(space)
     }
 }
 
 impl KvStore for MemStore {
     fn write(&self, batch: Batch) -> io::Result<()> {
-        let mut inner = self.inner.write().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.write();
         inner.now.apply(&batch);
         inner.unsynced.push(batch);
         Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut inner = self.inner.write().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.write();
         let inner = &mut *inner;
         for batch in inner.unsynced.drain(..) {
             inner.durable.apply(&batch);
@@ -84,7 +85,7 @@ impl KvStore for MemStore {
     }
 
     fn view(&self) -> io::Result<Box<dyn View + '_>> {
-        Ok(Box::new(self.inner.read().unwrap_or_else(PoisonError::into_inner).now.clone()))
+        Ok(Box::new(self.inner.read().now.clone()))
     }
 
     fn snapshots(&self) -> &Snapshots {

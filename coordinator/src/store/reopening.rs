@@ -5,11 +5,12 @@
 //! Any other error of a write, and every failed fsync, is final.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use self_cell::self_cell;
+use thalweg_world::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -60,7 +61,7 @@ impl ReopeningStore {
     }
 
     fn current(&self) -> io::Result<Arc<dyn KvStore>> {
-        lock(&self.store).clone().ok_or_else(|| io::Error::other("the store could not be opened again"))
+        self.store.lock().clone().ok_or_else(|| io::Error::other("the store could not be opened again"))
     }
 
     fn change(&self, change: impl Fn(&dyn KvStore) -> io::Result<()>) -> io::Result<()> {
@@ -75,7 +76,7 @@ impl ReopeningStore {
             };
             let is_final = matches!(found, Condition::Failed(_));
             // Before `store` is released, so that reopening sees the outcome of every call.
-            let mut condition = lock(&self.condition);
+            let mut condition = self.condition.lock();
             *condition = found.max(condition.clone());
             if is_final {
                 return Err(error);
@@ -84,15 +85,15 @@ impl ReopeningStore {
     }
 
     fn reopen_if_interrupted(&self) -> io::Result<()> {
-        let mut store = lock(&self.store);
-        if *lock(&self.condition) == Condition::Working {
+        let mut store = self.store.lock();
+        if *self.condition.lock() == Condition::Working {
             return Ok(());
         }
         self.pause()?;
         while store.as_ref().is_some_and(|store| Arc::strong_count(store) > 1) {
             self.pause()?;
         }
-        match &*lock(&self.condition) {
+        match &*self.condition.lock() {
             Condition::Interrupted(cause) => {
                 warn!(cause, "the coordinator's store waits for free space or file descriptors")
             }
@@ -102,9 +103,9 @@ impl ReopeningStore {
             }
         }
         *store = None;
-        let opened = self.reopen().inspect_err(|error| *lock(&self.condition) = Condition::Failed(error.to_string()));
+        let opened = self.reopen().inspect_err(|error| *self.condition.lock() = Condition::Failed(error.to_string()));
         *store = Some(opened?);
-        *lock(&self.condition) = Condition::Working;
+        *self.condition.lock() = Condition::Working;
         info!("the coordinator's store accepts writes again");
         Ok(())
     }
@@ -228,10 +229,6 @@ pub(crate) async fn retry_blocking<T: Send + 'static>(
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(SNAPSHOT_RETRY_MAX);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

@@ -4,9 +4,10 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 
 use thalweg_world::disk::create_dir_durable;
+use thalweg_world::sync::Mutex;
 
 /// Holds the newest snapshot, and those that are being written.
 pub struct Snapshots(Place);
@@ -70,7 +71,7 @@ impl Snapshots {
         match (&self.0, &file.0) {
             (Place::Memory(newest), Content::Memory(bytes)) => {
                 let bytes = Arc::from(bytes.get_ref().as_slice());
-                *newest.lock().unwrap_or_else(PoisonError::into_inner) = Some(bytes);
+                *newest.lock() = Some(bytes);
                 Ok(())
             }
             (Place::Dir { path: dir }, Content::Writing { file, path }) => {
@@ -89,7 +90,7 @@ impl Snapshots {
     pub fn open_newest(&self) -> io::Result<Option<SnapshotFile>> {
         match &self.0 {
             Place::Memory(newest) => {
-                let newest = newest.lock().unwrap_or_else(PoisonError::into_inner);
+                let newest = newest.lock();
                 Ok(newest.as_ref().map(|bytes| SnapshotFile(Content::Memory(Cursor::new(bytes.to_vec())))))
             }
             Place::Dir { path } => match File::open(path.join(NEWEST)) {
@@ -111,7 +112,7 @@ impl Snapshots {
     pub(super) fn copy_memory(&self) -> Snapshots {
         match &self.0 {
             Place::Memory(newest) => {
-                let newest = newest.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let newest = newest.lock().clone();
                 Snapshots(Place::Memory(Mutex::new(newest)))
             }
             Place::Dir { .. } => Snapshots::memory(),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use rustls::pki_types::CertificateDer;
@@ -18,6 +18,7 @@ use rustls::{ClientConfig, ServerConfig};
 use thalweg_security::authority::Authority;
 use thalweg_security::certified::{Certified, Trust};
 use thalweg_security::subject::{Claims, Role, Subject};
+use thalweg_world::sync::RwLock;
 use tokio::sync::watch;
 
 pub use dial::{channel, channel_to, is_refusal, pinned_channel, server_name};
@@ -81,20 +82,20 @@ impl NodeTls {
 
     /// The file or directory whose present contents the last reload could not use.
     pub fn rejected(&self) -> Option<PathBuf> {
-        self.rejected.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.rejected.read().clone()
     }
 
     pub fn set_rejected(&self, path: Option<PathBuf>) {
-        *self.rejected.write().unwrap_or_else(PoisonError::into_inner) = path;
+        *self.rejected.write() = path;
     }
 
     pub fn keys(&self) -> Arc<Keys> {
-        Arc::clone(&self.keys.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.keys.read())
     }
 
     /// Applies to new connections.
     pub fn replace(&self, keys: Keys) {
-        *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
+        *self.keys.write() = Arc::new(keys);
     }
 
     /// Never removes one, because the broker and the coordinator of a process learn of them at different times.

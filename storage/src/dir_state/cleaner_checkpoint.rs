@@ -7,10 +7,11 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use thalweg_model::{Offset, TopicPartition};
 use thalweg_world::disk::Disk;
+use thalweg_world::sync::Mutex;
 
 use crate::checkpoint::{self, OffsetCheckpoint};
 use crate::partition_dir::{self, CLEAN_MARKER};
@@ -78,7 +79,7 @@ impl CleanerCheckpoint {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -11,11 +11,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use thalweg_model::{Offset, TopicName, TopicPartition};
 use thalweg_world::Shortage;
 use thalweg_world::disk::{Disk, DiskLock};
+use thalweg_world::sync::Mutex;
 use tracing::error;
 
 use crate::checkpoint::{self, HIGH_WATERMARK, LOG_START, OffsetCheckpoint, RECOVERY_POINT};
@@ -118,12 +119,12 @@ impl DirState {
     }
 
     pub fn is_marked(&self) -> bool {
-        *self.marked.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.marked.lock()
     }
 
     /// Tells the next run that the disk has failed. Only a small new file is written: nothing is tried again.
     pub fn mark_failed(&self, cause: &str) -> io::Result<()> {
-        let mut marked = self.marked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut marked = self.marked.lock();
         if !*marked {
             failure_mark::write(&*self.disk, &self.path, None, cause)?;
             *marked = true;
@@ -133,7 +134,7 @@ impl DirState {
 
     /// Takes the mark of an earlier run away; that of this run stays.
     pub fn forget_failure(&self) -> io::Result<()> {
-        let mut marked = self.marked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut marked = self.marked.lock();
         if self.is_offline() {
             return Ok(());
         }
@@ -287,7 +288,7 @@ impl DirState {
     }
 
     fn checkpoints(&self) -> MutexGuard<'_, Checkpoints> {
-        self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner)
+        self.checkpoints.lock()
     }
 }
 

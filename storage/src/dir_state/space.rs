@@ -2,11 +2,12 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use thalweg_world::Shortage;
 use thalweg_world::disk::{Disk, OpenMode};
+use thalweg_world::sync::Mutex;
 
 use crate::error::AppendError;
 
@@ -78,7 +79,7 @@ impl FreeSpace {
 
     /// Notes that an operation was refused.
     pub fn note(&self, shortage: Shortage) {
-        *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(shortage);
+        *self.refused.lock() = Some(shortage);
         if shortage == Shortage::Space {
             self.needs_probe.store(true, Ordering::Relaxed);
             self.allowance.store(0, Ordering::Relaxed);
@@ -87,7 +88,7 @@ impl FreeSpace {
 
     /// The shortage that exists now, or that refused an operation since the last call.
     pub fn poll(&self) -> Option<Shortage> {
-        let refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let refused = self.refused.lock().take();
         let checked = self.require(self.wanted_bytes.load(Ordering::Relaxed).max(1)).and_then(|_| {
             self.wanted_bytes.store(0, Ordering::Relaxed);
             if self.needs_probe.load(Ordering::Relaxed) { self.probe() } else { Ok(()) }

@@ -1,7 +1,9 @@
 //! Serializes writes to a log's `leader-epoch-checkpoint`.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
+
+use thalweg_world::sync::Mutex;
 
 use crate::epochs::{self, LeaderEpochs};
 use crate::partition_dir::PartitionDir;
@@ -49,7 +51,7 @@ impl EpochFile {
 
     /// A thread that panicked here has left the old file or the new one.
     fn lock(&self) -> MutexGuard<'_, Option<u64>> {
-        self.cuts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cuts.lock()
     }
 }
 

@@ -8,9 +8,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use thalweg_model::{Offset, ProducerId};
+use thalweg_world::sync::Mutex;
 
 use crate::index::entry_file::EntryFile;
 use crate::partition_dir::{PartitionDir, TXN_INDEX};
@@ -104,7 +105,7 @@ impl TxnIndex {
     }
 
     fn with_entries<T>(&self, use_entries: impl FnOnce(&mut Vec<AbortedTxn>) -> T) -> io::Result<T> {
-        let lock = || self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.entries.lock();
         let mut entries = lock();
         if entries.is_none() {
             // Network threads take this lock, so its holder must not wait for the disk.

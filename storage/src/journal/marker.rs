@@ -5,13 +5,14 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use thalweg_model::{Offset, mutant};
 use thalweg_world::disk::{DiskFile, OpenMode};
+use thalweg_world::sync::Mutex;
 
-use super::{Journal, found, lock};
+use super::{Journal, found};
 use crate::partition_dir::{self, LOG, PartitionDir};
 use crate::segment::Segment;
 
@@ -56,7 +57,7 @@ impl JournaledSegment {
 
     /// `None` once [`JournaledSegment::remove_marker`] or [`JournaledSegment::leave`] has begun.
     pub fn entry(self: &Arc<Self>, range: Range<u32>) -> Option<PendingEntry> {
-        let file = lock(&self.file).clone().filter(|_| !self.is_leaving.load(Ordering::SeqCst))?;
+        let file = self.file.lock().clone().filter(|_| !self.is_leaving.load(Ordering::SeqCst))?;
         Some(PendingEntry { segment: Arc::clone(self), file, range })
     }
 
@@ -70,11 +71,11 @@ impl JournaledSegment {
     pub fn remove_marker(&self, journal: &Journal, partition_dir: &PartitionDir) -> io::Result<bool> {
         // Closing the journal has synced the segment, and nothing will be replayed.
         let has_journal = journal.exists();
-        let file = lock(&self.file).clone().filter(|_| has_journal);
+        let file = self.file.lock().clone().filter(|_| has_journal);
         if let Some(file) = &file {
             file.sync_data()?;
         }
-        *lock(&self.file) = None;
+        *self.file.lock() = None;
         if !mutant!("journal-marker-removal") {
             partition_dir.remove_named(&self.marker_name())?;
         }
@@ -98,13 +99,13 @@ impl JournaledSegment {
     }
 
     pub(super) fn sync(&self) -> io::Result<()> {
-        let file = lock(&self.file).clone();
+        let file = self.file.lock().clone();
         file.map_or(Ok(()), |file| file.sync_data())
     }
 
     /// Starts the write-out that [`JournaledSegment::sync`] waits for.
     pub(super) fn write_out(&self) {
-        let file = lock(&self.file).clone();
+        let file = self.file.lock().clone();
         if let Some(file) = file {
             file.write_out(0, u64::from(u32::MAX));
         }

@@ -12,12 +12,13 @@ mod writer;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use thalweg_model::MonoTime;
 use thalweg_world::disk::Disk;
+use thalweg_world::sync::Mutex;
 
 use self::marker::{JournaledSegment, PendingEntry};
 use self::writer::Writer;
@@ -68,14 +69,14 @@ impl Journal {
 
     /// Creates the files, then names the journal in `meta.properties`.
     pub fn start(&self, dir: &DirState, meta: &MetaProperties, id: u64, bytes_max: u64) -> io::Result<()> {
-        let checkpoint = lock(&self.checkpoint);
+        let checkpoint = self.checkpoint.lock();
         if self.exists() || checkpoint.is_closed {
             return Ok(());
         }
 
         let writer = Writer::create(dir, id, bytes_max)?;
         identity::write_meta(&*dir.disk, &dir.path, meta, Some(id))?;
-        *lock(&self.writer) = Some(writer);
+        *self.writer.lock() = Some(writer);
 
         // The id is random, so markers from other journals match no token of this one.
         self.next_token.store(id, Ordering::Relaxed);
@@ -86,11 +87,11 @@ impl Journal {
 
     /// Syncs every segment that depends on the journal, then removes it.
     pub fn close(&self, dir: &DirState, meta: &MetaProperties) -> io::Result<()> {
-        let mut checkpoint = lock(&self.checkpoint);
+        let mut checkpoint = self.checkpoint.lock();
         checkpoint.is_closed = true;
         dir.tail_buffer.close();
 
-        checkpoint.unsynced.extend(lock(&self.writer).take().into_iter().flat_map(Writer::into_segments));
+        checkpoint.unsynced.extend(self.writer.lock().take().into_iter().flat_map(Writer::into_segments));
         sync_segments(dir, &mut checkpoint.unsynced, 0)?;
 
         if identity::journal_id(&*dir.disk, &dir.path)?.is_some() || self.exists() {
@@ -103,14 +104,14 @@ impl Journal {
 
     /// Makes as many entries durable as fit in the journal, and sets those to `None`.
     pub fn commit(&self, dir: &DirState, entries: &mut [&mut Option<PendingEntry>]) -> io::Result<()> {
-        lock(&self.writer).as_mut().map_or(Ok(()), |writer| writer.commit(dir, entries))
+        self.writer.lock().as_mut().map_or(Ok(()), |writer| writer.commit(dir, entries))
     }
 
     /// Does the checkpoint work that is due; returns when to call again.
     pub fn maintain(&self, dir: &DirState, now: MonoTime) -> io::Result<Duration> {
         dir.tail_buffer.expire(now);
-        let mut checkpoint = lock(&self.checkpoint);
-        let mut locked = lock(&self.writer);
+        let mut checkpoint = self.checkpoint.lock();
+        let mut locked = self.writer.lock();
         let Some(writer) = locked.as_mut() else { return Ok(schedule::IDLE_PERIOD) };
 
         let mut age = now.since(*checkpoint.began.get_or_insert(now));
@@ -131,7 +132,7 @@ impl Journal {
         sync_segments(dir, &mut checkpoint.unsynced, left_count)?;
 
         if checkpoint.unsynced.is_empty() {
-            let excess = lock(&self.writer).as_mut().map(|writer| writer.release_other(dir)).transpose()?.flatten();
+            let excess = self.writer.lock().as_mut().map(|writer| writer.release_other(dir)).transpose()?.flatten();
             checkpoint.is_running = false;
             // Outside the lock: freeing blocks can take long.
             if let Some((file, len)) = excess {
@@ -170,8 +171,4 @@ fn found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

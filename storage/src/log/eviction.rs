@@ -6,11 +6,12 @@
 use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use thalweg_model::{Offset, Timestamp};
 use thalweg_world::disk::DiskFile;
+use thalweg_world::sync::Mutex;
 use tracing::{info, warn};
 
 use super::PartitionLog;
@@ -80,7 +81,7 @@ impl PartitionLog {
         let (mut gone, mut active) = (self.select_expired(now, end, limits, Offset::MAX..)?, None);
         if gone.len() == self.segments.len() {
             let end = (self.flush.generation(), self.active.next_offset);
-            if *lock(&self.eviction.synced_end) != Some(end) || self.flush.is_journaled() {
+            if *self.eviction.synced_end.lock() != Some(end) || self.flush.is_journaled() {
                 let file = self.change(|log| log.active.segment.pinned_log())?;
                 let (journal, journaled) = (Arc::clone(self.flush.journal()), self.flush.journaled().cloned());
                 active = Some(ActiveSync { file, journal, journaled, end });
@@ -112,7 +113,7 @@ impl PartitionLog {
     #[doc(hidden)]
     pub fn take_removal(&mut self) -> Option<Eviction> {
         self.defers_removal = false;
-        let segment_count = lock(&self.eviction.pending).len();
+        let segment_count = self.eviction.pending.lock().len();
         (segment_count > 0).then(|| self.eviction_of(segment_count, None))
     }
 
@@ -125,8 +126,8 @@ impl PartitionLog {
     pub(super) fn take_oldest(&mut self, count: usize) {
         let bases = self.segments.take_oldest(count);
         let first_base = self.segments.first_base();
-        lock(&self.eviction.snapshots).extend(self.snapshots.take_below(first_base));
-        lock(&self.eviction.pending).extend(bases);
+        self.eviction.snapshots.lock().extend(self.snapshots.take_below(first_base));
+        self.eviction.pending.lock().extend(bases);
         self.producers.advance_log_start(first_base);
         self.epochs.start_at(self.start.offset());
     }
@@ -181,27 +182,27 @@ impl Eviction {
         if let Some(segment) = journaled {
             segment.leave(journal, &self.partition_dir)?;
         }
-        *lock(&self.state.synced_end) = Some(*end);
+        *self.state.synced_end.lock() = Some(*end);
         Ok(())
     }
 }
 
 impl EvictionState {
     fn remove_pending(&self, partition_dir: &PartitionDir, retired: &mut Vec<PathBuf>) -> io::Result<()> {
-        let _removing = lock(&self.removing);
-        let oldest = || lock(&self.pending).front().copied();
-        let oldest_snapshot = || lock(&self.snapshots).front().copied();
+        let _removing = self.removing.lock();
+        let oldest = || self.pending.lock().front().copied();
+        let oldest_snapshot = || self.snapshots.lock().front().copied();
         let mut remove = || -> io::Result<()> {
             // First the log start marker, then each removal before the next: no crash leaves a hole.
             while let Some(base_offset) = oldest() {
                 partition_dir.sync_dir()?;
                 retired.extend(partition_dir.while_open(|| partition_dir.retire_segment(base_offset))?);
-                lock(&self.pending).pop_front();
+                self.pending.lock().pop_front();
             }
             partition_dir.sync_dir()?;
             while let Some(offset) = oldest_snapshot() {
                 partition_dir.while_open(|| partition_dir.remove(offset, SNAPSHOT))?;
-                lock(&self.snapshots).pop_front();
+                self.snapshots.lock().pop_front();
             }
             Ok(())
         };
@@ -209,8 +210,4 @@ impl EvictionState {
         self.has_failed.store(removed.is_err(), Ordering::Relaxed);
         removed
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -7,11 +7,12 @@ pub(crate) mod tail_buffer;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use thalweg_model::Offset;
 use thalweg_world::disk::{Disk, DiskFile, OpenMode};
+use thalweg_world::sync::Mutex;
 
 use self::tail_buffer::TailBuffer;
 
@@ -61,13 +62,13 @@ impl PartitionDir {
     }
 
     pub fn close(&self) {
-        let _closing = self.closing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _closing = self.closing.lock();
         self.closed.store(true, Ordering::Release);
     }
 
     /// Lets another thread than the writer change a name, unless the directory may belong to another log by now.
     pub fn while_open<T>(&self, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let _closing = self.closing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _closing = self.closing.lock();
         if self.is_closed() { Err(io::ErrorKind::NotFound.into()) } else { change() }
     }
 
@@ -81,14 +82,14 @@ impl PartitionDir {
 
     /// To be called before the files of the segments in `offsets` are renamed. Forgets swaps below the log's `first_base`.
     pub fn mark_replaced(&self, offsets: Range<Offset>, version: u64, first_base: Offset) {
-        let mut replaced = self.replaced.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut replaced = self.replaced.lock();
         replaced.retain(|(old, _)| old.end > first_base && (old.start < offsets.start || old.end > offsets.end));
         replaced.push((offsets, version));
     }
 
     /// Fails with `Interrupted` if the file names of a segment that was created at `version` no longer refer to its files.
     pub fn check_not_replaced(&self, base_offset: Offset, version: u64) -> io::Result<()> {
-        let replaced = self.replaced.lock().unwrap_or_else(PoisonError::into_inner);
+        let replaced = self.replaced.lock();
         if replaced.iter().any(|(offsets, swapped)| *swapped > version && offsets.contains(&base_offset)) {
             return Err(io::Error::new(io::ErrorKind::Interrupted, "the cleaner has replaced the segment"));
         }

@@ -6,13 +6,14 @@
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 
 use arc_swap::ArcSwapOption;
 use thalweg_model::{Offset, Timestamp};
 use thalweg_world::Shortage;
 use thalweg_world::descriptors::{Budget, Purpose};
 use thalweg_world::disk::{DiskFile, OpenMode};
+use thalweg_world::sync::Mutex;
 
 use crate::partition_dir::PartitionDir;
 
@@ -150,7 +151,7 @@ fn evict(kept_count: usize) {
 
 fn queue() -> MutexGuard<'static, VecDeque<Weak<Evictable>>> {
     static QUEUE: Mutex<VecDeque<Weak<Evictable>>> = Mutex::new(VecDeque::new());
-    QUEUE.lock().unwrap_or_else(PoisonError::into_inner)
+    QUEUE.lock()
 }
 
 impl DiskFile for Evictable {

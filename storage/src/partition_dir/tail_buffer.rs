@@ -9,12 +9,13 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use std::{fmt, iter};
 
 use thalweg_model::{MonoTime, Timestamp};
 use thalweg_world::disk::DiskFile;
+use thalweg_world::sync::Mutex;
 
 /// Takes nothing before [`TailBuffer::open`]. The oldest appends are evicted first.
 #[derive(Default)]
@@ -84,17 +85,17 @@ impl TailBuffer {
     /// Drops all appends and frees the memory.
     pub fn close(&self) {
         self.is_open.store(false, Ordering::Relaxed);
-        self.shards.iter().for_each(|shard| lock(shard).evict_through(u64::MAX));
+        self.shards.iter().for_each(|shard| shard.lock().evict_through(u64::MAX));
     }
 
     /// Drops the appends that were there at the last expiry, and frees the memory of idle shards. To be called periodically.
     pub fn expire(&self, now: MonoTime) {
-        let mut expired_at = lock(&self.expired_at);
+        let mut expired_at = self.expired_at.lock();
         if now.since(*expired_at) < EXPIRY_PERIOD {
             return;
         }
         *expired_at = now;
-        for mut shard in self.shards.iter().map(lock) {
+        for mut shard in self.shards.iter().map(Mutex::lock) {
             let (old, newest) = (shard.expiry_mark, shard.newest());
             shard.evict_through(old);
             shard.expiry_mark = newest;
@@ -178,7 +179,7 @@ impl Shard {
 
 impl BufferedFile {
     fn shard(&self) -> MutexGuard<'_, Shard> {
-        lock(&self.buffer.shards[self.shard])
+        self.buffer.shards[self.shard].lock()
     }
 
     /// To be called before the bytes from `position` on change.
@@ -264,10 +265,6 @@ impl DiskFile for BufferedFile {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 const NONE: u64 = 0;
 const SHARD_COUNT: usize = 8;
 const SHARD_BYTES: usize = 512 << 10;
@@ -315,7 +312,7 @@ mod tests {
         buffer
             .shards
             .iter()
-            .map(lock)
+            .map(Mutex::lock)
             .map(|shard| shard.bytes.capacity() + shard.appends.capacity() * size_of::<Append>())
             .sum()
     }

@@ -6,9 +6,10 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use rustix::fs::{MemfdFlags, memfd_create};
+use thalweg_world::sync::Mutex;
 
 /// What this process has done with standard input.
 enum Input {
@@ -106,7 +107,7 @@ pub fn write_to_stdout(bytes: &[u8]) -> io::Result<()> {
 }
 
 fn input() -> MutexGuard<'static, Input> {
-    INPUT.lock().unwrap_or_else(PoisonError::into_inner)
+    INPUT.lock()
 }
 
 pub const DASH: &str = "-";

@@ -5,7 +5,7 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rustix::fs::{FallocateFlags, FlockOperation, OFlags};
@@ -17,6 +17,7 @@ use super::recent_writes::RecentWrites;
 use super::waiting::may_wait;
 use super::{DirEntry, Disk, DiskFile, DiskLock, OpenMode};
 use crate::shortage::sync_failure;
+use crate::sync::Mutex;
 
 /// Plain files through the kernel's page cache.
 #[derive(Clone, Copy, Debug, Default)]
@@ -147,7 +148,7 @@ impl RealFile {
     }
 
     fn syncing(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        let mut has_failed = self.has_sync_failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut has_failed = self.has_sync_failed.lock();
         if *has_failed {
             return Err(io::Error::other("an earlier sync of this file failed"));
         }
@@ -155,7 +156,7 @@ impl RealFile {
     }
 
     fn recent_writes(&self) -> MutexGuard<'_, RecentWrites> {
-        self.recent_writes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent_writes.lock()
     }
 }
 

@@ -10,12 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use thalweg_model::Timestamp;
 
 use super::{DirEntry, Disk, DiskFile, DiskLock, OpenMode};
 use crate::shortage::sync_failure;
+use crate::sync::Mutex;
 
 mod crash;
 mod tree;
@@ -157,7 +158,7 @@ impl SimDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -9,7 +9,7 @@ use std::ops::Deref;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use thalweg_model::Timestamp;
@@ -17,6 +17,8 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 
 use super::{DirEntry, Disk, DiskFile, DiskLock, OpenMode};
+
+use crate::sync::Mutex;
 
 /// Records each operation in the [`Watch`] of the directory that it concerns.
 #[derive(Debug)]
@@ -78,7 +80,7 @@ impl Watch {
 
 impl Shard {
     fn lock(&self) -> MutexGuard<'_, Vec<Started>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

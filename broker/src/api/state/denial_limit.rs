@@ -1,9 +1,9 @@
 //! The rate limit on the logging of denied and refused requests.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use thalweg_model::MonoTime;
+use thalweg_world::sync::Mutex;
 
 /// Limits the logged denials, so that a client without permissions cannot fill the disk.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ struct Window {
 impl DenialLimit {
     /// If this denial is to be logged, the number of those skipped before it.
     pub fn admit(&self, now: MonoTime) -> Option<u64> {
-        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut window = self.0.lock();
         if window.start.is_none_or(|start| now.since(start) >= WINDOW) {
             window.start = Some(now);
             window.logged_count = 0;

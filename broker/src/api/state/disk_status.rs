@@ -1,9 +1,10 @@
 //! Which log directories are slow or stuck, and whether the broker has withdrawn because of one.
 
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{MutexGuard, OnceLock};
 use std::time::Duration;
 
 use thalweg_wire::obstacles::DiskDelay;
+use thalweg_world::sync::Mutex;
 use tokio::sync::watch;
 
 use crate::machine::node::stuck_disk::SLOW_AFTER;
@@ -54,7 +55,7 @@ impl DiskStatus {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<DiskDelay>> {
-        self.delays.lock().unwrap_or_else(PoisonError::into_inner)
+        self.delays.lock()
     }
 }
 

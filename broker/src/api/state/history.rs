@@ -1,7 +1,8 @@
 //! Samples of throughput and group lag.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
+use thalweg_world::sync::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -17,6 +18,6 @@ pub struct SharedHistory {
 
 impl SharedHistory {
     pub fn lock(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock()
     }
 }

@@ -1,7 +1,9 @@
 //! The connections whose ApiVersions request named our own client library.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
+
+use thalweg_world::sync::Mutex;
 
 use crate::api::request::ConnectionInfo;
 
@@ -31,6 +33,6 @@ impl OwnClients {
     }
 
     fn lock(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

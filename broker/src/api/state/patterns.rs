@@ -1,11 +1,12 @@
 //! Matches subscription patterns against topic names, off the network threads and once per pattern and set of topics.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use thalweg_model::TopicName;
 use thalweg_wire::re2::Alphabet;
+use thalweg_world::sync::Mutex;
 use tokio::sync::{OnceCell, Semaphore};
 
 use crate::api::re2;
@@ -37,7 +38,7 @@ impl Default for Patterns {
 
 impl Patterns {
     pub(in crate::api) fn catalog(&self, image: &Image) -> Arc<Catalog> {
-        let mut catalog = lock(&self.catalog);
+        let mut catalog = self.catalog.lock();
         if !Arc::ptr_eq(&catalog.names, &image.names) || !Arc::ptr_eq(&catalog.acls, &image.acls) {
             let (names, acls) = (Arc::clone(&image.names), Arc::clone(&image.acls));
             *catalog = Arc::new(Catalog { version: image.index, names, acls, matches: Mutex::default() });
@@ -50,7 +51,7 @@ impl Patterns {
             return Err(format!("it has {} bytes, and the limit is {PATTERN_BYTES_MAX}", pattern.len()));
         }
         let cell = {
-            let mut cache = lock(&catalog.matches);
+            let mut cache = catalog.matches.lock();
             if cache.len() > CACHED_MAX {
                 cache.clear();
             }
@@ -86,10 +87,6 @@ fn search<'a>(pattern: &str, names: impl Iterator<Item = &'a TopicName>) -> Matc
     }
     matches.sort();
     Ok(matches.into())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const PATTERN_BYTES_MAX: usize = 16 << 10;

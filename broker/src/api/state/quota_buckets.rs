@@ -1,7 +1,9 @@
 //! This broker's use of the client quotas, behind one lock that only clients with a quota take.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
+
+use thalweg_world::sync::Mutex;
 
 use crate::config::{Properties, keys};
 use crate::machine::api::quota::QuotaBuckets;
@@ -15,6 +17,6 @@ impl SharedBuckets {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, QuotaBuckets> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -1,8 +1,7 @@
 //! Reports refused connections and requests, in the log and to health checks.
 
-use std::sync::{Mutex, PoisonError};
-
 use thalweg_wire::obstacles::{ReachedLimit, RefusalCause, RefusedRequests};
+use thalweg_world::sync::Mutex;
 use tracing::warn;
 
 use super::denial_limit::DenialLimit;
@@ -21,7 +20,7 @@ pub(crate) struct SharedRefusals {
 impl SharedRefusals {
     pub fn note(&self, cluster: &ClusterContext, limit: Limit) {
         cluster.metrics.connections_refused.inc();
-        let is_new = self.connections.lock().unwrap_or_else(PoisonError::into_inner).note(cluster.clock.mono(), limit);
+        let is_new = self.connections.lock().note(cluster.clock.mono(), limit);
         if is_new {
             let ReachedLimit { setting, subject, .. } = describe(cluster, limit);
             warn!(limit = setting, subject, "refusing client connections; see docs/operate/quotas.md");
@@ -29,13 +28,13 @@ impl SharedRefusals {
     }
 
     pub fn recent(&self, cluster: &ClusterContext) -> Vec<ReachedLimit> {
-        let limits = self.connections.lock().unwrap_or_else(PoisonError::into_inner).recent(cluster.clock.mono());
+        let limits = self.connections.lock().recent(cluster.clock.mono());
         limits.into_iter().map(|limit| describe(cluster, limit)).collect()
     }
 
     pub fn note_request(&self, cluster: &ClusterContext, refusal: Refusal<'_>) {
         let now = cluster.clock.mono();
-        let due = self.requests.lock().unwrap_or_else(PoisonError::into_inner).note(now, refusal);
+        let due = self.requests.lock().note(now, refusal);
 
         let is_audited = matches!(refusal.cause, RefusalCause::Denied | RefusalCause::Login);
         if let Some(RefusedRequests { topic, client, reason, count, .. }) = due.filter(|_| !is_audited)
@@ -52,7 +51,7 @@ impl SharedRefusals {
     }
 
     pub fn recent_requests(&self, cluster: &ClusterContext) -> Vec<RefusedRequests> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner).recent(cluster.clock.mono())
+        self.requests.lock().recent(cluster.clock.mono())
     }
 }
 

@@ -1,13 +1,13 @@
 //! Keeps a broker whose metadata is far out of date from serving under old ACLs, or naming old leaders.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_wire::health::MetadataLag;
 use thalweg_wire::messages::MetadataRequest;
 use thalweg_wire::{Api, Question};
+use thalweg_world::sync::Mutex;
 
 use crate::api::request::{RequestContext, question_of};
 use crate::cluster::context::ClusterContext;
@@ -26,7 +26,7 @@ impl SharedFeedLag {
     }
 
     pub fn update<T>(&self, update: impl FnOnce(&mut FeedLag) -> T) -> T {
-        let mut machine = self.machine.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut machine = self.machine.lock();
         let result = update(&mut machine);
         self.has_stopped.store(machine.state() == FeedState::Stopped, Ordering::Relaxed);
         result

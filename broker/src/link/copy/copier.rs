@@ -1,6 +1,6 @@
 //! Drives the machine of one link. Every effect is a future of its own, so none waits for another.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,12 +11,13 @@ use thalweg_model::ErrorCode;
 use thalweg_proto::link_kinds::{Change, Report as Kind};
 use thalweg_proto::v1::{ExpiredOffsets, LinkRecord, LinkedPartitionReport, LinkedPartitionReports};
 use thalweg_wire::link::LinkedPartitionStatus;
+use thalweg_world::sync::Mutex;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tracing::{debug, warn};
 
+use super::assignments;
 use super::local::LocalLogs;
 use super::source::SourceReader;
-use super::{assignments, lock};
 use crate::cluster::link_client;
 use crate::cluster::rpc::kafka_code;
 use crate::link::Links;
@@ -41,7 +42,7 @@ impl Copier {
 
     pub fn status(&self) -> Vec<LinkedPartitionStatus> {
         let committed = |key| self.local.partition(key).map(|local| local.log_start_offset()..local.high_watermark());
-        lock(&self.machine).status(self.links.manager.clock.mono(), committed)
+        self.machine.lock().status(self.links.manager.clock.mono(), committed)
     }
 
     pub async fn run(&self) {
@@ -62,7 +63,7 @@ impl Copier {
                 assigned_from = Some(Arc::clone(&image));
             }
             let (effects, is_empty) = {
-                let (mut machine, now) = (lock(&self.machine), manager.clock.mono());
+                let (mut machine, now) = (self.machine.lock(), manager.clock.mono());
                 if let Some(assigned) = assigned {
                     machine.assign(now, assigned);
                 }

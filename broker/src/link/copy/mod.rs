@@ -6,11 +6,12 @@ mod local;
 mod source;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_wire::link::LinkedPartitionStatus;
+use thalweg_world::sync::Mutex;
 use tokio::task::JoinSet;
 use tracing::error;
 
@@ -25,7 +26,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub fn partitions(&self, link_id: &[u8]) -> Vec<LinkedPartitionStatus> {
-        let copier = lock(&self.copiers).get(link_id).and_then(Weak::upgrade);
+        let copier = self.copiers.lock().get(link_id).and_then(Weak::upgrade);
         copier.map(|copier| copier.status()).unwrap_or_default()
     }
 }
@@ -39,7 +40,7 @@ pub(super) async fn run(links: Arc<Links>) {
         for link in links.manager.image().links() {
             running.entry(link.link_id.clone()).or_insert_with(|| {
                 let copier = Arc::new(Copier::new(Arc::clone(&links), Arc::clone(link)));
-                lock(&links.copy.copiers).insert(link.link_id.clone(), Arc::downgrade(&copier));
+                links.copy.copiers.lock().insert(link.link_id.clone(), Arc::downgrade(&copier));
                 tasks.spawn(async move { copier.run().await }).id()
             });
         }
@@ -57,12 +58,8 @@ pub(super) async fn run(links: Arc<Links>) {
             }
         };
         running.retain(|_, task| *task != id);
-        lock(&links.copy.copiers).retain(|link_id, _| running.contains_key(link_id));
+        links.copy.copiers.lock().retain(|link_id, _| running.contains_key(link_id));
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const RESTART_PAUSE: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! Sends a copier's metadata and fetch requests to the link's source.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_client::link::fetch::{Source, SourceBroker};
@@ -10,9 +10,9 @@ use thalweg_model::{ErrorCode, NodeId, Offset, TopicName};
 use thalweg_proto::v1::LinkRecord;
 use thalweg_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use thalweg_wire::messages::{FetchRequest, ListOffsetsRequest};
+use thalweg_world::sync::Mutex;
 use tokio::sync::OnceCell;
 
-use super::lock;
 use crate::link::Links;
 use crate::machine::link::copy::session::{SourceSession, TOPIC_ID_VERSION};
 use crate::machine::link::copy::{Answer, Read, SourceTopic};
@@ -32,7 +32,7 @@ impl SourceReader {
     }
 
     pub fn disconnect(&self) {
-        lock(&self.connections).clear();
+        self.connections.lock().clear();
     }
 
     pub async fn look_up(&self, topics: Vec<TopicName>) -> Result<BTreeMap<String, SourceTopic>, String> {
@@ -43,7 +43,7 @@ impl SourceReader {
 
     /// An error closes the connection, and the next fetch opens another.
     pub async fn fetch(&self, node: NodeId, reads: Vec<Read>, may_wait: bool) -> Result<Vec<Option<Answer>>, String> {
-        let known = lock(&self.connections).remove(&node);
+        let known = self.connections.lock().remove(&node);
         let (broker, mut session) = match known {
             Some(known) => known,
             None => {
@@ -51,7 +51,7 @@ impl SourceReader {
             }
         };
         let answers = fetch(&broker, &mut session, &reads, if may_wait { FETCH_WAIT } else { Duration::ZERO }).await?;
-        lock(&self.connections).insert(node, (broker, session));
+        self.connections.lock().insert(node, (broker, session));
         if let Some(pause) = self.pause_for_producers(node, &reads, &answers) {
             tokio::time::sleep(pause).await;
         }

@@ -9,11 +9,12 @@ mod source;
 mod supervisor;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_proto::v1;
 use thalweg_wire::link::SupervisorStatus;
+use thalweg_world::sync::Mutex;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
@@ -43,8 +44,8 @@ struct Report {
 impl Progress {
     /// `None` unless this broker is the link's supervisor.
     pub fn status(&self, link_id: &[u8]) -> Option<SupervisorStatus> {
-        let report = Arc::clone(&lock(&self.supervised).get(link_id)?.report);
-        let report = lock(&report);
+        let report = Arc::clone(&self.supervised.lock().get(link_id)?.report);
+        let report = report.lock();
         let poll_age_ms = report.polled_at.map(|at| at.elapsed().as_millis().try_into().unwrap_or(i64::MAX));
         Some(SupervisorStatus { poll_age_ms, ..report.status.clone() })
     }
@@ -64,7 +65,7 @@ fn reconcile(links: &Arc<Links>, tasks: &mut JoinSet<()>) -> u64 {
     let image = links.manager.next_image();
     let is_supervisor = follow::supervisor(&image).is_some_and(|id| Some(id) == links.manager.registered_id());
     while tasks.try_join_next().is_some() {}
-    let mut supervised = lock(&links.follow.supervised);
+    let mut supervised = links.follow.supervised.lock();
     supervised.retain(|id, running| {
         let stays = is_supervisor && image.link(id) == Some(&running.link) && !running.task.is_finished();
         if !stays {
@@ -80,8 +81,4 @@ fn reconcile(links: &Arc<Links>, tasks: &mut JoinSet<()>) -> u64 {
         });
     }
     image.index
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

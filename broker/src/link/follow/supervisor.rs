@@ -3,7 +3,7 @@
 mod reporting;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
@@ -14,6 +14,7 @@ use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
 use thalweg_proto::link_kinds::Change as Kind;
 use thalweg_proto::v1::{self, LinkedTopicState};
 use thalweg_wire::link::{LateWrite, LinkedTopic, RepeatedJobs};
+use thalweg_world::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 

@@ -1,10 +1,11 @@
 //! The cleaner's state that other threads read: per broker and per replica.
 
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use thalweg_model::Offset;
 use thalweg_wire::compaction::KeyDigest;
+use thalweg_world::sync::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -95,7 +96,7 @@ impl CompactionState {
     }
 
     pub(super) fn activity(&self) -> MutexGuard<'_, Activity> {
-        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
+        self.activity.lock()
     }
 }
 

@@ -1,9 +1,9 @@
 //! Limits the reads and writes of all cleaner threads together.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use thalweg_model::MonoTime;
+use thalweg_world::sync::Mutex;
 
 /// Counts in bytes, so that a changed rate applies at once, also to a thread that is waiting.
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ pub(super) struct Throttle {
 impl Throttle {
     /// Counts `bytes` and returns how long to wait at `rate` bytes per second.
     pub fn delay(&self, now: MonoTime, bytes: u64, rate: u64) -> Duration {
-        let mut state = self.excess.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.excess.lock();
         let ((before, at), rate) = (state.unwrap_or((0.0, now)), rate.max(1) as f64);
         let now = now.max(at);
         let excess = (before - now.since(at).as_secs_f64() * rate).max(-rate * BURST_SECONDS) + bytes as f64;

@@ -1,10 +1,11 @@
 //! Shares a log directory's [`SyncBudget`] between the connections that reserve bytes and the logs that write and sync them.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use thalweg_model::{Durability, MonoTime, TopicConfig};
+use thalweg_world::sync::Mutex;
 use tokio::sync::oneshot;
 
 use crate::machine::partition::sync_budget::{Counts, RecentBytes, SyncBudget, Turn};
@@ -90,7 +91,7 @@ impl DirBudget {
     }
 
     fn with<T>(&self, act: impl FnOnce(&mut Machine) -> T) -> T {
-        let mut machine = self.machine.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut machine = self.machine.lock();
         let synced_bytes = self.synced_bytes.load(Ordering::Relaxed);
         let counts = Counts { synced_bytes, unsynced_bytes: self.unsynced_bytes() };
         machine.observe(MonoTime::ZERO.plus(self.created.elapsed()), counts);

@@ -3,15 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use thalweg_bucket::BucketError;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{PartitionIndex, TopicName, TopicPartition};
 use thalweg_proto::v1;
 use thalweg_storage::OpenError;
 use thalweg_world::Shortage;
 use thalweg_world::descriptors::{Budget, Purpose};
+use thalweg_world::sync::Mutex;
 use tracing::{info, warn};
 
 use super::log_dirs::LogDirs;
@@ -78,11 +80,11 @@ impl Resources {
 
     /// The log directories that evict all they can.
     pub fn nearly_full(&self) -> BTreeSet<PathBuf> {
-        self.volumes().into_iter().filter(|(_, volume)| volume.is_nearly_full()).map(|(path, _)| path).collect()
+        self.volumes().into_iter().filter(|(_, volume)| volume.is_nearly_full()).map(|(path, _)| path).collect_tree()
     }
 
     pub fn reach(&self) -> MutexGuard<'_, BucketReach> {
-        self.reach.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reach.lock()
     }
 
     pub fn bucket_error(&self) -> Option<BucketError> {
@@ -105,7 +107,7 @@ impl Resources {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,10 +1,11 @@
 //! Shares each [`CommitBudget`] between the connections that ask for room and the logs that commit their batches.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use thalweg_model::{MonoTime, NodeId};
+use thalweg_world::sync::Mutex;
 use tokio::sync::Notify;
 
 use crate::machine::partition::commit_budget::{CommitBudget, Ticket, Write};
@@ -37,7 +38,7 @@ impl IsrBudgets {
     }
 
     fn budget(&self, isr: &[NodeId]) -> Arc<IsrBudget> {
-        let mut budgets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut budgets = self.0.lock();
         budgets.get(isr).cloned().unwrap_or_else(|| {
             let budget = Arc::new(IsrBudget { machine: Mutex::new(CommitBudget::new()), created: Instant::now() });
             budgets.insert(isr.to_vec(), Arc::clone(&budget));
@@ -48,7 +49,7 @@ impl IsrBudgets {
 
 impl IsrBudget {
     fn with<T>(&self, act: impl FnOnce(&mut CommitBudget<Arc<Notify>>, MonoTime) -> T) -> T {
-        let mut machine = self.machine.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut machine = self.machine.lock();
         act(&mut machine, MonoTime::ZERO.plus(self.created.elapsed()))
     }
 }

@@ -1,9 +1,10 @@
 //! Messages from partition writers to a replica fetcher.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::Poll;
 
 use futures_util::task::AtomicWaker;
+use thalweg_world::sync::Mutex;
 
 use crate::machine::replication::follower::{FetchId, FetchPosition};
 use crate::partition::partitions::Partition;
@@ -56,7 +57,7 @@ pub(crate) enum Event {
 
 impl Queue {
     fn events(&self) -> MutexGuard<'_, Option<Vec<Event>>> {
-        self.events.lock().unwrap_or_else(PoisonError::into_inner)
+        self.events.lock()
     }
 }
 

@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use thalweg_model::{LeaderEpoch, NodeId, Offset, TopicId, TopicPartition};
 use thalweg_proto::v1::WithdrawnReplica;
 use thalweg_storage::Survey;
+use thalweg_world::sync::Mutex;
 use tokio::sync::Notify;
 use tracing::error;
 
@@ -80,7 +81,7 @@ pub(crate) enum Job {
 
 impl Integrity {
     pub fn state(&self) -> MutexGuard<'_, IntegrityState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Has the scrubber verify the batches around `offset` soon.

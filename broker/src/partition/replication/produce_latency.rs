@@ -1,10 +1,11 @@
 //! Collects the latency of produce requests, so that moves and readers that catch up can slow down for them.
 
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use thalweg_model::MonoTime;
+use thalweg_world::sync::Mutex;
 
 use crate::machine::replication::catch_up_pace::{Backlog, BacklogReader, CatchUpPace};
 use crate::machine::replication::client_strain::ClientStrain;
@@ -61,6 +62,6 @@ impl ProduceLatency {
     }
 
     fn pace(&self) -> MutexGuard<'_, CatchUpPace> {
-        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pace.lock()
     }
 }

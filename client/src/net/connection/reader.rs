@@ -1,10 +1,11 @@
 //! Reads a connection's responses, and passes each to the oldest pending request.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_wire::frame::FrameDecoder;
 use thalweg_wire::header::read_response_header;
+use thalweg_world::sync::Mutex;
 use tokio::io::AsyncReadExt;
 
 use super::{Pending, Waiting, close, describe_io, disconnected, lock, malformed};

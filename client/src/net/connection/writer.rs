@@ -1,6 +1,6 @@
 //! Writes a connection's requests. It also logs in, because no other request may be written during a login.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use thalweg_model::ErrorCode;
@@ -10,6 +10,7 @@ use thalweg_security::sasl::{ClientExchange, SaslMechanism};
 use thalweg_security::scram::random_nonce;
 use thalweg_wire::codec::Request;
 use thalweg_wire::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use thalweg_world::sync::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
 use thalweg_model::{ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, TopicPartition};
@@ -12,6 +12,7 @@ use thalweg_wire::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition,
 use thalweg_wire::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TxnOffsetCommitRequest,
 };
+use thalweg_world::sync::Mutex;
 use tracing::debug;
 
 use super::TransactionConfig;
@@ -65,7 +66,7 @@ impl Session {
     }
 
     pub(crate) fn machine(&self) -> MutexGuard<'_, Machine> {
-        self.machine.lock().unwrap_or_else(PoisonError::into_inner)
+        self.machine.lock()
     }
 
     /// Gets the next epoch. The request names the current one, so a fenced producer gets none (KIP-360).
@@ -254,7 +255,7 @@ impl Session {
     }
 
     fn coordinators(&self) -> MutexGuard<'_, BTreeMap<CoordinatorKey, NodeId>> {
-        self.coordinators.lock().unwrap_or_else(PoisonError::into_inner)
+        self.coordinators.lock()
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::fmt::Display;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use thalweg_world::sync::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -20,7 +20,7 @@ struct Window {
 
 impl Refusals {
     pub fn log(&self, event: &str, peer: SocketAddr, principal: Option<&str>, cause: impl Display) {
-        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut window = self.0.lock();
         let now = Instant::now();
         if window.ends_at.is_none_or(|end| end <= now) {
             (window.ends_at, window.logged_count) = (Some(now + WINDOW), 0);

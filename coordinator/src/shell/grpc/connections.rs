@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::stream::{self, Stream};
 use thalweg_world::descriptors::{BudgetedListener, ConnectionSlot, Purpose};
+use thalweg_world::sync::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -60,7 +61,7 @@ impl Connections {
     /// another one meanwhile.
     pub fn heard(&self, life: Life, connection: Option<&Connection>) {
         let Some(Connection(ended, _)) = connection else { return };
-        let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.heard.lock();
         let is_known = |(epoch, known): &(i64, CancellationToken)| *epoch == life.epoch && same(known, ended);
         if heard.get(&life.id.0).is_some_and(is_known) {
             return;
@@ -75,7 +76,7 @@ impl Connections {
                 () = this.stop.cancelled() => return,
                 () = ended.cancelled() => {}
             }
-            let mut heard = this.heard.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut heard = this.heard.lock();
             if heard.get(&life.id.0).is_some_and(|(_, known)| same(known, &ended)) {
                 heard.remove(&life.id.0);
                 drop(heard);

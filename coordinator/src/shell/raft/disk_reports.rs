@@ -1,11 +1,13 @@
 //! The brokers' disk reports for `rebalance.auto` and drains. They are kept in memory only.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::DiskReport;
+use thalweg_world::sync::Mutex;
 use tokio::time::Instant;
 
 /// Each broker's latest report, and when it came.
@@ -23,11 +25,11 @@ impl DiskReports {
 
     pub fn current(&self) -> BTreeMap<NodeId, DiskReport> {
         self.expire();
-        self.lock().iter().map(|(id, (_, report))| (*id, report.clone())).collect()
+        self.lock().iter().map(|(id, (_, report))| (*id, report.clone())).collect_tree()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Instant, DiskReport)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,12 +1,12 @@
 //! The metadata feed: streams committed records to brokers, starting at a given index.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use prost::Message;
 use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::{self, FeedItem};
+use thalweg_world::sync::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use super::blocking::blocking_if;
@@ -85,7 +85,7 @@ impl Feed {
         }
         let item = FeedItem { index, records, image_start: false, image_complete: false };
         let encoded = Bytes::from(item.encode_to_vec());
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         inner.subscribers.retain(|subscriber| subscriber.try_send(item.clone()).is_ok());
         inner.bytes += encoded.len();
         inner.recent.push_back(Kept { index, encoded });
@@ -100,7 +100,7 @@ impl Feed {
     /// A cursor after `from_index`, if the later items are at hand. Otherwise the flag is set: the cursor stands at `index`,
     /// the last entry applied, and the subscriber first needs the [`image`] of that entry.
     pub(crate) fn cursor(&self, index: u64, from_index: u64) -> (Cursor, bool) {
-        let needs_image = !self.inner.lock().unwrap_or_else(PoisonError::into_inner).has_items(from_index, index);
+        let needs_image = !self.inner.lock().has_items(from_index, index);
         let changed = self.changed.subscribe();
         let cut_count = *changed.borrow();
         let start = if needs_image { index } else { from_index };
@@ -112,7 +112,7 @@ impl Feed {
         loop {
             let is_cut = *cursor.changed.borrow_and_update() != cursor.cut_count;
             let (next, is_closed) = {
-                let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+                let inner = self.inner.lock();
                 if cursor.index < inner.floor {
                     return None;
                 }
@@ -144,7 +144,7 @@ impl Feed {
     /// `index` is that of the last entry applied here. What a subscriber has of another node ends at an entry that this node
     /// need not have fed, so any index up to it will do.
     pub fn subscribe(&self, state: &State, index: u64, from_index: u64) -> Subscription {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         let newer = inner.recent.iter().filter(|kept| kept.index > from_index);
         let start = if inner.has_items(from_index, index)
             && let Ok(mut items) = newer.map(|kept| FeedItem::decode(&*kept.encoded)).collect::<Result<Vec<_>, _>>()
@@ -167,7 +167,7 @@ impl Feed {
 
     /// Cuts everyone off: this node leads no more, or its state was replaced up to `index`.
     pub fn cut(&self, index: Option<u64>) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         inner.subscribers.clear();
         if let Some(index) = index {
             inner.recent.clear();
@@ -179,14 +179,14 @@ impl Feed {
 
     /// Ends every subscription, those to come too: the node stops.
     pub fn close(&self) {
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.inner.lock();
         inner.subscribers.clear();
         inner.is_closed = true;
         self.changed.send_modify(|_| {});
     }
 
     pub fn subscriber_count(&self) -> usize {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let inner = self.inner.lock();
         inner.subscribers.iter().filter(|subscriber| !subscriber.is_closed()).count() + self.changed.receiver_count()
     }
 }

@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use thalweg_model::TopicId;
 use thalweg_proto::dismissal::Dismissal;
 use thalweg_proto::v1::BrokerAccess;
 use thalweg_proto::v1::RaftParties;
+use thalweg_world::sync::Mutex;
 use tokio::sync::watch;
 
 use super::blocking::blocking;
@@ -78,11 +79,11 @@ pub(crate) struct Positions {
 
 impl Positions {
     pub fn log_end(&self) -> Option<LogId> {
-        *self.log_end.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.log_end.lock()
     }
 
     pub fn set_log_end(&self, end: Option<LogId>) {
-        *self.log_end.lock().unwrap_or_else(PoisonError::into_inner) = end;
+        *self.log_end.lock() = end;
     }
 
     pub fn recovery_index(&self) -> u64 {
@@ -196,7 +197,7 @@ impl Identity {
 
     /// Returns the stored id, which is another one if a concurrent call came first.
     fn store_cluster(&self, cluster: &Bytes) -> io::Result<Bytes> {
-        let _binding = self.binding.lock().unwrap_or_else(PoisonError::into_inner);
+        let _binding = self.binding.lock();
         if let Some(known) = self.cluster() {
             return Ok(known);
         }
@@ -250,7 +251,7 @@ impl Identity {
         }
         self.bind(&parties.cluster_id)?;
         let Some(sender) = sender else { return Ok(()) };
-        let mut lives = self.lives.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lives = self.lives.lock();
         if sender.identity != parties.from_identity {
             // An identity that was a member before has been replaced. An unknown one is a member that was rebuilt while this
             // node was away, and is treated like any member that was added meanwhile.
@@ -266,11 +267,11 @@ impl Identity {
     }
 
     pub(crate) fn voting(&self) -> Voting {
-        *self.voting.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.voting.lock()
     }
 
     pub(crate) fn set_voting(&self, voting: Voting) {
-        *self.voting.lock().unwrap_or_else(PoisonError::into_inner) = voting;
+        *self.voting.lock() = voting;
     }
 
     pub(crate) fn may_vote_for(&self, candidate_log_end: Option<LogId>) -> bool {

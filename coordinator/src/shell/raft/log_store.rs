@@ -7,13 +7,14 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::thread::JoinHandle;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use prost::Message;
 use thalweg_proto::v1;
+use thalweg_world::sync::Mutex;
 use tokio::sync::oneshot;
 
 use super::codec;
@@ -47,7 +48,7 @@ impl LogStore {
     }
 
     fn recent(&self) -> MutexGuard<'_, Recent> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 
     fn read<M: Message + Default>(&self, key: &[u8], what: &str) -> io::Result<Option<M>> {
@@ -59,7 +60,7 @@ impl LogStore {
     }
 
     fn committed(&self) -> MutexGuard<'_, Option<LogId>> {
-        self.committed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.committed.lock()
     }
 
     fn entries(&self, from: u64, to: Bound<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
@@ -216,14 +217,14 @@ impl Syncer {
     }
 
     fn submit(&self, waiting: Waiting) -> io::Result<()> {
-        let queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let queue = self.queue.lock();
         queue.as_ref().ok_or_else(stopped)?.send(waiting).map_err(|_| stopped())
     }
 }
 
 impl Drop for Syncer {
     fn drop(&mut self) {
-        drop(self.queue.lock().unwrap_or_else(PoisonError::into_inner).take());
+        drop(self.queue.lock().take());
         if let Some(thread) = self.thread.take() {
             // The thread holds no lock and its panic has nothing to tell that its callbacks have not told.
             drop(thread.join());

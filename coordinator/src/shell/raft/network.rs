@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::future::Future;
 use std::io::{self, Read, Seek, SeekFrom};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use prost::Message;
 use thalweg_node_tls::{NodeTls, REVOKED_KEY};
 use thalweg_proto::v1;
 use thalweg_proto::v1::raft_client::RaftClient;
+use thalweg_world::sync::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
@@ -105,7 +106,7 @@ impl Network {
         let node = response?.into_inner();
         let is_ours = self.me.cluster().as_ref() == Some(&node.cluster_id);
         if is_ours && self.is_failing(node.id) {
-            let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut shared = self.shared.lock();
             shared.located.insert(node.id, (node.identity.clone(), address.to_owned()));
         }
         Ok(node)
@@ -122,7 +123,7 @@ impl Network {
 
     /// Whether the last request to a node failed or was refused.
     pub(crate) fn is_failing(&self, id: u64) -> bool {
-        let shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let shared = self.shared.lock();
         shared.unreachable.contains(&id) || shared.refusals.contains_key(&id)
     }
 
@@ -137,7 +138,7 @@ impl Network {
     /// With TLS and `id`, only that coordinator is accepted at the address.
     fn channel(&self, address: &str, lane: Lane, id: Option<u64>) -> Result<Channel, Status> {
         let id = id.filter(|_| self.tls.is_some());
-        let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.shared.lock();
         let key = (address.to_owned(), lane, id);
         if let Some(channel) = shared.channels.get(&key) {
             return Ok(channel.clone());
@@ -160,11 +161,11 @@ impl Network {
 
     /// Whether the last call to a node came to nothing.
     pub fn is_unreachable(&self, id: u64) -> bool {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner).unreachable.contains(&id)
+        self.shared.lock().unreachable.contains(&id)
     }
 
     fn reached(&self, id: u64) {
-        let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.shared.lock();
         if shared.unreachable.remove(&id) {
             info!(coordinator = id, "another coordinator answers again");
         }
@@ -173,7 +174,7 @@ impl Network {
 
     /// Ends this node if its certificate is revoked, and logs other failures of authentication.
     fn note_refusal(&self, address: &str, status: &Status) {
-        let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.shared.lock();
         if status.metadata().contains_key(REVOKED_KEY) {
             self.me.fail(self.me.refused(status.message().to_owned()));
         } else if thalweg_node_tls::is_refusal(status) && shared.unauthenticated.insert(address.to_owned()) {
@@ -190,7 +191,7 @@ impl Network {
         if status.metadata().contains_key(SUPERSEDED) {
             self.me.fail_as_outdated(status.message().to_owned());
         }
-        let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.shared.lock();
         if status.code() == Code::FailedPrecondition
             && shared.refusals.insert(id, status.message().to_owned()).as_deref() != Some(status.message())
         {
@@ -227,7 +228,7 @@ type Appended = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 impl Peer {
     fn address(&self) -> String {
-        let shared = self.network.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let shared = self.network.shared.lock();
         let located = shared.located.get(&self.id).filter(|(identity, _)| *identity == self.node.identity);
         located.map_or(&self.node.address, |(_, address)| address).clone()
     }

@@ -1,9 +1,10 @@
 //! The newest snapshot file: never replaced by an older one, and never handed out damaged (REPLICATION R7).
 
 use std::io::{self, BufReader, Seek};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use thalweg_proto::v1::{Applied, LogId};
+use thalweg_world::sync::Mutex;
 use tracing::warn;
 
 use super::log_store::PURGED;
@@ -26,7 +27,7 @@ impl NewestSnapshot {
         let purged = self.store.value(Space::Meta, PURGED)?;
         let purged = purged.map(|bytes| codec::decode::<LogId>(&bytes, "the mark of the purged log")).transpose()?;
         let purged = purged.map(|id| id.index);
-        let mut index = self.index.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.index.lock();
         let cause = match self.store.snapshots().open_newest()?.map(verified) {
             None if index.is_none() => return Ok(None),
             None => io::ErrorKind::NotFound.into(),
@@ -57,7 +58,7 @@ impl NewestSnapshot {
     /// Discards `file` if a newer one is published. Else: 1. a build starts at entry 10; 2. a snapshot of entry 90 is installed
     /// and the log purged; 3. the build replaces it; 4. this node leads, and no follower can get entries 11 to 90.
     pub fn publish(&self, applied: &Applied, file: SnapshotFile) -> io::Result<()> {
-        let mut index = self.index.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.index.lock();
         if Some(last_index(applied)) >= *index {
             self.store.snapshots().publish(file)?;
             *index = Some(last_index(applied));

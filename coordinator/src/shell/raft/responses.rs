@@ -4,7 +4,9 @@
 //! without the proposer gets its outcomes in that response.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
+
+use thalweg_world::sync::Mutex;
 
 use super::types::{Answers, Commands};
 
@@ -37,7 +39,7 @@ impl Responses {
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<EntryKey, Option<Answers>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,13 +1,14 @@
 //! Recent changes of the schema registry, kept only while a node follows them.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use prost::Message;
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{SchemaEntry, SchemaPosition, SchemaUpdate};
+use thalweg_world::sync::Mutex;
 use tokio::sync::watch;
 
 use crate::registry::schemas;
@@ -103,7 +104,7 @@ impl SchemaFeed {
     }
 
     fn recent(&self) -> MutexGuard<'_, Recent> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 }
 

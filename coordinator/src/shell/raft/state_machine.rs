@@ -1,7 +1,7 @@
 //! The registries under openraft: applied, stored, fed to brokers, snapshotted (REPLICATION R2, R7, R8).
 
 use std::io::{self, Seek, SeekFrom};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, RwLockReadGuard};
 
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -12,6 +12,7 @@ use thalweg_model::{MonoTime, NodeId, Timestamp};
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::metadata::{CommandBatch, Record};
 use thalweg_proto::v1::Applied;
+use thalweg_world::sync::{Mutex, RwLock};
 
 use super::blocking::{blocking, blocking_if};
 use super::feed::{Feed, FeedLimits};
@@ -40,8 +41,8 @@ pub struct Shared {
     pub(crate) queries: QueryPool,
     pub(super) responses: super::responses::Responses,
     pub(crate) disk_reports: super::disk_reports::DiskReports,
-    pub(crate) access_reports: std::sync::Mutex<AccessReports>,
-    stamps: std::sync::Mutex<Stamps>,
+    pub(crate) access_reports: Mutex<AccessReports>,
+    stamps: Mutex<Stamps>,
     pub(crate) turns: super::turns::Turns,
     /// Set by the process that hosts this coordinator. Wrapped because this type was released as unwind safe.
     pub(crate) diagnostics: std::panic::AssertUnwindSafe<std::sync::OnceLock<Diagnostics>>,
@@ -52,7 +53,7 @@ type Diagnostics = Box<dyn Fn() -> futures_util::future::BoxFuture<'static, Stri
 impl Shared {
     /// Short reads only: applying waits for them.
     pub fn machine(&self) -> RwLockReadGuard<'_, Machine> {
-        self.machine.try_read().or_else(|_| blocking(|| self.machine.read())).unwrap_or_else(PoisonError::into_inner)
+        self.machine.try_read().unwrap_or_else(|| blocking(|| self.machine.read()))
     }
 
     /// The registries as of now, for a long read. Later entries neither change the view nor wait for it.
@@ -62,7 +63,7 @@ impl Shared {
 
     /// Take it after [`Shared::machine`], never before.
     pub(crate) fn stamps(&self) -> std::sync::MutexGuard<'_, Stamps> {
-        self.stamps.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stamps.lock()
     }
 
     pub(crate) fn standing(&self, now: MonoTime, broker_id: i32) -> Standing {
@@ -145,7 +146,7 @@ impl StateMachine {
         // Whether the store can wait, and for how many commands more.
         let mut held = None;
         let shared = Arc::clone(&self.shared);
-        let mut machine = shared.machine.write().unwrap_or_else(PoisonError::into_inner);
+        let mut machine = shared.machine.write();
         let mut schemas = shared.schema_feed.collector(machine.state());
         match &entry.payload {
             EntryPayload::Blank => {}
@@ -240,7 +241,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let is_long = matches!(&entry.payload, EntryPayload::Normal(commands) if commands.may_take_long());
             // A short command can end a transaction of many partitions.
             let is_small = |machine: &Machine| machine.state().transactions().item_count() <= QUICK_ITEMS_MAX;
-            let is_quick = self.shared.machine.try_write().is_ok_and(|machine| is_small(&machine));
+            let is_quick = self.shared.machine.try_write().is_some_and(|machine| is_small(&machine));
             let answers = blocking_if(is_long || !is_quick, || self.apply_entry(&entry))?;
             if let Some(responder) = responder {
                 let commands = if let EntryPayload::Normal(commands) = &entry.payload { Some(commands) } else { None };
@@ -281,7 +282,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         tokio::task::spawn_blocking(move || store.sync()).await.map_err(io::Error::other)??;
         self.positions.set_recovery_index(state.recovery_index());
         blocking(|| {
-            let mut machine = self.shared.machine.write().unwrap_or_else(PoisonError::into_inner);
+            let mut machine = self.shared.machine.write();
             let replaced = std::mem::replace(&mut *machine, Machine::restored(state, progress_from(&applied)));
             self.shared.feed.cut(Some(machine.feed_index()));
             // Freeing a large state takes long.

@@ -4,8 +4,10 @@
 //! ones are dropped and counted.
 
 use std::io::{self, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use thalweg_world::sync::Mutex;
 
 #[derive(Default)]
 pub(super) struct OutputQueue {
@@ -95,7 +97,7 @@ impl OutputQueue {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

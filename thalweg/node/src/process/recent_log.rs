@@ -1,11 +1,12 @@
 //! Keeps the latest log entries in memory, for `thalweg debug bundle`.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use serde_json::{Value, json};
 use thalweg_common::time;
 use thalweg_model::Timestamp;
+use thalweg_world::sync::Mutex;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
@@ -86,7 +87,7 @@ fn shortened(text: String) -> String {
 
 fn history() -> MutexGuard<'static, History> {
     static HISTORY: Mutex<History> = Mutex::new(History::new());
-    HISTORY.lock().unwrap_or_else(PoisonError::into_inner)
+    HISTORY.lock()
 }
 
 const ENTRIES_MAX: usize = 500;

@@ -1,19 +1,19 @@
 //! What the supervisor stores and reports of each round.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
 use prost::Message;
 use thalweg_client::link::catalog::LogBound;
 use thalweg_proto::link_kinds::Change as Kind;
 use thalweg_proto::{LEVEL_OF_COMPLETE_LINKS, v1};
 use thalweg_wire::link::SupervisorStatus;
+use thalweg_world::sync::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{Supervisor, here};
 use crate::link::follow::source::{Denials, Source};
-use crate::link::follow::{Report, leaders, lock};
+use crate::link::follow::{Report, leaders};
 use crate::machine::link::follow::{
     Ends, Local, Read, batches, findings, idle_pause, promotion, starts, summarize, warning,
 };
@@ -101,7 +101,7 @@ impl Supervisor {
             superseded_topics: self.superseded_topics.clone(),
             repeats: self.repeats.clone(),
         };
-        let mut report = lock(report);
+        let mut report = report.lock();
         match (&report.status.source_error, error) {
             (None, Some(error)) => warn!(link = name, error, "the link does not follow its source"),
             (Some(_), None) => info!(link = name, "the link follows its source again"),

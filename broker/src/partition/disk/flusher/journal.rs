@@ -2,10 +2,11 @@
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use thalweg_storage::{FlushOutcome, FlushTicket};
+use thalweg_world::sync::Mutex;
 
 use super::{Pool, THREADS_MAX};
 use crate::machine::partition::flush_route;
@@ -77,11 +78,11 @@ impl JournalQueue {
 
     /// When the commit in flight began.
     pub fn running_since(&self) -> Option<Instant> {
-        *self.running_since.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.running_since.lock()
     }
 
     fn set_running_since(&self, since: Option<Instant>) {
-        *self.running_since.lock().unwrap_or_else(PoisonError::into_inner) = since;
+        *self.running_since.lock() = since;
     }
 }
 

@@ -5,12 +5,13 @@
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use thalweg_model::Timestamp;
 use thalweg_world::descriptors::{Budget, Purpose};
 use thalweg_world::disk::{DiskFile, OpenMode};
+use thalweg_world::sync::Mutex;
 
 use crate::config::keys;
 use crate::partition::disk::log_dirs::LogDirs;
@@ -39,7 +40,7 @@ impl Spool {
             return None;
         }
         let path = self.dir.join(FILE_NAME);
-        let turn = FILE_NAME_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+        let turn = FILE_NAME_LOCK.lock();
         let file = dirs.disk().open(&path, OpenMode::CreateOrWrite).ok()?;
         dirs.disk().remove_file(&path).ok()?;
         drop(turn);

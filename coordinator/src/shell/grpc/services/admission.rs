@@ -1,6 +1,6 @@
 //! Passes the brokers' security settings to [`crate::registry::admission`].
 
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use thalweg_proto::headers::access_of;
 use thalweg_proto::v1::KafkaError;
@@ -11,7 +11,7 @@ use crate::registry::admission::AccessReports;
 
 impl Services {
     pub(super) fn access_reports(&self) -> MutexGuard<'_, AccessReports> {
-        self.shared.access_reports.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.access_reports.lock()
     }
 
     /// For the request of a new broker, or of its node's coordinator: the node stops if its broker is refused, so no quorum may

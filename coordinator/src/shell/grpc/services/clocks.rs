@@ -1,7 +1,7 @@
 //! The gRPC service through which nodes compare their wall clocks (REPLICATION W2).
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use thalweg_model::Timestamp;
 use thalweg_model::clock::{ClockSurvey, NodeClock, TOLERANCE_MS};
@@ -10,6 +10,7 @@ use thalweg_proto::v1::clocks_server::Clocks;
 use thalweg_proto::v1::{
     AcceptClocksRequest, AcceptClocksResponse, ClockDoubt, ClockNode, CompareClocksRequest, CompareClocksResponse,
 };
+use thalweg_world::sync::Mutex;
 use tonic::{Request, Response, Status};
 
 use super::Services;
@@ -39,7 +40,7 @@ impl ClockService {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     fn is_only_node(&self, node: ClockNode) -> bool {

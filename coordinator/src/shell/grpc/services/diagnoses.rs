@@ -1,10 +1,11 @@
 //! The gRPC service with the diagnoses and timelines of groups.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use thalweg_model::MonoTime;
 use thalweg_proto::v1::group_diagnoses_server::GroupDiagnoses;
 use thalweg_proto::v1::{BoundsReport, DiagnoseGroupsRequest, DiagnoseGroupsResponse, TimelineUpdate};
+use thalweg_world::sync::Mutex;
 use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch};
@@ -30,7 +31,7 @@ impl DiagnosisService {
     }
 
     fn exported(&self) -> MutexGuard<'_, Option<Exported>> {
-        self.exported.lock().unwrap_or_else(PoisonError::into_inner)
+        self.exported.lock()
     }
 
     fn reused(&self, request: &DiagnoseGroupsRequest) -> Option<DiagnoseGroupsResponse> {

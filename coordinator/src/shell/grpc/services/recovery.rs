@@ -1,7 +1,6 @@
 //! Backups, and the brokers' log reports after a recovery.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
 use futures_util::stream::{BoxStream, StreamExt};
 use openraft::async_runtime::WatchReceiver;
@@ -12,6 +11,7 @@ use thalweg_proto::v1::recovery_server::Recovery;
 use thalweg_proto::v1::{
     AdoptLogs, BackupPart, BackupRequest, Catalog, LogReport, ReportLogsRequest, ReportLogsResponse,
 };
+use thalweg_world::sync::Mutex;
 use tonic::{Request, Response, Status};
 use tracing::warn;
 
@@ -42,7 +42,7 @@ impl RecoveryService {
 
     /// The command once all reports are in, or else the brokers that are missing.
     fn collect(&self, state: &State, report: LogReport, catalog: Option<Catalog>) -> Result<AdoptLogs, Vec<i32>> {
-        let mut guard = self.collected.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.collected.lock();
         let (collected, listed) = &mut *guard;
         listed.extend(catalog.iter().flat_map(topic_ids));
         let id = |report: &LogReport| report.broker.as_ref().map(|broker| broker.broker_id);
