@@ -10,6 +10,7 @@ use thalweg_node_tls::{NodeTls, REVOKED_KEY};
 use thalweg_proto::headers;
 use thalweg_proto::stamp::read_fencing_index;
 use thiserror::Error;
+use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use tracing::warn;
@@ -174,42 +175,47 @@ impl CoordinatorClient {
         let mut backoff = BACKOFF_FIRST;
         loop {
             let (address, channel) = self.pick(lane)?;
-            let status = match call(StampedChannel(channel)).await {
+            match call(StampedChannel(channel)).await {
                 Ok(response) => {
-                    self.fencing.learn(response.metadata());
-                    if let Some(Ok(addresses)) =
-                        response.metadata().get(headers::COORDINATORS).map(|text| text.to_str())
-                    {
-                        self.know(addresses.split(',').map(str::to_owned).collect());
-                    }
-                    self.note_stranger(&address, false);
+                    self.note_response(&address, response.metadata());
                     return Ok(response.into_inner());
                 }
-                Err(status) => status,
-            };
-            self.fencing.learn(status.metadata());
-            let verdict = verdict(&status);
-            self.learn(&address, &verdict);
-            let are_all_strangers = self.note_stranger(&address, matches!(verdict, Verdict::OtherCluster));
-            match verdict {
-                Verdict::OtherCluster if are_all_strangers => {
-                    return Err(CoordinatorError::Foreign { reason: status.message().to_owned() });
-                }
-                Verdict::Redirect { .. } | Verdict::NotSent | Verdict::OtherCluster => {}
-                Verdict::Fenced => return Err(CoordinatorError::Unavailable { reason: reason(&status) }),
-                Verdict::Lost => return Err(CoordinatorError::Unknown { reason: reason(&status) }),
-                Verdict::Refused | Verdict::Unusable => {
-                    return Err(CoordinatorError::Refused { reason: reason(&status) });
-                }
-                Verdict::Foreign => return Err(CoordinatorError::Foreign { reason: status.message().to_owned() }),
-            }
-            if tokio::time::Instant::now() + backoff >= deadline {
-                return Err(CoordinatorError::Unavailable { reason: reason(&status) });
+                Err(status) => self.check_retry(&address, &status, tokio::time::Instant::now() + backoff < deadline)?,
             }
             // A redirection to a known leader is followed at once, but never in a tight circle.
             tokio::time::sleep(backoff).await;
             backoff = (backoff * 2).min(BACKOFF_MAX);
         }
+    }
+
+    fn note_response(&self, address: &str, metadata: &MetadataMap) {
+        self.fencing.learn(metadata);
+        if let Some(Ok(addresses)) = metadata.get(headers::COORDINATORS).map(|text| text.to_str()) {
+            self.know(addresses.split(',').map(str::to_owned).collect());
+        }
+        self.note_stranger(address, false);
+    }
+
+    /// Records a failed attempt. Returns the call's error unless another attempt may follow.
+    fn check_retry(&self, address: &str, status: &Status, has_time: bool) -> Result<(), CoordinatorError> {
+        self.fencing.learn(status.metadata());
+        let verdict = verdict(status);
+        self.learn(address, &verdict);
+        let are_all_strangers = self.note_stranger(address, matches!(verdict, Verdict::OtherCluster));
+        match verdict {
+            Verdict::OtherCluster if are_all_strangers => {
+                return Err(CoordinatorError::Foreign { reason: status.message().to_owned() });
+            }
+            Verdict::Redirect { .. } | Verdict::NotSent | Verdict::OtherCluster => {}
+            Verdict::Fenced => return Err(CoordinatorError::Unavailable { reason: reason(status) }),
+            Verdict::Lost => return Err(CoordinatorError::Unknown { reason: reason(status) }),
+            Verdict::Refused | Verdict::Unusable => {
+                return Err(CoordinatorError::Refused { reason: reason(status) });
+            }
+            Verdict::Foreign => return Err(CoordinatorError::Foreign { reason: status.message().to_owned() }),
+        }
+
+        if has_time { Ok(()) } else { Err(CoordinatorError::Unavailable { reason: reason(status) }) }
     }
 
     /// Who coordinates now, `host:port`, beside those whom configuration names.

@@ -137,7 +137,22 @@ impl Coordinator {
         Coordinator::launch(config, timing, store, clock, tls, founding_wait, broker).await
     }
 
-    async fn launch(
+    /// An optimized build compiles an async function in the crate that awaits it. The box keeps Raft and the gRPC server in
+    /// this crate, and so at its optimization level.
+    #[inline(never)]
+    fn launch(
+        config: CoordinatorConfig,
+        timing: RaftTiming,
+        store: Arc<dyn KvStore>,
+        clock: Clock,
+        tls: Option<Arc<NodeTls>>,
+        founding_wait: Option<Duration>,
+        broker: Option<BrokerAccess>,
+    ) -> BoxFuture<'static, Result<Coordinator, CoordinatorError>> {
+        Box::pin(Coordinator::start_tasks(config, timing, store, clock, tls, founding_wait, broker))
+    }
+
+    async fn start_tasks(
         config: CoordinatorConfig,
         timing: RaftTiming,
         store: Arc<dyn KvStore>,

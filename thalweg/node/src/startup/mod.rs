@@ -76,7 +76,12 @@ impl Node {
 ///
 /// # Errors
 /// What keeps the node from starting: one sentence with cause and remedy.
-pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(&Node)) -> Result<()> {
+pub fn run(config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(&Node)) -> Result<()> {
+    run_boxed(config, stop_with, Box::new(when_ready))
+}
+
+/// Not generic, so that the node is compiled once, in this crate.
+fn run_boxed(mut config: NodeConfig, stop_with: StopWith, when_ready: Box<dyn FnOnce(&Node) + '_>) -> Result<()> {
     Budget::raise();
     let _lock = lock_data_dir(&config.data_dir)?;
     let properties = config.parsed_properties()?;
