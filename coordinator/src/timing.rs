@@ -39,7 +39,7 @@ pub(crate) enum TimerReset {
 }
 
 impl RaftTiming {
-    /// `election_timeout` must exceed two round trips between coordinators.
+    /// `election_timeout` must exceed a round trip between coordinators plus `heartbeat_interval`.
     ///
     /// # Errors
     /// A value is out of range; the configuration's fault.
@@ -90,6 +90,11 @@ impl RaftTiming {
         GrowingTimeout::LONGEST.of(self.election_timeout * 2)
     }
 
+    /// The deadline for a name lookup and the handshakes of TCP and TLS.
+    pub(crate) fn connect_timeout(self) -> Duration {
+        self.election_timeout * 3
+    }
+
     /// How long a node without data listens for its cluster before it founds one. If it was the leader, the other voters are
     /// silent until their election.
     pub(crate) fn founding_wait(self) -> Duration {
@@ -100,6 +105,31 @@ impl RaftTiming {
 impl Default for RaftTiming {
     fn default() -> RaftTiming {
         RaftTiming { heartbeat_interval: Duration::from_millis(100), election_timeout: Duration::from_secs(1) }
+    }
+}
+
+/// How long a node has listened in vain. Time in which it did not run is left out, because messages may be waiting for it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Silence {
+    listened: Duration,
+    pause: Duration,
+}
+
+impl Silence {
+    /// How long to wait next; `None` once the silence has lasted for `limit`. A stall counts as one pause, so pauses are short.
+    pub fn next_pause(&mut self, limit: Duration, election_timeout: Duration) -> Option<Duration> {
+        self.pause = limit.saturating_sub(self.listened).min(election_timeout / 4);
+        Some(self.pause).filter(|pause| !pause.is_zero())
+    }
+
+    /// The last pause has ended after `elapsed`.
+    pub fn waited(&mut self, elapsed: Duration) {
+        self.listened += elapsed.min(self.pause);
+    }
+
+    /// The silence was last broken so long `ago`.
+    pub fn heard(&mut self, ago: Duration) {
+        self.listened = self.listened.min(ago);
     }
 }
 
@@ -141,6 +171,20 @@ mod tests {
         let (timing, sync, round_trip) = (RaftTiming::default(), ms(500), ms(150));
         assert!(timing.election_delay(TimerReset::Leader, 1.0) <= ms(1_250));
         assert!(timing.election_delay(TimerReset::Vote { failed_count: 0 }, 0.0) > (sync + round_trip) * 2);
+    }
+
+    #[test]
+    fn a_stall_of_the_listener_is_not_silence() {
+        let (mut silence, limit) = (Silence::default(), ms(1_100));
+        silence.next_pause(limit, ms(1_000));
+        silence.waited(ms(60_000));
+        silence.heard(ms(60_000));
+        let rest = |mut silence: Silence| -> Duration {
+            std::iter::from_fn(|| silence.next_pause(limit, ms(1_000)).inspect(|pause| silence.waited(*pause))).sum()
+        };
+        assert_eq!(rest(silence), ms(850));
+        silence.heard(ms(30));
+        assert_eq!(rest(silence), ms(1_070));
     }
 
     #[test]

@@ -20,7 +20,7 @@ use crate::registry::outcome::Outcome;
 use crate::registry::{error, features};
 use crate::shell::raft::identity::Identity;
 use crate::shell::raft::network::Network;
-use crate::shell::raft::proposer::{Batcher, Raft};
+use crate::shell::raft::proposer::{Batcher, Raft, with_lease};
 use crate::shell::raft::state_machine::Shared;
 use crate::shell::raft::types::{CoordinatorNode, Membership, TypeConfig};
 
@@ -395,7 +395,8 @@ impl Members {
 
     /// Makes one change of the membership, and returns once it is committed.
     pub(crate) async fn change(&self, change: ChangeMembers<u64, CoordinatorNode>) -> Result<(), MembersError> {
-        let changed = tokio::time::timeout(CHANGE_TIMEOUT, self.raft.change_membership(change, false)).await;
+        let changing = with_lease(&self.raft, || self.raft.change_membership(change.clone(), false));
+        let changed = tokio::time::timeout(CHANGE_TIMEOUT, changing).await;
         match changed {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(cause)) => Err(change_error(cause)),

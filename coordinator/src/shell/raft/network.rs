@@ -5,7 +5,7 @@ use std::error::Error;
 use std::future::Future;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -19,6 +19,7 @@ use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftNetworkFactory};
 use prost::Message;
+use thalweg_model::growing_timeout::GrowingTimeout;
 use thalweg_node_tls::{NodeTls, REVOKED_KEY};
 use thalweg_proto::v1;
 use thalweg_proto::v1::raft_client::RaftClient;
@@ -34,6 +35,7 @@ use super::appends::Appends;
 use super::blocking::uninterrupted;
 use super::callers::{RECALL, Recall};
 use super::codec::{log_id_to, vote_to};
+use super::heartbeats::first_outcome;
 use super::identity::Identity;
 use super::rpc_codec as raft;
 use super::types::{CoordinatorNode, TypeConfig, Vote};
@@ -72,6 +74,8 @@ enum Lane {
     /// Also votes and other small requests.
     Heartbeat,
     Snapshot,
+    /// A padded probe blocks its connection if the path loses large packets.
+    Probe,
 }
 
 /// One lane to one node.
@@ -80,6 +84,7 @@ pub struct Peer {
     id: u64,
     node: CoordinatorNode,
     lane: Lane,
+    heartbeat_timeout: GrowingTimeout,
 }
 
 impl Network {
@@ -110,6 +115,23 @@ impl Network {
             shared.located.insert(node.id, (node.identity.clone(), address.to_owned()));
         }
         Ok(node)
+    }
+
+    /// Whether coordinator `id` exchanges packets of full size at an address, within an election timeout.
+    pub(crate) async fn probe(&self, id: u64, address: &str) -> bool {
+        let padding = "X".repeat(PADDING_BYTES).parse();
+        let (Ok(channel), Ok(padding)) = (self.channel(address, Lane::Probe, None), padding) else { return false };
+        let mut request = Request::new(v1::IdentifyRequest {});
+        request.metadata_mut().insert(PADDING, padding);
+
+        // The call outlives a late probe, so that the next one finds a connection.
+        let call = async move { RaftClient::new(channel).identify(request).await };
+        let call = tokio::spawn(tokio::time::timeout(self.timing.connect_timeout(), call));
+        let Ok(Ok(Ok(Ok(response)))) = tokio::time::timeout(self.timing.election_timeout(), call).await else {
+            return false;
+        };
+        let node = response.into_inner();
+        node.id == id && Some(node.cluster_id) == self.me.cluster()
     }
 
     /// Sends `recall` to the node at an address, and returns whether that is a coordinator of this cluster.
@@ -149,7 +171,7 @@ impl Network {
         // A ping queues behind the data in the socket's buffer.
         let ping_timeout = if lane == Lane::Heartbeat { timeout * 2 } else { timeout * 5 };
         let endpoint = endpoint
-            .connect_timeout(timeout)
+            .connect_timeout(self.timing.connect_timeout())
             .tcp_nodelay(true)
             .http2_keep_alive_interval(timeout * 2)
             .keep_alive_timeout(ping_timeout)
@@ -202,7 +224,7 @@ impl Network {
     }
 
     fn peer(&self, id: u64, node: &CoordinatorNode, lane: Lane) -> Peer {
-        Peer { network: self.clone(), id, node: node.clone(), lane }
+        Peer { network: self.clone(), id, node: node.clone(), lane, heartbeat_timeout: GrowingTimeout::default() }
     }
 }
 
@@ -266,6 +288,25 @@ impl Peer {
         }
     }
 
+    async fn heartbeat(
+        &mut self,
+        message: v1::RaftAppendRequest,
+        option: &RPCOption,
+    ) -> Result<v1::RaftAppendResponse, RPCError<TypeConfig>> {
+        let (usual, began) = (self.network.timing.election_timeout(), Instant::now());
+        let limit = self.heartbeat_timeout.of(usual);
+        let peer = Arc::new(self.network.peer(self.id, &self.node, self.lane));
+        let send = move || {
+            let (peer, mut request) = (Arc::clone(&peer), Request::new(message.clone()));
+            request.metadata_mut().insert(HEARTBEAT, MetadataValue::from_static("1"));
+            async move { peer.response(limit, peer.client(Lane::Heartbeat)?.append(request)).await }
+        };
+
+        let answer = first_outcome(deadline(option), send).await.unwrap_or_else(|| Err(stopping()));
+        self.heartbeat_timeout.record(usual, began.elapsed(), answer.is_ok());
+        answer
+    }
+
     async fn ask_for_vote(
         &mut self,
         request: &VoteRequest<TypeConfig>,
@@ -287,7 +328,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     {
         match self.lane {
             Lane::Log => stream_append_sequential(self, Appends::new(requests), option),
-            Lane::Heartbeat | Lane::Snapshot => stream_append_sequential(self, requests, option),
+            Lane::Heartbeat | Lane::Snapshot | Lane::Probe => stream_append_sequential(self, requests, option),
         }
     }
 
@@ -296,14 +337,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let mut message = Request::new(raft::append_to(self.parties(), &request));
-        let limit = if self.lane == Lane::Heartbeat {
-            message.metadata_mut().insert(HEARTBEAT, MetadataValue::from_static("1"));
-            deadline(&option)
+        let message = raft::append_to(self.parties(), &request);
+        let answer = if self.lane == Lane::Heartbeat {
+            self.heartbeat(message, &option).await?
         } else {
-            append_timeout(self.network.timing.election_timeout(), message.get_ref().encoded_len())
+            let limit = append_timeout(self.network.timing.election_timeout(), message.encoded_len());
+            self.response(limit, self.client(self.lane)?.append(message)).await?
         };
-        let answer = self.response(limit, self.client(self.lane)?.append(message)).await?;
         raft::appended_from(&answer, request.prev_log_id.as_ref()).map_err(|cause| nonsense(&cause))
     }
 
@@ -316,7 +356,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         // discard every vote. It runs this call in a task of its own, and ignores the votes of an election that has ended.
         let (mut peer, limit) = (self.network.peer(self.id, &self.node, self.lane), self.network.timing.vote_timeout());
         let response = uninterrupted(async move { peer.ask_for_vote(&request, false, limit).await }).await;
-        response.unwrap_or_else(|| Err(RPCError::Network(NetworkError::from_string("this coordinator is stopping"))))
+        response.unwrap_or_else(|| Err(stopping()))
     }
 
     async fn pre_vote(
@@ -427,6 +467,10 @@ fn told(status: &Status) -> String {
     text
 }
 
+fn stopping() -> RPCError<TypeConfig> {
+    RPCError::Network(NetworkError::from_string("this coordinator is stopping"))
+}
+
 fn nonsense(cause: &io::Error) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(cause))
 }
@@ -435,6 +479,10 @@ fn nonsense(cause: &io::Error) -> RPCError<TypeConfig> {
 pub const SUPERSEDED: &str = "thalweg-superseded";
 /// Metadata of an append whose response confirms only the leader, not that entries are durable.
 pub(crate) const HEARTBEAT: &str = "thalweg-heartbeat";
+/// Metadata of a probe, which the response repeats. HTTP/2 does not compress the letter X.
+pub(crate) const PADDING: &str = "thalweg-padding";
+/// More than a jumbo frame, and less than the 16 KiB that metadata may take.
+const PADDING_BYTES: usize = 10_000;
 /// Of one part of a snapshot.
 pub const PART_BYTES: usize = 1 << 20;
 const PARTS_QUEUED: usize = 4;

@@ -19,6 +19,7 @@ use thalweg_proto::metadata::{Command, CommandBatch};
 use thalweg_proto::v1::KafkaError;
 use thalweg_world::Clock;
 use tokio::sync::{mpsc, oneshot};
+use tracing::warn;
 
 use super::blocking::blocking_if;
 use super::entry_time::EntryTime;
@@ -57,28 +58,68 @@ pub async fn confirm_lead(raft: &Raft) -> Result<(), ProposeError> {
 /// It does not lead.
 pub async fn confirm_lease(raft: &Raft) -> Result<(), ProposeError> {
     // What Raft tells of itself says the same without being asked, and is older rather than newer.
-    let acknowledged = raft.data_metrics().borrow_watched().last_quorum_acked;
-    if may_be_asked(raft) && acknowledged.is_some_and(|at| at.elapsed() < LEASE) {
+    if may_be_asked(raft) && is_acknowledged_within(raft, LEASE) {
         return Ok(());
     }
     confirm(raft, LinearizerOption::new(Some(LEASE), true)).await
+}
+
+/// Whether a majority has answered a request that this leader sent less than `age` ago.
+pub(crate) fn is_acknowledged_within(raft: &Raft, age: Duration) -> bool {
+    raft.data_metrics().borrow_watched().last_quorum_acked.is_some_and(|at| at.elapsed() < age)
 }
 
 async fn confirm(raft: &Raft, how: LinearizerOption) -> Result<(), ProposeError> {
     if !may_be_asked(raft) {
         return Err(ProposeError::NotLeader { leader: None });
     }
+    tokio::select! {
+        biased;
+        confirmed = linearize(raft, how) => confirmed,
+        () = super::timers::blocked(raft) => Err(ProposeError::NotLeader { leader: None }),
+    }
+}
+
+/// The length of the wait does not change which acknowledgements count: `how` measures their age from the call.
+async fn linearize(raft: &Raft, how: LinearizerOption) -> Result<(), ProposeError> {
+    let not_leader = || ProposeError::NotLeader { leader: None };
+    let how = how.with_wait_timeout(GrowingTimeout::LONGEST.of(election_timeout(raft)));
     let confirmed = tokio::select! {
         biased;
-        confirmed = raft.ensure_linearizable(how) => confirmed,
-        () = super::timers::blocked(raft) => return Err(ProposeError::NotLeader { leader: None }),
+        confirmed = raft.get_read_linearizer(how) => confirmed,
+        () = super::timers::majority_silent(raft) => return Err(not_leader()),
     };
     match confirmed {
-        Ok(_) => Ok(()),
+        Ok(linearizer) => linearizer.await_ready(raft).await.map(drop).map_err(|_| not_leader()),
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
             Err(ProposeError::not_leader(forward))
         }
-        Err(_) => Err(ProposeError::NotLeader { leader: None }),
+        Err(_) => Err(not_leader()),
+    }
+}
+
+/// Repeats `append` while openraft refuses it for an expired lease and a majority still answers. The caller sets the deadline.
+///
+/// The lease expires in a pause of this process, and between any two heartbeats on a slow link.
+pub(crate) async fn with_lease<T, F>(raft: &Raft, append: impl Fn() -> F) -> F::Output
+where
+    F: Future<Output = Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>>,
+{
+    let mut renewal_count = 0_u32;
+    loop {
+        let result = append().await;
+        let is_expired = matches!(&result, Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))
+            if forward.reason == ForwardReason::LeaseExpired);
+        if !is_expired || confirm(raft, LinearizerOption::new(None, true)).await.is_err() {
+            return result;
+        }
+
+        renewal_count += 1;
+        if renewal_count == RENEWALS_WARNED {
+            warn!(
+                "the other coordinators answer too late for a change; if this lasts, raise coordinator.election.timeout.ms"
+            );
+        }
     }
 }
 
@@ -299,17 +340,7 @@ async fn write(raft: &Raft, commands: &Commands, timeout: &mut GrowingTimeout) -
     // waits for its own disk, however slow: nobody else knows more.
     let is_sole = raft.metrics().borrow_watched().membership_config.voter_ids().count() == 1;
     let wait = if is_sole { Duration::MAX } else { append_timeout(election_timeout(raft), commands.bytes().len()) };
-    let writing = async {
-        loop {
-            let result = raft.client_write(commands.clone()).await;
-            // openraft appends nothing while its lease is expired. After a pause of this process, one heartbeat renews it.
-            let is_expired = matches!(&result, Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))
-                if forward.reason == ForwardReason::LeaseExpired);
-            if !is_expired || confirm_lead(raft).await.is_err() {
-                return result;
-            }
-        }
-    };
+    let writing = with_lease(raft, || raft.client_write(commands.clone()));
     let began = Instant::now();
     let written = tokio::time::timeout(timeout.of(wait), writing).await;
     timeout.record(wait, began.elapsed(), matches!(written, Ok(Ok(_))));
@@ -353,5 +384,6 @@ const BYTES_MAX: usize = 1 << 20;
 const GATHERED_WITHIN: Duration = Duration::from_millis(1);
 /// An entry of so many costs little more for each than a larger one.
 const COMMANDS_ENOUGH: usize = 32;
+const RENEWALS_WARNED: u32 = 3;
 /// How old a majority's word may be. Followers send one in answer to every heartbeat of Raft.
 pub const LEASE: Duration = Duration::from_millis(400);

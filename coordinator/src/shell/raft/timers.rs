@@ -10,23 +10,24 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::alias::InstantOf;
 use openraft::{Instant as _, RaftState};
+use thalweg_model::growing_timeout::GrowingTimeout;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::identity::Identity;
 use super::proposer::{Raft, may_be_asked};
 use super::types::TypeConfig;
-use crate::timing::{RaftTiming, TimerReset};
+use crate::timing::{RaftTiming, Silence, TimerReset};
 
 /// openraft's configuration with the fields set that [`run`] depends on.
 pub(crate) fn raft_config(timing: RaftTiming) -> openraft::Config {
     let timeout_ms = u64::try_from(timing.election_timeout().as_millis()).expect("RaftTiming bounds it");
     openraft::Config {
-        // The deadline of a heartbeat. After a lost one, the next still arrives within the election timeout.
+        // When an unanswered heartbeat is sent again. The copy still arrives within the election timeout.
         heartbeat_interval: timeout_ms * 7 / 10,
         // The deadline of a pre-vote. openraft requires it to be below the maximum.
         election_timeout_min: timeout_ms - 1,
-        // How long a follower refuses to vote after a request from its leader.
+        // How long a follower refuses to vote after a request from its leader, and how long its answer lets the leader append.
         election_timeout_max: timeout_ms,
         enable_heartbeat: false,
         enable_elect: false,
@@ -69,9 +70,33 @@ pub(crate) async fn blocked(raft: &Raft) {
     }
 }
 
+/// Resolves once no majority has answered this leader for an election timeout. That time doubles whenever one does answer.
+pub(crate) async fn majority_silent(raft: &Raft) {
+    let acknowledged = || raft.data_metrics().borrow_watched().last_quorum_acked;
+    let usual = election_timeout(raft);
+    for late_count in 0..u64::MAX {
+        let (before, mut silence) = (acknowledged(), Silence::default());
+        let limit = GrowingTimeout::after_failures(late_count).of(usual);
+        while let Some(pause) = silence.next_pause(limit, usual) {
+            sleep(pause).await;
+            silence.waited(pause);
+        }
+        if acknowledged() == before {
+            return;
+        }
+    }
+}
+
 /// Runs until Raft stops.
 pub(crate) async fn run(raft: Raft, me: Arc<Identity>, timing: RaftTiming) {
-    let mut election = ElectionTimer { timing, attempted_at: Instant::now(), jitter: rand::random() };
+    let now = Instant::now();
+    let mut election = ElectionTimer {
+        timing,
+        attempted_at: now,
+        checked_at: now,
+        silence: Silence::default(),
+        jitter: rand::random(),
+    };
     let mut metrics = raft.server_metrics();
     while may_be_asked(&raft) {
         let (is_leader, may_campaign, is_sole_voter, has_peers) = {
@@ -124,6 +149,8 @@ type Instant = InstantOf<TypeConfig>;
 struct ElectionTimer {
     timing: RaftTiming,
     attempted_at: Instant,
+    checked_at: Instant,
+    silence: Silence,
     /// From 0 to 1, drawn again after each attempt.
     jitter: f64,
 }
@@ -143,12 +170,16 @@ impl ElectionTimer {
             Some(at) => (TimerReset::Vote { failed_count }, at),
             None => (TimerReset::Attempt, self.attempted_at),
         };
-        let remaining = self.timing.election_delay(reset, self.jitter).saturating_sub(since.elapsed());
-        if remaining.is_zero() {
+
+        self.silence.waited(std::mem::replace(&mut self.checked_at, Instant::now()).elapsed());
+        self.silence.heard(since.elapsed());
+        let delay = self.timing.election_delay(reset, self.jitter);
+        let pause = self.silence.next_pause(delay, self.timing.election_timeout());
+        if pause.is_none() {
             (self.attempted_at, self.jitter) = (Instant::now(), rand::random());
             // With a pre-vote, so that a node that was cut off does not depose a healthy leader. Learners ignore it.
             raft.trigger().elect(true).await.ok()?;
         }
-        Some(remaining)
+        Some(pause.unwrap_or_default())
     }
 }

@@ -17,7 +17,7 @@ use crate::shell::membership::vote_guard::describe;
 use crate::shell::raft::callers::{Caller, RECALL, Recall};
 use crate::shell::raft::codec::{invalid, log_id_from, vote_to};
 use crate::shell::raft::identity::{Identity, Refusal};
-use crate::shell::raft::network::{HEARTBEAT, PART_BYTES, SUPERSEDED};
+use crate::shell::raft::network::{HEARTBEAT, PADDING, PART_BYTES, SUPERSEDED};
 use crate::shell::raft::proposer::Raft;
 use crate::shell::raft::rpc_codec as codec;
 use crate::shell::raft::timers::read_state;
@@ -104,13 +104,17 @@ impl RaftService for RaftPeers {
             }
         }
         let leader = self.raft.metrics().borrow_watched().current_leader.unwrap_or(0);
-        Ok(Response::new(v1::IdentifyResponse {
+        let mut response = Response::new(v1::IdentifyResponse {
             peers: self.peers.clone(),
             leader,
             levels: Some(self.levels),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             ..describe(&self.raft, &self.me)
-        }))
+        });
+        if let Some(padding) = request.metadata().get(PADDING) {
+            response.metadata_mut().insert(PADDING, padding.clone());
+        }
+        Ok(response)
     }
 }
 
