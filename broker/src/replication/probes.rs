@@ -28,17 +28,20 @@ pub(crate) async fn run(manager: Arc<ReplicaManager>) {
 }
 
 /// A follower's fetch without partitions passes the same listener, authentication and authorization as replication, and needs no disk.
-async fn probe(manager: &ReplicaManager, peers: &PeerPool, broker: NodeId) -> Result<(), String> {
+/// Leaders have no use for its rack, which carries the padding. They send that back.
+pub(crate) async fn probe(manager: &ReplicaManager, peers: &PeerPool, broker: NodeId) -> Result<(), String> {
     let node = manager.node_id();
     let epoch = manager.image().brokers.get(&node).map_or(BrokerEpoch::NONE, |own| own.epoch);
     let request = FetchRequest {
         replica_state: ReplicaState { replica_id: node.0, replica_epoch: epoch.0 },
         max_wait_ms: 0,
         session_epoch: 0,
+        rack_id: "X".repeat(PADDING_BYTES),
         ..Default::default()
     };
     let response = tokio::time::timeout(TIMEOUT, peers.call(manager, broker, FETCH_VERSION, &request)).await;
-    let response = response.map_err(|_| format!("no response for {} s", TIMEOUT.as_secs()))??;
+    let response =
+        response.map_err(|_| format!("no response for {} s; check the firewall and the MTU", TIMEOUT.as_secs()))??;
     match ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),
         code => Err(code.to_string()),
@@ -59,4 +62,7 @@ fn record(manager: &ReplicaManager, targets: &[NodeId], results: Vec<Result<(), 
 }
 
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// A second for each round trip on a new connection.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// More than a jumbo frame, so that a path with a wrong MTU loses the probe as it loses records. It fits TCP's first window.
+const PADDING_BYTES: usize = 10_000;

@@ -23,7 +23,7 @@ use std::time::Duration;
 use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 use thalweg_wire::fetch_response::{FetchAnswer, FetchAnswerPartition, FetchAnswerTopic, RecordSlice};
 use thalweg_wire::messages::FetchRequest;
-use thalweg_wire::messages::fetch::FetchPartition;
+use thalweg_wire::messages::fetch::{FetchPartition, NodeEndpoint};
 use thalweg_world::disk;
 use thalweg_world::send::FileSlice;
 use tokio::sync::Notify;
@@ -136,6 +136,7 @@ pub async fn handle(
 
     // A probe (REPLICATION B9) does not show that its sender copies anything.
     let is_probe = request.session_epoch == 0 && request.topics.is_empty();
+    let padding = (is_probe && !request.rack_id.is_empty()).then(|| request.rack_id.clone());
     let _open = (!is_probe).then(|| services.partitions.connectivity.open_fetch(services, follower.id));
     let deadline = started + Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(WAIT_MAX);
     let bytes_max = services.config.properties.read(keys::FETCH_MAX_BYTES);
@@ -179,6 +180,8 @@ pub async fn handle(
 
     connection.pace(services, follower.id, &found);
     let mut answer = connection.answer(found);
+    // A path may lose large packets in one direction only. The sender of a probe ignores the endpoints.
+    answer.node_endpoints.extend(padding.map(|rack| NodeEndpoint { rack: Some(rack), ..Default::default() }));
     answer.throttle_time_ms = i32::from(services.produce_latency.is_strained());
 
     let slices = answer.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.records);
