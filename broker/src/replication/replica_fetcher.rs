@@ -29,7 +29,7 @@ use crate::cluster::unreachable;
 use crate::config::keys;
 use crate::machine::partition::tombstones::RemovalMark;
 use crate::machine::replication::follower::{EpochEnd, FetchAnswer, FetchId, FetchPosition};
-use crate::machine::replication::move_pace::{AnswerTimes, MovePace};
+use crate::machine::replication::move_pace::{AnswerTimes, Distance, MovePace};
 use crate::machine::replication::timed_size::{ResponseSize, ResponseTimes};
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 use crate::partition::partitions::Partition;
@@ -62,6 +62,7 @@ struct ReplicaFetcher {
     /// Paces the replicas that move here from this leader.
     pace: MovePace,
     answer_times: AnswerTimes,
+    distance: Distance,
     response_size: ResponseSize,
     /// The leader's producers wait longer than usual.
     is_leader_strained: bool,
@@ -139,6 +140,7 @@ impl ReplicaFetcher {
             hold: None,
             pace: MovePace::new(manager.clock.mono(), u64::MAX),
             answer_times: AnswerTimes::default(),
+            distance: Distance::default(),
             response_size: ResponseSize::default(),
             is_leader_strained: false,
             is_failing: false,
@@ -348,6 +350,7 @@ impl ReplicaFetcher {
         let mut tasks = Vec::with_capacity(parts().count());
         // Truncating a log or moving its start waits for the disk.
         let mut are_appends = true;
+        let mut has_moved = false;
         for topic in response.responses {
             for data in topic.partitions {
                 let here = data.records.as_ref().map_or(0, Bytes::len);
@@ -355,6 +358,7 @@ impl ReplicaFetcher {
                 if let Some((partition, id, position)) = self.entries.answered(key, sent.request) {
                     // A moving replica that has nothing left to copy is about to be in sync, and is not paced.
                     if partition.is_arriving() && here > 0 {
+                        has_moved = true;
                         let lag = data.high_watermark.saturating_sub(position.fetch_offset.0);
                         if let Some(wait) = self.moved(&partition, here, lag, sent.sent_at.elapsed()) {
                             self.entries.schedule_pause(partition.number, wait);
@@ -368,6 +372,9 @@ impl ReplicaFetcher {
             }
         }
 
+        if has_moved {
+            self.distance.observe(times.wait, self.is_leader_strained);
+        }
         self.manager.metrics.replicated_bytes.inc_by(bytes as u64);
         self.manager.workers().apply_fetched(tasks, are_appends && !is_full);
         self.hold = (bytes > 0 && !is_full && !is_link_busy).then(|| Instant::now() + HOLD_MAX);

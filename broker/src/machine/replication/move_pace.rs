@@ -40,6 +40,12 @@ pub struct AnswerTimes {
     least: Option<Duration>,
 }
 
+/// The round trip to one leader, from the recent answers with records for a move. A route can change under a connection.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Distance {
+    waits: [Duration; 4],
+}
+
 /// The limits on a move's rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
@@ -91,18 +97,41 @@ impl MovePace {
         self.rate
     }
 
+    /// Bytes to request for one partition: few, because records for in-sync replicas share the response, but enough to keep a long
+    /// link busy. Pauses are bounded, so large pieces for many partitions would exceed the limit; a debt therefore shrinks them.
+    pub(crate) fn piece_bytes(&self, now: MonoTime, distance: Distance) -> u64 {
+        let debt = self.credit.saturating_add(self.earned_in(now.since(self.counted_at))).min(0);
+        let distant = self.earned_in(distance.piece_time()).saturating_add(debt);
+        u64::try_from(distant).unwrap_or(0).max(self.rate / PIECES_PER_SECOND).max(PIECE_BYTES_MIN)
+    }
+
+    fn earned_in(&self, time: Duration) -> i64 {
+        let bytes = u128::from(self.rate.max(1)).saturating_mul(time.as_nanos()) / 1_000_000_000;
+        i64::try_from(bytes).unwrap_or(i64::MAX)
+    }
+
     /// Takes note of `bytes` copied; how long to leave off before the next are asked for, if at all.
     pub fn copied(&mut self, now: MonoTime, bytes: u64, limit: Limit) -> Option<Duration> {
+        self.copied_over(Distance::default(), now, bytes, limit)
+    }
+
+    /// [`MovePace::copied`] from a leader that may be far away.
+    pub(crate) fn copied_over(
+        &mut self,
+        distance: Distance,
+        now: MonoTime,
+        bytes: u64,
+        limit: Limit,
+    ) -> Option<Duration> {
         self.copied_bytes = self.copied_bytes.saturating_add(bytes);
         self.judge(now, limit);
         let rate = i64::try_from(self.rate).unwrap_or(i64::MAX).max(1);
-        let earned = i128::from(rate) * now.since(self.counted_at).as_nanos() as i128 / 1_000_000_000;
-        let earned = i64::try_from(earned).unwrap_or(i64::MAX);
+        let earned = self.earned_in(now.since(self.counted_at));
         if earned > 0 {
             self.counted_at = now;
         }
         // What was not used up is kept for a moment only, so that a pause is not followed by a flood.
-        let credit = self.credit.saturating_add(earned).min(rate / BURST_PER_SECOND);
+        let credit = self.credit.saturating_add(earned).min(self.earned_in(BURST_TIME.max(distance.piece_time())));
         self.credit = credit.saturating_sub_unsigned(bytes);
         let missing = u64::try_from(self.credit.saturating_neg()).ok().filter(|missing| *missing > 0)?;
         let nanos = u128::from(missing) * 1_000_000_000 / rate.unsigned_abs() as u128;
@@ -174,6 +203,25 @@ impl Progress {
     }
 }
 
+impl Distance {
+    /// Takes the time from a request to the first byte of its answer. A strained leader adds pauses, which are no distance.
+    pub fn observe(&mut self, wait: Duration, is_leader_strained: bool) {
+        if !is_leader_strained {
+            self.waits.rotate_right(1);
+            self.waits[0] = wait;
+        }
+    }
+
+    fn round_trip(self) -> Duration {
+        self.waits.into_iter().min().unwrap_or_default()
+    }
+
+    /// The time whose worth of bytes is requested at once.
+    fn piece_time(self) -> Duration {
+        (self.round_trip() * ROUND_TRIPS_PER_PIECE).min(WAIT_MAX)
+    }
+}
+
 impl AnswerTimes {
     /// Takes note of how long a full answer took; whether that is a sign of trouble. What the network takes is in each of them.
     pub fn is_slow(&mut self, took: Duration) -> bool {
@@ -183,8 +231,12 @@ impl AnswerTimes {
     }
 }
 
-/// The part of a second whose worth of bytes may be saved up.
-const BURST_PER_SECOND: i64 = 10;
+/// The time whose worth of bytes may be saved up.
+const BURST_TIME: Duration = Duration::from_millis(100);
+pub(crate) const PIECE_BYTES_MIN: u64 = 256 << 10;
+const PIECES_PER_SECOND: u64 = 128;
+/// The link is idle for one round trip between two pieces. An adaptive rate is twice the reached one, so that is an eighth of the time.
+const ROUND_TRIPS_PER_PIECE: u32 = 4;
 const NO_LIMIT: u64 = i64::MAX.unsigned_abs();
 const ADAPTIVE_RATE_MIN: u64 = 10 << 20;
 pub(crate) const JUDGE_INTERVAL: Duration = Duration::from_millis(250);
@@ -277,6 +329,49 @@ mod tests {
         copied(&mut pace, 0, 10, 1 << 20, strained);
         assert_eq!(pace.give_way(at(10_000), strained), None);
         assert_eq!(pace.give_way(at(10_000), Limit { is_strained: false, ..strained }), None, "it was slowed down");
+    }
+
+    /// MB/s in a minute, over a link of 100 MB/s. A response of up to 10 MB has a piece of every partition that does not pause.
+    fn distant_rate(round_trip_ms: u64, partition_count: usize, rate_max: u64) -> f64 {
+        let (round_trip, limit) = (Duration::from_millis(round_trip_ms), Limit { rate_max, is_strained: false });
+        let (mut pace, mut distance) = (MovePace::new(at(0), 1), Distance::default());
+        distance.observe(Duration::from_millis(1), false);
+        let (mut now, mut total, mut ready) = (at(0), 0, vec![at(0); partition_count]);
+        while now < at(60_000) {
+            let asked_at = now.max(*ready.iter().min().unwrap());
+            let asked = Vec::from_iter(ready.iter_mut().filter(|ready| **ready <= asked_at));
+            let bytes = pace.piece_bytes(asked_at, distance).min(10_000_000 / asked.len() as u64);
+            now = asked_at.plus(round_trip + Duration::from_nanos(bytes * 10 * asked.len() as u64));
+            distance.observe(round_trip, false);
+            for ready in asked {
+                *ready = now.plus(pace.copied_over(distance, now, bytes, limit).unwrap_or_default());
+                total += bytes;
+            }
+        }
+        total as f64 / 1e6 / now.since(at(0)).as_secs_f64()
+    }
+
+    #[test]
+    fn a_move_fills_a_distant_link_or_its_limit() {
+        for (round_trip_ms, partition_count) in [(1, 1), (20, 1), (100, 1), (300, 1), (100, 20)] {
+            let [free, limited] = [NO_LIMIT, 10_000_000].map(|rate| distant_rate(round_trip_ms, partition_count, rate));
+            let replication = 10_000.0 / (round_trip_ms + 100) as f64;
+            assert!(
+                free > replication * 0.8 && (8.0..11.0).contains(&limited),
+                "{round_trip_ms} ms: {free} and {limited} MB/s"
+            );
+        }
+    }
+
+    #[test]
+    fn pieces_from_a_near_leader_stay_small_when_it_is_slow() {
+        let (pace, mut distance) = (MovePace::new(at(0), 40 << 20), Distance::default());
+        for (wait_ms, is_strained) in
+            [[(1, false); 4], [(1, false), (90, false), (90, false), (1, false)], [(90, true); 4]].concat()
+        {
+            distance.observe(Duration::from_millis(wait_ms), is_strained);
+            assert_eq!(pace.piece_bytes(at(0), distance), PIECE_BYTES_MIN);
+        }
     }
 
     #[test]

@@ -8,14 +8,16 @@ use tracing::warn;
 use super::ReplicaFetcher;
 use crate::config::key::Key;
 use crate::config::keys;
-use crate::machine::replication::move_pace::Limit;
+use crate::machine::replication::move_pace::{Limit, PIECE_BYTES_MIN};
 use crate::partition::partitions::Partition;
 
 impl ReplicaFetcher {
-    /// Bytes to request for one moving partition: few, because records for in-sync replicas share the response.
+    /// Bytes to request for one moving partition.
     pub(super) fn move_bytes_max(&self) -> i32 {
-        let rate = self.manager.move_pace.lock().unwrap_or_else(PoisonError::into_inner).rate().min(self.pace.rate());
-        i32::try_from(rate / REQUESTS_PER_SECOND).unwrap_or(i32::MAX).max(PIECE_BYTES_MIN)
+        let now = self.manager.clock.mono();
+        let shared =
+            self.manager.move_pace.lock().unwrap_or_else(PoisonError::into_inner).piece_bytes(now, self.distance);
+        i32::try_from(shared.min(self.pace.piece_bytes(now, self.distance))).unwrap_or(i32::MAX)
     }
 
     /// Counts the bytes of a response that `took` so long, for a replica that lacked `lag` records. Returns how long to pause it.
@@ -41,7 +43,7 @@ impl ReplicaFetcher {
         let mut shared = manager.move_pace.lock().unwrap_or_else(PoisonError::into_inner);
         let mut pause = None;
         for (pace, limit) in [(&mut *shared, ours)].into_iter().chain(theirs.map(|limit| (&mut self.pace, limit))) {
-            pause = pause.max(pace.copied(now, bytes as u64, limit));
+            pause = pause.max(pace.copied_over(self.distance, now, bytes as u64, limit));
             if is_stuck && let Some(rate) = pace.give_way(now, limit) {
                 warn!(tp = %partition.tp(), lag, rate, "a move made no progress under its limit, which gives way for a while");
             }
@@ -50,8 +52,6 @@ impl ReplicaFetcher {
     }
 }
 
-const PIECE_BYTES_MIN: i32 = 256 << 10;
-const REQUESTS_PER_SECOND: u64 = 128;
 const SLOW_SYNC_SECONDS: f64 = 0.1;
 /// Well below the election timeout of a coordinator on the same disk.
 const STALLED_SYNC_SECONDS: f64 = 0.4;
