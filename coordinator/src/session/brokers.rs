@@ -1,6 +1,7 @@
 //! Brokers that have been heard from, and until when they may lead (REPLICATION B2, B4, B5).
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use thalweg_model::{ErrorCode, MonoTime, NodeId};
 use thalweg_proto::metadata::command::Kind;
@@ -87,6 +88,11 @@ impl BrokerSessions {
 
     pub fn next_deadline(&self) -> Option<MonoTime> {
         self.0.values().filter(|session| !session.is_settling).map(|session| session.deadline).min()
+    }
+
+    /// For each broker, from its last heartbeat to the end of its lease.
+    pub fn leases(&self) -> impl Iterator<Item = (NodeId, Range<MonoTime>)> {
+        self.0.iter().map(|(id, session)| (*id, session.heard_at..session.deadline))
     }
 
     /// That this life of the broker can do, if it has said so.

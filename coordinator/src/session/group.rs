@@ -37,6 +37,7 @@ use roster::Roster;
 use super::diagnosis::{MemberFacts, Membership};
 use super::events::Reply;
 use super::journal::{Note, Who};
+use super::outages::{Extension, Outage};
 use super::{Ticket, subscription};
 use crate::registry::consumers::PROTOCOL_TYPE;
 use crate::registry::outcome::Outcome;
@@ -74,6 +75,7 @@ pub(super) struct Group {
     protocol_name: Option<String>,
     generation: i32,
     phase: Phase,
+    phase_extension: Extension,
     /// Invariant: a member, if there is one.
     leader: Option<String>,
     members: Roster,
@@ -138,6 +140,7 @@ impl Group {
             protocol_name: None,
             generation: stored.map_or(0, |stored| stored.generation_id),
             phase: Phase::Empty,
+            phase_extension: Extension::default(),
             leader: None,
             members: Roster::default(),
             instances: BTreeMap::new(),
@@ -319,6 +322,24 @@ impl Group {
             member.syncing.take_if(|waiting| *waiting == ticket);
             member.renew(now);
         });
+    }
+
+    pub fn extend_timers(&mut self, outage: Outage) {
+        let mut timeout_ms_max = 0;
+        self.members.edit_all(|_, member| {
+            let timeout_ms = u32::try_from(member.session_timeout_ms).unwrap_or(0);
+            outage.extend(&mut member.deadline, &mut member.extension, timeout_ms);
+            timeout_ms_max = timeout_ms.max(timeout_ms_max);
+        });
+
+        match &mut self.phase {
+            Phase::Preparing { deadline, initial: None }
+            | Phase::Completing { sync_deadline: deadline }
+            | Phase::Stable { sync_deadline: deadline } => {
+                outage.extend(deadline, &mut self.phase_extension, timeout_ms_max);
+            }
+            Phase::Empty | Phase::Preparing { initial: Some(_), .. } => {}
+        }
     }
 
     /// Answers a heartbeat, and renews the member's session.

@@ -12,6 +12,7 @@ use thalweg_proto::v1::{
 use super::events::{Effect, Reply};
 use super::group::{Cx, Group, GroupCall, GroupEffect, refused_join, refused_sync};
 use super::journal::{Journals, Note};
+use super::outages::Outage;
 use super::{Purpose, Session, Ticket};
 use crate::registry::consumers::{check_not_share, unknown_member};
 use crate::registry::outcome::Outcome;
@@ -22,7 +23,7 @@ use crate::settings::CoordinatorSettings;
 /// The active groups. A group without members, pending ids or waiting calls exists only in the registries.
 pub(super) struct Groups {
     groups: BTreeMap<String, Group>,
-    /// When each group must tick. Never later than its deadline, which heartbeats only postpone.
+    /// When each group must tick. Never later than its deadline, which heartbeats only postpone, unless an outage holds it.
     due: BTreeSet<(MonoTime, String)>,
     due_of: BTreeMap<String, MonoTime>,
     /// The group of each waiting call.
@@ -119,6 +120,10 @@ impl Groups {
             }
             None => offsets::check_committer(state, commit),
         }
+    }
+
+    pub fn extend_timers(&mut self, outage: Outage) {
+        self.groups.values_mut().for_each(|group| group.extend_timers(outage));
     }
 
     pub fn withdraw(&mut self, now: MonoTime, ticket: Ticket) {

@@ -22,6 +22,7 @@ mod listing;
 mod logs;
 mod long_steps;
 mod markers;
+mod outages;
 mod plans;
 mod progress;
 mod reach;
@@ -113,6 +114,7 @@ enum Purpose {
 pub struct Session {
     settings: CoordinatorSettings,
     brokers: brokers::BrokerSessions,
+    outages: outages::Outages,
     groups: groups::Groups,
     shares: shares::ShareSessions,
     consumers: consumer::Consumers,
@@ -134,6 +136,7 @@ impl Session {
     pub fn restore(settings: CoordinatorSettings, machine: &Machine, now: MonoTime) -> Session {
         Session {
             brokers: brokers::BrokerSessions::restore(machine, &settings, now),
+            outages: outages::Outages::default(),
             groups: groups::Groups::restore(machine.state(), now),
             shares: shares::ShareSessions::restore(machine.state(), now),
             consumers: consumer::Consumers::restore(machine.state(), now),

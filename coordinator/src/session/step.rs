@@ -148,6 +148,7 @@ impl Session {
     }
 
     fn tick(&mut self, now: MonoTime, machine: &Machine, out: &mut Vec<Effect>) {
+        self.extend_for_outages(now, machine.state());
         self.fence_expired(now, machine, out);
         self.probe_silent(machine, out);
         self.tick_groups(now, machine, out);

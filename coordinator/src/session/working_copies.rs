@@ -68,6 +68,11 @@ impl<G: WorkingCopy, H> WorkingCopies<G, H> {
         self.live.get(id).map(|live| &live.group)
     }
 
+    /// For changes that are not stored, and bring no deadline forward.
+    pub fn groups_mut(&mut self) -> impl Iterator<Item = &mut G> {
+        self.live.values_mut().map(|live| &mut live.group)
+    }
+
     pub fn live_mut(&mut self, id: &str) -> Option<&mut Live<G, H>> {
         self.live.get_mut(id).map(Box::as_mut)
     }

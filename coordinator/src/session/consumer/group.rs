@@ -20,6 +20,7 @@ use crate::registry::{error, offsets, ok};
 use crate::session::Ticket;
 use crate::session::group::{GroupCall, PendingIds};
 use crate::session::journal::{Departure, MEMBERS_MAX, Note};
+use crate::session::outages::Outage;
 use crate::session::working_copies::WorkingCopy;
 
 /// The inputs of every step.
@@ -330,13 +331,22 @@ impl Group {
     pub fn renew(&mut self, now: MonoTime, id: &str) {
         let default_ms = self.settings().session_timeout_ms;
         let Some(member) = self.members.get_mut(id) else { return };
-        let classic_ms = member.profile.classic.as_ref().map(|classic| classic.session_timeout_ms);
-        let timeout_ms = classic_ms.or(member.settings.map(|own| own.session_timeout_ms)).unwrap_or(default_ms);
-        member.session_deadline = now.plus_ms(timeout_ms.into());
+        member.session_deadline = now.plus_ms(member.session_timeout_ms(default_ms).into());
         if !member.ownership.revoking.is_empty() {
             member.start_rebalance_timer(now);
         }
         self.next_expiry = self.next_expiry.into_iter().chain([member.deadline()]).min();
+    }
+
+    pub fn extend_timers(&mut self, outage: Outage) {
+        let default_ms = self.settings().session_timeout_ms;
+        for member in self.members.values_mut() {
+            let timeout_ms = member.session_timeout_ms(default_ms);
+            outage.extend(&mut member.session_deadline, &mut member.session_extension, timeout_ms);
+            if let Some(deadline) = &mut member.ownership.rebalance_deadline {
+                outage.extend(deadline, &mut member.rebalance_extension, timeout_ms);
+            }
+        }
     }
 
     /// Runs the timers that are due. Afterwards [`Group::next_deadline`] is in the future.

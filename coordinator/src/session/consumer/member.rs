@@ -7,6 +7,7 @@ use thalweg_proto::v1::{ConsumerMember, ConsumerProfile, ConsumerSettings, Parti
 
 use crate::registry::state::State;
 use crate::session::journal::Who;
+use crate::session::outages::Extension;
 use crate::session::reconciliation::{Claims, Ownership, Step};
 
 pub(super) type Tp = (TopicId, i32);
@@ -17,6 +18,8 @@ pub(super) struct Member {
     pub subscription: u32,
     pub ownership: Ownership<Tp>,
     pub session_deadline: MonoTime,
+    pub session_extension: Extension,
+    pub rebalance_extension: Extension,
     /// From its last heartbeat to this leader. Before the first, its epoch is only a lower bound.
     pub settings: Option<ConsumerSettings>,
     /// The broker's version of topics and ACLs that its pattern was last resolved with.
@@ -49,6 +52,11 @@ impl Member {
             },
             ..Member::default()
         }
+    }
+
+    pub fn session_timeout_ms(&self, default_ms: u32) -> u32 {
+        let classic_ms = self.profile.classic.as_ref().map(|classic| classic.session_timeout_ms);
+        classic_ms.or(self.settings.map(|own| own.session_timeout_ms)).unwrap_or(default_ms)
     }
 
     pub fn to_record(&self) -> ConsumerMember {

@@ -23,6 +23,7 @@ use self::loads::Loads;
 use super::diagnosis::{MemberFacts, Membership};
 use super::events::{Effect, Reply};
 use super::journal::Who;
+use super::outages::Outage;
 use super::working_copies::{WorkingCopies, not_stored};
 use super::{Purpose, Session, Ticket};
 use crate::registry::Machine;
@@ -57,6 +58,10 @@ impl Consumers {
 
     pub fn ids_from<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a str> + use<'a> {
         self.copies.ids_from(from)
+    }
+
+    pub fn extend_timers(&mut self, outage: Outage) {
+        self.copies.groups_mut().for_each(|group| group.extend_timers(outage));
     }
 
     pub fn next_deadline(&self) -> Option<MonoTime> {

@@ -9,6 +9,7 @@ use thalweg_proto::v1::{GroupMember, GroupProtocol, JoinRequest};
 
 use super::super::Ticket;
 use super::super::journal::Who;
+use super::super::outages::Extension;
 use super::{NEVER, NEW_MEMBER_WAIT_MS};
 
 pub(super) struct Member {
@@ -28,6 +29,7 @@ pub(super) struct Member {
     pub is_new: bool,
     /// When the member expires. Far in the future while one of its calls waits.
     pub deadline: MonoTime,
+    pub extension: Extension,
 }
 
 /// A waiting JoinGroup call. Its client may have disconnected since; the member counts as joined regardless.
@@ -49,6 +51,7 @@ impl Member {
             has_synced: false,
             is_new: true,
             deadline: NEVER,
+            extension: Extension::default(),
         };
         member.update(request);
         member
@@ -69,6 +72,7 @@ impl Member {
             has_synced: assigned,
             is_new: false,
             deadline: NEVER,
+            extension: Extension::default(),
         };
         member.renew(now);
         member

@@ -16,6 +16,7 @@ use thalweg_proto::v1::{
 };
 
 use super::events::{Effect, Reply};
+use super::outages::{Extension, Outage};
 use super::{Purpose, Session, Ticket};
 use crate::registry::outcome::Outcome;
 use crate::registry::shares::table::ShareGroup;
@@ -40,6 +41,7 @@ struct Group {
 #[derive(Default)]
 struct Member {
     deadline: MonoTime,
+    extension: Extension,
     /// The epochs of the last request and the last response; `None` after a failover.
     epochs: Option<(i32, i32)>,
     assignment: BTreeMap<TopicId, Vec<i32>>,
@@ -72,6 +74,16 @@ impl ShareSessions {
                     let deadline = now.plus_ms(record.session_timeout_ms.into());
                     group.members.insert(member_id.clone(), Member { deadline, ..Member::default() });
                     group.assigned_at = None;
+                }
+            }
+        }
+    }
+
+    pub fn extend_timers(&mut self, state: &State, outage: Outage) {
+        for (id, group) in &mut self.groups {
+            for (member_id, member) in &mut group.members {
+                if let Some(record) = state.shares.group(id).and_then(|stored| stored.members.get(member_id)) {
+                    outage.extend(&mut member.deadline, &mut member.extension, record.session_timeout_ms);
                 }
             }
         }

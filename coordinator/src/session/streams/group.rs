@@ -16,6 +16,7 @@ use super::member::{Member, Replica, Role, Taken};
 use crate::registry::state::State;
 use crate::registry::{Machine, error};
 use crate::session::journal::{Departure, MEMBERS_MAX, Note};
+use crate::session::outages::Outage;
 use crate::session::reconciliation::{Claims, EPOCH_AWAY};
 use crate::session::working_copies::WorkingCopy;
 
@@ -209,12 +210,22 @@ impl Group {
     pub fn renew(&mut self, now: MonoTime, id: &str) {
         let default_ms = self.settings().session_timeout_ms;
         let Some(member) = self.members.get_mut(id) else { return };
-        let timeout_ms = member.settings.as_ref().map_or(default_ms, |own| own.session_timeout_ms);
-        member.session_deadline = now.plus_ms(timeout_ms.into());
+        member.session_deadline = now.plus_ms(member.session_timeout_ms(default_ms).into());
         if !member.ownership.revoking.is_empty() {
             member.ownership.rebalance_deadline.get_or_insert(now.plus_ms(member.profile.rebalance_timeout_ms.into()));
         }
         self.next_expiry = self.next_expiry.into_iter().chain([member.deadline()]).min();
+    }
+
+    pub fn extend_timers(&mut self, outage: Outage) {
+        let default_ms = self.settings().session_timeout_ms;
+        for member in self.members.values_mut() {
+            let timeout_ms = member.session_timeout_ms(default_ms);
+            outage.extend(&mut member.session_deadline, &mut member.session_extension, timeout_ms);
+            if let Some(deadline) = &mut member.ownership.rebalance_deadline {
+                outage.extend(deadline, &mut member.rebalance_extension, timeout_ms);
+            }
+        }
     }
 
     /// Runs the timers that are due. Afterwards [`Group::next_deadline`] is in the future.

@@ -9,6 +9,7 @@ use thalweg_proto::v1::{
 };
 
 use crate::session::journal::Who;
+use crate::session::outages::Extension;
 use crate::session::reconciliation::{Claims, Ownership};
 
 /// The position of a subtopology in the topology, and a partition.
@@ -28,6 +29,8 @@ pub(super) struct Member {
     pub profile: StreamsProfile,
     pub ownership: Ownership<Replica>,
     pub session_deadline: MonoTime,
+    pub session_extension: Extension,
+    pub rebalance_extension: Extension,
     /// From its last heartbeat to this leader. Before the first, its epoch is only a lower bound.
     pub settings: Option<StreamsSettings>,
     /// Its local state, as last reported to this leader.
@@ -94,6 +97,10 @@ impl Member {
             },
             ..Member::default()
         }
+    }
+
+    pub fn session_timeout_ms(&self, default_ms: u32) -> u32 {
+        self.settings.as_ref().map_or(default_ms, |own| own.session_timeout_ms)
     }
 
     pub fn to_record(&self, topology: &StreamsTopology) -> StreamsMember {

@@ -25,6 +25,7 @@ use self::member::Role;
 use super::diagnosis::{MemberFacts, Membership};
 use super::events::{Effect, Reply};
 use super::journal::Who;
+use super::outages::Outage;
 use super::working_copies::{WorkingCopies, WorkingCopy, not_stored};
 use super::{Purpose, Session, Ticket};
 use crate::registry::consumers::unknown_member;
@@ -51,6 +52,10 @@ impl Streams {
 
     pub fn ids_from<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a str> + use<'a> {
         self.copies.ids_from(from)
+    }
+
+    pub fn extend_timers(&mut self, outage: Outage) {
+        self.copies.groups_mut().for_each(|group| group.extend_timers(outage));
     }
 
     pub fn next_deadline(&self) -> Option<MonoTime> {

@@ -20,7 +20,7 @@ fn start(partitions: i32) -> Leader {
 }
 
 /// A heartbeat of a subscriber to `u`.
-fn beat(id: &str, member_epoch: i32) -> ConsumerHeartbeat {
+pub(super) fn beat(id: &str, member_epoch: i32) -> ConsumerHeartbeat {
     let joins = member_epoch == 0;
     ConsumerHeartbeat {
         group_id: GROUP.into(),
@@ -58,7 +58,7 @@ impl Leader {
         self.apply(&command(Kind::DeleteTopics(DeleteTopics { topics })));
     }
 
-    fn send_heartbeat(&mut self, heartbeat: ConsumerHeartbeat) -> ConsumerHeartbeatResult {
+    pub(super) fn send_heartbeat(&mut self, heartbeat: ConsumerHeartbeat) -> ConsumerHeartbeatResult {
         let ticket = self.call(Call::ConsumerHeartbeats(vec![heartbeat]));
         let Reply::ConsumerHeartbeats(mut results) = self.reply(ticket) else { panic!() };
         results.remove(0)

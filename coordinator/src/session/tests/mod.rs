@@ -9,6 +9,7 @@ mod drains;
 mod growth;
 mod large;
 mod levels;
+mod outages;
 mod plans;
 mod reach;
 mod rebalance;

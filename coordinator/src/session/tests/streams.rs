@@ -46,7 +46,7 @@ fn settings() -> StreamsSettings {
     StreamsSettings { session_timeout_ms: 10_000, member_count_max: 100, ..Default::default() }
 }
 
-fn beat(id: &str, member_epoch: i32) -> StreamsHeartbeat {
+pub(super) fn beat(id: &str, member_epoch: i32) -> StreamsHeartbeat {
     let joins = member_epoch == 0;
     StreamsHeartbeat {
         group_id: GROUP.into(),
