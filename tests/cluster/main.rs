@@ -1,6 +1,7 @@
 //! Clusters of real nodes: replication, joining, moves, health and recovery.
 
 mod coordinator_liveness;
+mod dead_machine;
 mod fencing;
 mod follower_fetch;
 mod handover;
@@ -10,6 +11,7 @@ mod links;
 mod metadata_lag;
 mod metrics;
 mod moves;
+mod partial_reads;
 mod quorum_away;
 mod recovery;
 mod removal;

@@ -15,6 +15,7 @@ use tracing::warn;
 use super::catch_up::CatchUp;
 use super::coordinator_client::CoordinatorClient;
 use super::endpoints;
+use super::failovers::Failovers;
 use super::lease::LeaseCell;
 use super::saturation::Saturation;
 use super::tier::bucket::BucketAccess;
@@ -41,6 +42,7 @@ pub struct ClusterContext {
     /// Asks for an early report of the logs' bounds.
     pub(crate) consumer_out_of_range: Notify,
     pub suspects: Mutex<Suspects>,
+    pub(super) failovers: Failovers,
     pub(crate) saturation: Arc<Saturation>,
     pub(super) head_queue: HeadQueue,
     pub(crate) catch_up: CatchUp,
@@ -72,6 +74,7 @@ impl ClusterContext {
             lease_rounds: Notify::new(),
             consumer_out_of_range: Notify::new(),
             suspects: Mutex::default(),
+            failovers: Failovers::default(),
             head_queue: HeadQueue::default(),
             catch_up: CatchUp::default(),
             bucket_access: BucketAccess::default(),
@@ -130,7 +133,8 @@ impl ClusterContext {
     /// Puts an image into effect. The logs that the feed has assigned up to `settled_index` exist.
     pub(crate) fn set_image(&self, image: Image, settled_index: u64) {
         let index = image.index;
-        self.image.store(Arc::new(image));
+        let before = self.image.swap(Arc::new(image));
+        self.note_failover(&before);
         self.applied.fetch_max(index, Ordering::AcqRel);
         self.settled.send_if_modified(|settled| {
             let has_moved = settled_index > *settled;

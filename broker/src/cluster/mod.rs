@@ -9,6 +9,7 @@ pub mod context;
 pub mod coordinator_client;
 pub(crate) mod diagnosis_client;
 pub mod endpoints;
+mod failovers;
 pub(crate) mod group_changes_client;
 pub mod group_client;
 pub(crate) mod lag_client;

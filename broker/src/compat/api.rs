@@ -211,7 +211,8 @@ pub mod handlers {
             connection: &mut Option<Box<FollowerConnection>>,
             arrived: &Notify,
         ) -> Result<Reply, CloseReason> {
-            Ok(crate::api::data::fetch::handle(services, &cx.to_current(), body, connection, arrived).await?)
+            let prompts = &mut crate::machine::cluster::failovers::Prompts::default();
+            Ok(crate::api::data::fetch::handle(services, &cx.to_current(), body, connection, prompts, arrived).await?)
         }
     }
 

@@ -45,6 +45,7 @@ use crate::api::state::codec_pool::CodecHistory;
 use crate::cluster::{stamp, unreachable};
 use crate::config::keys;
 use crate::machine::api::stale_answers::StaleAnswers;
+use crate::machine::cluster::failovers::Prompts;
 use crate::machine::partition::sync_budget::RecentBytes;
 use crate::partition::worker::{Append, RequiredAcks};
 use crate::transport::frame_reader::{Frame, Input, broken};
@@ -74,6 +75,7 @@ pub struct Connection {
     held: Option<Frame>,
     /// Set if the client is a follower's replica fetcher.
     follower: Option<Box<FollowerConnection>>,
+    prompts: Prompts,
     last_active: Instant,
     idle_max: Duration,
 }
@@ -97,6 +99,7 @@ impl Connection {
             codecs: CodecHistory::default(),
             held: None,
             follower: None,
+            prompts: Prompts::default(),
             last_active: Instant::now(),
             idle_max,
         }

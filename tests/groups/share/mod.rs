@@ -14,7 +14,7 @@ use kafka_protocol::messages::*;
 use member::{ACCEPT, Member, REJECT, RELEASE, counts, reports};
 use thalweg_tests::batch::now_ms;
 use thalweg_tests::calls::{self, append, create_topic, group_id, text, topic_name};
-use thalweg_tests::{Batch, Cli, Conn, Node, Record, until, until_some, until_value};
+use thalweg_tests::{Batch, Cli, Cluster, Conn, Node, Record, until, until_some, until_value};
 
 /// A node with topic `t`, which has three records. Group `g` starts at the first.
 fn start(node_settings: &[&str], group_settings: &[&str]) -> Node {
@@ -265,4 +265,20 @@ fn recover_and_restore_skip_no_job_and_keep_consumer_offsets() {
         assert_eq!(member.fetch(), expected, "{command}");
         assert_eq!(member.ack(3, &[ACCEPT]), 0, "{command}");
     }
+}
+
+#[test]
+fn a_member_is_prompted_once_to_fetch_metadata_when_another_leader_falls_silent() {
+    let cluster = Cluster::start(2, &["broker.session.timeout.ms = 5000", "broker.heartbeat.interval.ms = 300"]);
+    cluster.cli().ok("topic create t -p 2 -r 2");
+    cluster.until_applied();
+    let other = 1 - cluster.until_led("t");
+    let mut member = Member::join(dead_letters::leader(&cluster, "t"));
+    let mut fetch = || member.fetch_once(1).responses[0].partitions[0].clone();
+    until("the partition is served", || fetch().error_code == 0);
+
+    cluster.pause(other);
+    let prompt = until_value("the prompt", &mut fetch, |partition| partition.error_code != 0);
+    assert_eq!((prompt.error_code, prompt.current_leader.leader_id, fetch().error_code), (6, -1, 0));
+    cluster.resume(other);
 }

@@ -13,8 +13,10 @@
 //! - A consumer in another rack than the leader is sent to an in-sync replica in its rack (KIP-392). Followers serve
 //!   consumers up to their own high watermark. An offset that they lack is error 78, and the consumer asks the leader.
 //! - A consumer whose position is beyond the end of its last epoch in this log is told that end (KIP-320).
+//! - After another broker has died in silence, readers of its topics get error 6 once; see [`prompts`].
 
 mod overtaken;
+mod prompts;
 mod watch;
 
 use std::collections::HashMap;
@@ -34,6 +36,7 @@ use thalweg_world::send::{self, FileSlice, Part};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use self::prompts::Prompter;
 use super::replica_fetch::{self, FollowerConnection};
 use crate::api::access::Access;
 use crate::api::request::{CloseReason, Reply, RequestContext};
@@ -42,6 +45,7 @@ use crate::api::{offsets_topic, quotas};
 use crate::config::keys;
 use crate::machine::api::delayed_fetch::Delayed;
 use crate::machine::api::fetch_session::{Answered, FetchPlan, PartitionKey, SessionRequest, TopicKey, Wanted};
+use crate::machine::cluster::failovers::Prompts;
 use crate::machine::replication::catch_up_pace::{Backlog, BacklogReader};
 use crate::partition::fetch::delayed::DelayedFetch;
 use crate::partition::fetch::reader::{PartitionRead, ReadBounds, Reader, local_topic};
@@ -51,11 +55,12 @@ use crate::partition::tier::read::client_id;
 ///
 /// # Errors
 /// The body is not a Fetch request.
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     body: &Bytes,
     connection: &mut Option<Box<FollowerConnection>>,
+    prompts: &mut Prompts,
     arrived: &Notify,
 ) -> Result<Reply, CloseReason> {
     let started = Instant::now();
@@ -80,11 +85,12 @@ pub async fn handle(
 
     let committed_only = bounds.committed_only;
     let request = session_request(services, cx.version(), request);
+    let mut prompter = Prompter::new(prompts);
     let read = if request.session_epoch > 0 && min_bytes <= 1 {
         // Boxed, so that an idle connection does not carry its state.
-        Box::pin(watch::read(services, cx, request, bounds, deadline)).await
+        Box::pin(watch::read(services, cx, request, bounds, deadline, &mut prompter)).await
     } else {
-        read_all(services, cx, request, bounds, min_bytes, deadline).await
+        read_all(services, cx, request, bounds, min_bytes, deadline, &mut prompter).await
     };
     let (plan, mut reads) = match read {
         Ok(read) => read,
@@ -101,7 +107,7 @@ pub async fn handle(
     services.warmer.warm(reads.iter().flat_map(|read| &read.slices)).await;
     services.metrics.fetched_bytes.inc_by(reads.iter().map(PartitionRead::bytes).sum());
 
-    let (mut answer, records) = answer(services, cx, &plan, reads);
+    let (mut answer, records) = answer(services, cx, &plan, reads, &prompter);
     answer.topics.extend(impossible);
     let reply = encode_with(cx, answer, records);
     crate::metrics::observe(&services.metrics.fetch_seconds, started.elapsed());
@@ -149,11 +155,14 @@ async fn read_all(
     bounds: ReadBounds,
     min_bytes: i32,
     deadline: Deadline,
+    prompter: &mut Prompter<'_>,
 ) -> Result<(FetchPlan, Vec<PartitionRead>), ErrorCode> {
     let plan = services.fetch_sessions.begin(services, request)?;
     let mut reader = Reader::new(services, bounds, &plan.wanted).for_client(client_id(cx.connection.peer));
     authorize(services, cx, plan.session_id, &mut reader);
     let _reading = offsets_topic::admit_fetch(services, &mut reader).await;
+    services.advance_prompts(prompter.prompts);
+    prompter.apply(&plan.wanted, &mut reader);
 
     let mut reads = reader.read_all().await;
     // The second round is the longer wait for the bucket.
@@ -166,7 +175,12 @@ async fn read_all(
         if is_enough(&reads, min_bytes) || Instant::now() >= until {
             continue;
         }
-        wait(&reader, &reads, min_bytes, until).await;
+        tokio::select! {
+            biased;
+            () = wait(&reader, &reads, min_bytes, until) => {}
+            () = prompter.until_due(services, &plan.wanted) => {}
+        }
+        prompter.apply(&plan.wanted, &mut reader);
         // The permission may have been revoked during the wait.
         authorize(services, cx, plan.session_id, &mut reader);
         reads = reader.read_all().await;
@@ -315,6 +329,7 @@ fn answer(
     cx: &RequestContext,
     plan: &FetchPlan,
     reads: Vec<PartitionRead>,
+    prompter: &Prompter<'_>,
 ) -> (FetchAnswer<FileSlice>, Vec<Vec<FileSlice>>) {
     let answered = |read: &PartitionRead| Answered {
         error: read.error,
@@ -325,7 +340,7 @@ fn answer(
     };
     let named = services.fetch_sessions.finish(plan, &reads.iter().map(answered).collect::<Vec<_>>());
 
-    let mut leaders = Leaders { services, cx, endpoints: HashMap::new() };
+    let mut leaders = Leaders { services, cx, prompter, endpoints: HashMap::new() };
     let mut topics: Vec<FetchAnswerTopic<FileSlice>> = Vec::new();
     let mut last: Option<&TopicKey> = None;
     let mut records = Vec::with_capacity(reads.len());
@@ -417,12 +432,14 @@ fn encode_with(
 struct Leaders<'a> {
     services: &'a Services,
     cx: &'a RequestContext,
+    prompter: &'a Prompter<'a>,
     endpoints: HashMap<NodeId, NodeEndpoint>,
 }
 
 impl Leaders<'_> {
     fn of(&mut self, wanted: &Wanted) -> LeaderIdAndEpoch {
-        if self.cx.version() < LEADER_VERSION_MIN {
+        // A client that is told the leader would not fetch metadata.
+        if self.cx.version() < LEADER_VERSION_MIN || self.prompter.has_chosen(wanted) {
             return LeaderIdAndEpoch::default();
         }
 

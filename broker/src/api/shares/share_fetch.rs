@@ -2,6 +2,7 @@
 //!
 //! - The log is read while the acknowledgements are being stored, and the response waits for both.
 //! - A request that closes the session or renews locks acquires nothing.
+//! - After another broker has died in silence, readers of its topics get error 6 once; see [`crate::machine::cluster::failovers`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,7 +74,7 @@ fn check(request: &ShareFetchRequest) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Updates the session and applies the acknowledgements. Returns the session's partitions.
+/// Updates the session and applies the acknowledgements. Returns the partitions to acquire records from.
 fn begin(exchange: &mut Exchange<'_>, request: &ShareFetchRequest) -> Result<Vec<PartitionId>, Failure> {
     let queues = &exchange.services.queues;
     let named = request.topics.iter().flat_map(|topic| {
@@ -83,7 +84,7 @@ fn begin(exchange: &mut Exchange<'_>, request: &ShareFetchRequest) -> Result<Vec
             .map(|partition| ((topic.topic_id, PartitionIndex(partition.partition_index)), partition))
     });
     check_acknowledged(named.clone().filter(|(_, one)| !one.acknowledgement_batches.is_empty()).map(|(id, _)| id))?;
-    let (added, order) = exchange.advance_session(request.share_session_epoch, |session| {
+    let (added, order, prompted) = exchange.advance_session(request.share_session_epoch, |session| {
         let added = named.clone().map(|(id, _)| id).filter(|id| session.partitions.insert(*id));
         let added: Vec<PartitionId> = added.take(SESSION_PARTITIONS_MAX + 1).collect();
         for topic in &request.forgotten_topics_data {
@@ -91,7 +92,8 @@ fn begin(exchange: &mut Exchange<'_>, request: &ShareFetchRequest) -> Result<Vec
                 session.partitions.remove(&(topic.topic_id, PartitionIndex(*index)));
             }
         }
-        (added, session.fetch_order())
+        exchange.services.advance_prompts(&mut session.prompts);
+        (added, session.fetch_order(), session.prompts.take(session.partitions.iter().copied()))
     })?;
     if order.len().max(added.len()) > SESSION_PARTITIONS_MAX {
         queues.end_session(&exchange.member);
@@ -105,7 +107,12 @@ fn begin(exchange: &mut Exchange<'_>, request: &ShareFetchRequest) -> Result<Vec
     for (id, partition) in named {
         exchange.acknowledge(id, &partition.acknowledgement_batches, request.is_renew_ack);
     }
-    Ok(order)
+
+    for id in &prompted {
+        exchange.partition(*id).error_code = exchange.open(*id).err().unwrap_or(ErrorCode::NotLeaderOrFollower).code();
+    }
+    // A prompt does not wait for records.
+    Ok(if prompted.is_empty() { order } else { Vec::new() })
 }
 
 /// Returns when the response has records, or at the deadline.

@@ -67,8 +67,12 @@ impl SessionWatch {
         let image = cluster.image();
         if self.image.as_ptr() != Arc::as_ptr(&image) || !cluster.may_lead() {
             self.image = Arc::downgrade(&image);
-            (0..self.slots.len()).for_each(|slot| self.set_ready(slot));
+            self.set_all_ready();
         }
+    }
+
+    pub fn set_all_ready(&mut self) {
+        (0..self.slots.len()).for_each(|slot| self.set_ready(slot));
     }
 
     pub fn signalled(&mut self, slots: Vec<usize>) {

@@ -2,6 +2,7 @@
 
 #[doc(hidden)]
 pub mod contacts;
+pub(crate) mod failovers;
 pub(crate) mod quorum_survey;
 #[doc(hidden)]
 pub mod reach;

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use thalweg_model::{ErrorCode, PartitionIndex, TopicId};
 
+use crate::machine::cluster::failovers::Prompts;
+
 /// `C` identifies a connection.
 pub struct ShareSessions<C> {
     sessions: BTreeMap<Member, Session<C>>,
@@ -21,6 +23,7 @@ pub type PartitionId = (TopicId, PartitionIndex);
 
 pub struct Session<C> {
     pub partitions: BTreeSet<PartitionId>,
+    pub(crate) prompts: Prompts,
     next_epoch: i32,
     /// The first partition that gave records to the last response with any.
     served: Option<PartitionId>,
@@ -47,7 +50,13 @@ impl<C> ShareSessions<C> {
             if self.sessions.remove(member).is_none() && self.sessions.len() >= self.count_max {
                 return Err(ErrorCode::ShareSessionLimitReached);
             }
-            let session = Session { partitions: BTreeSet::new(), next_epoch: 1, served: None, connection };
+            let session = Session {
+                partitions: BTreeSet::new(),
+                prompts: Prompts::default(),
+                next_epoch: 1,
+                served: None,
+                connection,
+            };
             return Ok(self.sessions.entry(member.clone()).or_insert(session));
         }
         let session = self.sessions.get_mut(member).ok_or(ErrorCode::ShareSessionNotFound)?;

@@ -61,9 +61,10 @@ impl Connection {
             fetch::encode(&cx, fetch::refused(ErrorCode::None))?
         } else {
             let (services, follower, arrived) = (Arc::clone(&self.services), &mut self.follower, Notify::new());
+            let prompts = &mut self.prompts;
             let answer = async {
                 match key {
-                    Api::Fetch => fetch::handle(&services, &cx, &body, follower, &arrived).await,
+                    Api::Fetch => fetch::handle(&services, &cx, &body, follower, prompts, &arrived).await,
                     _ => dispatch::answer(&services, &cx, &body, muted_until).await,
                 }
             };

@@ -122,6 +122,15 @@ impl<'a> Reader<'a> {
         refused_count
     }
 
+    /// Fails the selected partitions, unless they have an error already.
+    pub(crate) fn refuse_partitions(&mut self, code: ErrorCode, is_selected: impl Fn(&Wanted) -> bool) {
+        for (wanted, found) in self.wanted.iter().zip(&mut self.found) {
+            if found.is_ok() && is_selected(wanted) {
+                *found = Err(code);
+            }
+        }
+    }
+
     /// Reads the partitions in order, so earlier ones use the byte limit first. Reads that miss the page cache run on
     /// other threads.
     pub async fn read_all(&self) -> Vec<PartitionRead> {

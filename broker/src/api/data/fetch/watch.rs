@@ -4,6 +4,7 @@ use thalweg_model::ErrorCode;
 use tokio::time::Instant;
 
 use super::Deadline;
+use super::prompts::Prompter;
 use crate::api::offsets_topic;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -19,23 +20,32 @@ pub(super) async fn read(
     request: SessionRequest,
     bounds: ReadBounds,
     deadline: Deadline,
+    prompter: &mut Prompter<'_>,
 ) -> Result<(FetchPlan, Vec<PartitionRead>), ErrorCode> {
     let (sessions, id, client) = (&services.fetch_sessions, request.session_id, client_id(cx.connection.peer));
     let mut watch = sessions.resume(services, request, bounds)?;
+    if services.advance_prompts(prompter.prompts) {
+        watch.set_all_ready();
+    }
+
     loop {
         watch.refresh(services);
         let plan = sessions.plan(id, &mut watch);
         let mut reader = Reader::new(services, watch.bounds.clone(), &plan.wanted).for_client(client);
         super::authorize(services, cx, id, &mut reader);
         let reading = offsets_topic::admit_fetch(services, &mut reader).await;
+        prompter.apply(&plan.wanted, &mut reader);
 
         // Before the read, so that no change is missed.
         watch.park(&reader);
         let reads = reader.read_all().await;
         let deadline = deadline.after(&reader, &reads);
         if plan.incremental && (reads.is_empty() || !super::is_enough(&reads, 1)) && Instant::now() < deadline {
-            let signalled = tokio::time::timeout_at(deadline, watch.parked.told()).await;
-            watch.signalled(signalled.unwrap_or_default());
+            tokio::select! {
+                biased;
+                told = tokio::time::timeout_at(deadline, watch.parked.told()) => watch.signalled(told.unwrap_or_default()),
+                () = services.until_turn(prompter.prompts) => watch.set_all_ready(),
+            }
             continue;
         }
 

@@ -1,0 +1,172 @@
+//! Decides which consumers are prompted to fetch metadata after a broker has died in silence.
+//!
+//! A dead machine closes no connection, so a consumer waits for its fetch there until its own timeout. A *prompt* is error 6
+//! without a leader hint, for a healthy partition of the same topic. Every client then fetches metadata and retries. Each topic
+//! needs its own prompt, because librdkafka refreshes only the topic that failed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_model::{BrokerEpoch, MonoTime, NodeId, PartitionIndex, TopicId};
+
+use crate::machine::image::Image;
+
+/// The partitions that lost their leader in one unplanned fencing.
+#[derive(Debug)]
+pub(crate) struct Failover {
+    at: MonoTime,
+    partitions: BTreeMap<TopicId, BTreeSet<PartitionIndex>>,
+}
+
+impl Failover {
+    /// `None` if no leader was lost. `is_silent` tells whether clients may still be waiting for a lost broker.
+    pub fn between(
+        now: MonoTime,
+        before: &Image,
+        after: &Image,
+        is_silent: impl Fn(NodeId, BrokerEpoch) -> bool,
+    ) -> Option<Failover> {
+        let lost = before.live_brokers().filter(|(id, broker)| {
+            let is_gone = after.brokers.get(id).is_none_or(|next| next.fenced || next.epoch != broker.epoch);
+            is_gone && !broker.shutting_down && is_silent(*id, broker.epoch)
+        });
+        let lost: Vec<Option<NodeId>> = lost.map(|(id, _)| Some(id)).collect();
+        if lost.is_empty() {
+            return None;
+        }
+
+        let mut partitions: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for topic in before.topics() {
+            for (index, _) in topic.partitions.iter().filter(|(_, partition)| lost.contains(&partition.leader)) {
+                partitions.entry(topic.id).or_default().insert(*index);
+            }
+        }
+        (!partitions.is_empty()).then_some(Failover { at: now, partitions })
+    }
+
+    pub fn is_recent(&self, now: MonoTime) -> bool {
+        now.since(self.at) < CLIENT_TIMEOUT_MAX
+    }
+}
+
+/// The prompts of one consumer's connection or share session.
+///
+/// A failover after the consumer's first fetch waits for the consumer's turn. Then each of its topics is prompted at most once,
+/// until it is no longer recent. Earlier failovers are ignored, or a client that reconnects after an error would never read.
+#[derive(Debug, Default)]
+pub(crate) struct Prompts {
+    /// Failovers up to this time are in `open`, or ignored. `None` before the first fetch.
+    known_until: Option<MonoTime>,
+    open: Vec<Open>,
+}
+
+#[derive(Debug)]
+struct Open {
+    failover: Arc<Failover>,
+    /// `None` once the turn has come.
+    turn_at: Option<MonoTime>,
+    settled_topics: BTreeSet<TopicId>,
+}
+
+impl Prompts {
+    /// Learns of new `failovers`, which are in the order of time. `next_turn` counts the consumers that have learned of one.
+    /// Returns whether a turn has come.
+    pub fn advance(&mut self, now: MonoTime, failovers: &[Arc<Failover>], next_turn: impl Fn() -> u32) -> bool {
+        let known_until = *self.known_until.get_or_insert(now);
+        for failover in failovers.iter().filter(|failover| failover.at > known_until) {
+            let turn_at = Some(failover.at.plus(FIRST_TURN + TURN_INTERVAL * (next_turn() % TURN_COUNT)));
+            self.open.push(Open { failover: Arc::clone(failover), turn_at, settled_topics: BTreeSet::new() });
+            self.known_until = Some(failover.at);
+        }
+
+        self.open.retain(|open| open.failover.is_recent(now));
+        self.open.iter_mut().filter_map(|open| open.turn_at.take_if(|at| *at <= now)).count() > 0
+    }
+
+    pub fn next_turn_at(&self) -> Option<MonoTime> {
+        self.open.iter().filter_map(|open| open.turn_at).min()
+    }
+
+    /// Chooses the partitions of a fetch that get a prompt.
+    pub fn take(&mut self, fetched: impl Iterator<Item = PartitionId> + Clone) -> BTreeSet<PartitionId> {
+        let mut prompted = BTreeSet::new();
+        for Open { failover, settled_topics, .. } in self.open.iter_mut().filter(|open| open.turn_at.is_none()) {
+            // A consumer that asks this broker for a partition that has moved needs no prompt.
+            let affected = fetched.clone().filter(|(topic, _)| failover.partitions.contains_key(topic));
+            let found = affected.clone().filter(|(topic, index)| failover.partitions[topic].contains(index));
+            settled_topics.extend(found.map(|(topic, _)| topic));
+
+            prompted.extend(affected.filter(|(topic, _)| settled_topics.insert(*topic)));
+        }
+        prompted
+    }
+}
+
+pub(crate) type PartitionId = (TopicId, PartitionIndex);
+
+/// The consumer may ask any broker for metadata, so the others get time to learn of the failover too.
+const FIRST_TURN: Duration = Duration::from_millis(250);
+const TURN_INTERVAL: Duration = Duration::from_micros(500);
+/// Further consumers share turns, so that the last turn comes after 10 s.
+const TURN_COUNT: u32 = 20_000;
+/// librdkafka's `socket.timeout.ms`. By then, stock clients have given up on the dead machine by themselves.
+const CLIENT_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(ms: u64) -> MonoTime {
+        MonoTime::ZERO.plus_ms(ms)
+    }
+
+    fn partition(topic: u8, index: i32) -> PartitionId {
+        (TopicId([topic; 16]), PartitionIndex(index))
+    }
+
+    /// Of partition 0 of topics 1 and 2.
+    fn failover(ms: u64) -> Arc<Failover> {
+        let partitions = [partition(1, 0), partition(2, 0)].map(|(topic, index)| (topic, BTreeSet::from([index])));
+        Arc::new(Failover { at: at(ms), partitions: partitions.into() })
+    }
+
+    fn reading() -> Prompts {
+        let mut prompts = Prompts::default();
+        prompts.advance(at(0), &[], || 0);
+        prompts
+    }
+
+    fn take(prompts: &mut Prompts, fetched: &[(u8, i32)]) -> Vec<PartitionId> {
+        Vec::from_iter(prompts.take(fetched.iter().map(|(topic, index)| partition(*topic, *index))))
+    }
+
+    #[test]
+    fn each_affected_topic_is_prompted_once_for_each_failover() {
+        let mut prompts = reading();
+        assert!(prompts.advance(at(2_000), &[failover(1_000)], || 0));
+        assert_eq!(take(&mut prompts, &[(3, 1), (1, 1), (1, 2)]), [partition(1, 1)]);
+        assert!(!prompts.advance(at(3_000), &[failover(1_000)], || 0));
+        assert_eq!(take(&mut prompts, &[(1, 2), (2, 1)]), [partition(2, 1)]);
+
+        assert!(prompts.advance(at(5_000), &[failover(1_000), failover(4_000)], || 0));
+        assert_eq!(take(&mut prompts, &[(1, 2)]), [partition(1, 2)]);
+    }
+
+    #[test]
+    fn a_consumer_waits_for_its_turn() {
+        let mut prompts = reading();
+        assert!(!prompts.advance(at(2_000), &[failover(1_000)], || 2_000));
+        assert_eq!((take(&mut prompts, &[(1, 1)]), prompts.next_turn_at()), (vec![], Some(at(2_250))));
+        assert!(prompts.advance(at(2_250), &[failover(1_000)], || 0));
+    }
+
+    #[test]
+    fn a_consumer_that_is_new_or_late_or_has_found_a_new_leader_is_not_prompted() {
+        for (mut prompts, ms, index) in [(Prompts::default(), 2_000, 2), (reading(), 61_000, 2), (reading(), 2_000, 0)]
+        {
+            prompts.advance(at(ms), &[failover(1_000)], || 0);
+            assert_eq!(take(&mut prompts, &[(1, 1), (1, index)]), []);
+        }
+    }
+}
