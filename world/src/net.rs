@@ -23,3 +23,18 @@ pub fn end_after_silence(stream: &TcpStream, silence: Duration) -> io::Result<()
     let probes = probes.with_retries(3);
     socket.set_tcp_keepalive(&probes)
 }
+
+/// Has the kernel probe an accepted connection while it is idle, so that firewalls remember it and a vanished peer frees it.
+/// A shorter `net.ipv4.tcp_keepalive_time` applies as it is.
+///
+/// # Errors
+/// The connection has ended.
+#[doc(hidden)]
+pub fn keep_alive(stream: &TcpStream) -> io::Result<()> {
+    let socket = SockRef::from(stream);
+    let idle = socket.tcp_keepalive_time()?.clamp(Duration::from_secs(1), IDLE_MAX);
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle))
+}
+
+/// Load balancers and NAT gateways of clouds forget a connection after four minutes or more.
+const IDLE_MAX: Duration = Duration::from_secs(120);

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use thalweg_proto::stamp::Stamp;
+use thalweg_world::net::keep_alive;
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -38,7 +39,8 @@ impl Admission {
     /// Starts the connection's task or closes it. Never waits for a peer.
     pub async fn take(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr, stamp: Stamp) {
         // It fails if the peer is gone already.
-        let Ok(local) = stream.set_nodelay(true).and_then(|()| stream.local_addr()) else { return };
+        let configured = stream.set_nodelay(true).and_then(|()| keep_alive(&stream));
+        let Ok(local) = configured.and_then(|()| stream.local_addr()) else { return };
         let (services, address) = (&self.services, peer.ip().to_canonical());
         let ticket = self.clients.admit(services, &stream, address);
         let seat = match &self.nodes {

@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{Budget, Purpose};
+use crate::net::keep_alive;
 
 /// A listener that closes connections beyond its share at once.
 #[derive(Debug)]
@@ -52,6 +53,8 @@ impl BudgetedListener {
                 Ok((stream, peer)) => {
                     let (budget, open_count) = (Budget::current(), Arc::strong_count(&self.open) as u64 - 1);
                     if open_count < budget.share(self.purpose) && budget.admits(self.purpose, &stream) {
+                        // It fails only if the peer is gone, which the first read shows.
+                        let _ = keep_alive(&stream);
                         let slot = ConnectionSlot { _open: Arc::clone(&self.open) };
                         return (BudgetedStream { stream, slot }, peer);
                     }
