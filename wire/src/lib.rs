@@ -30,6 +30,8 @@ pub mod link;
 pub mod messages;
 #[doc(hidden)]
 pub mod obstacles;
+#[doc(hidden)]
+pub mod paths;
 pub mod placement;
 mod question;
 pub mod queues;

@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 
 use crate::messages::InspectRequest;
 use crate::{
-    access, clocks, diagnosis, exposure, group_rebalance, health, history, holds, inspect, link, obstacles, placement,
-    queues, tiering,
+    access, clocks, diagnosis, exposure, group_rebalance, health, history, holds, inspect, link, obstacles, paths,
+    placement, queues, tiering,
 };
 
 /// A question whose answer has one type. The client and the broker both take that type from here.
@@ -86,6 +86,9 @@ questions! {
     /// A leader has lost the coordinators. The subject is a list of `[TOPIC_ID, PARTITION, LEADER_EPOCH]`. Returns those that the
     /// broker grants, or `null` if it reaches the coordinators.
     FollowerLease = 45 => Option<Vec<(String, i32, i32)>>,
+    Identity = 46 => paths::BrokerIdentity,
+    /// The broker tries to reach every other live one.
+    Paths = 47 => Vec<paths::TriedPath>,
     /// The subject is a topic. Covers its tiered partitions that the broker leads.
     Tiers = 50 => Vec<tiering::PartitionTier>,
     BucketHealth = 51 => tiering::BucketHealth,

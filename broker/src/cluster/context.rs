@@ -17,6 +17,7 @@ use super::coordinator_client::CoordinatorClient;
 use super::endpoints;
 use super::failovers::Failovers;
 use super::lease::LeaseCell;
+use super::routes::Routes;
 use super::saturation::Saturation;
 use super::tier::bucket::BucketAccess;
 use super::tier::head_client::HeadQueue;
@@ -33,6 +34,7 @@ pub struct ClusterContext {
     pub metrics: Arc<Metrics>,
     /// This machine's, as of the start.
     pub own_addresses: Vec<IpAddr>,
+    pub(crate) routes: Routes,
     pub coordinators: Arc<CoordinatorClient>,
     /// The id of the coordinator in this process; set by the node that runs both.
     pub local_coordinator: OnceLock<u64>,
@@ -69,6 +71,7 @@ impl ClusterContext {
             clock,
             metrics,
             own_addresses: endpoints::interfaces().into_iter().map(|interface| interface.address).collect(),
+            routes: Routes::default(),
             local_coordinator: OnceLock::new(),
             lease: Arc::default(),
             lease_rounds: Notify::new(),

@@ -1,4 +1,4 @@
-//! This machine's addresses, and the endpoint at which it reaches another broker.
+//! This machine's addresses, and the endpoint at which it first looks for another broker.
 
 use std::net::IpAddr;
 
@@ -40,7 +40,7 @@ pub fn interfaces() -> Vec<Interface> {
     interfaces
 }
 
-/// Where this broker reaches another one: at the other's first listener, in a network that both are in if there is one.
+/// Where this broker expects another one: at the other's first listener, in a network that both are in if there is one.
 pub fn between(cluster: &ClusterContext, broker: &BrokerImage) -> Option<Endpoint> {
     let first = broker.endpoints.first()?;
     let own = &cluster.own_addresses;

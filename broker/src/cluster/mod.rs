@@ -19,6 +19,7 @@ pub(crate) mod peers;
 pub mod producer_ids;
 pub mod quorum_probe;
 pub(crate) mod read_offsets;
+pub(crate) mod routes;
 pub mod rpc;
 pub(crate) mod saturation;
 pub mod schema_client;

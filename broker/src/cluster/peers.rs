@@ -5,12 +5,11 @@ use std::sync::MutexGuard;
 use std::time::Duration;
 
 use thalweg_model::NodeId;
-use thalweg_wire::codec::Reader;
-use thalweg_wire::{Message, Request, header};
+use thalweg_wire::Request;
 use thalweg_world::sync::Mutex;
 
 use super::context::ClusterContext;
-use super::endpoints;
+use super::routes;
 use crate::machine::network::peer_claim::CLIENT_IDS;
 use crate::transport::peer::Peer;
 
@@ -43,7 +42,7 @@ impl PeerPool {
             {
                 return Ok(response);
             }
-            let peer = connect(cluster, broker).await?;
+            let (peer, _) = Box::pin(routes::connect(cluster, broker, self.client_id)).await?;
             self.exchange(broker, peer, version, request).await
         };
         let result = tokio::time::timeout(CALL_TIMEOUT, call).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
@@ -57,15 +56,18 @@ impl PeerPool {
         version: i16,
         request: &Q,
     ) -> CallResult<Q::Response> {
-        peer.send(version, self.client_id, request).await?;
-        let (_, body) = header::read_response_header(&peer.next().await?, Q::API, version)?;
-        let response = Q::Response::decode(&mut Reader::new(body), version)?;
+        let response = peer.call(version, self.client_id, request).await?;
+        self.keep(broker, peer);
+        Ok(response)
+    }
+
+    /// Adds an idle connection.
+    pub fn keep(&self, broker: NodeId, peer: Peer) {
         let mut idle = self.idle();
         if idle.len() == IDLE_COUNT_MAX {
             idle.remove(0);
         }
         idle.push((broker, peer));
-        Ok(response)
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(NodeId, Peer)>> {
@@ -73,12 +75,5 @@ impl PeerPool {
     }
 }
 
-async fn connect(cluster: &ClusterContext, broker: NodeId) -> CallResult<Peer> {
-    let address = cluster.image().brokers.get(&broker).and_then(|broker| endpoints::between(cluster, broker));
-    let address = address.ok_or("it has no address")?;
-    Ok(Peer::connect_to(broker, &address.host, address.port, CONNECT_TIMEOUT, cluster.node_tls()).await?)
-}
-
 const IDLE_COUNT_MAX: usize = 32;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -12,7 +12,7 @@ use thalweg_world::names;
 use tracing::{debug, info};
 
 use super::context::ClusterContext;
-use super::endpoints;
+use super::routes;
 use super::rpc::in_time;
 use crate::machine::cluster::suspects::Suspects;
 
@@ -76,12 +76,9 @@ pub async fn report(cluster: &ClusterContext, suspect: NodeId) -> bool {
 /// Looks whether `suspect`, whose connection to us has ended, still listens; reports it as long as it does not, for a while.
 pub async fn look_after(cluster: &ClusterContext, suspect: NodeId) {
     for _ in 0..LOOKS_MAX {
-        let endpoint = {
-            let image = cluster.image();
-            let broker = image.brokers.get(&suspect).filter(|broker| !broker.fenced);
-            broker.and_then(|broker| endpoints::between(cluster, broker))
-        };
-        let Some(endpoint) = endpoint else { return };
+        let is_live = cluster.image().brokers.get(&suspect).is_some_and(|broker| !broker.fenced);
+        let candidates = routes::candidates(cluster, suspect).unwrap_or_default();
+        let Some(endpoint) = candidates.first().filter(|_| is_live) else { return };
         let tried = tokio::time::timeout(PATIENCE, names::connect(&endpoint.host, endpoint.port)).await;
         match tried {
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {

@@ -27,6 +27,7 @@ use crate::Readiness;
 use crate::api::services::Services;
 use crate::cluster::catch_up;
 use crate::cluster::coordinator_client::CoordinatorError;
+use crate::cluster::routes;
 use crate::config::{BrokerConfig, keys};
 use crate::error::BrokerError;
 use crate::machine::image::ImageBuilder;
@@ -37,6 +38,7 @@ use crate::partition::disk::resources;
 use crate::partition::manager::HasReplicaManager;
 use crate::partition::replication::scrubber;
 use crate::replication::reconcile::Reconciler;
+use crate::replication::replica_fetcher::CLIENT_ID as FOLLOWER_CLIENT_ID;
 use crate::replication::replica_fetcher::ReplicaFetcherManager;
 use crate::replication::{follower_lease, isr, probes};
 
@@ -158,6 +160,8 @@ impl BrokerLifecycle {
         let services = Arc::clone(&self.services);
         self.until_stop(async move { services.producer_ids.keep_reserve(&services).await });
         self.until_stop(follower_lease::run(self.services.replica_manager()));
+        let services = Arc::clone(&self.services);
+        self.until_stop(async move { routes::explore(&services, FOLLOWER_CLIENT_ID).await });
         self.until_stop(probes::run(self.services.replica_manager()));
         self.until_stop(scrubber::run(self.services.replica_manager()));
         self.until_stop(liveness::report_delays(Arc::clone(&self.services)));

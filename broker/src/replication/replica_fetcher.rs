@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
 use self::entries::Entries;
-use crate::cluster::endpoints;
+use crate::cluster::routes::{self, ConnectError};
 use crate::cluster::unreachable;
 use crate::config::keys;
 use crate::machine::partition::tombstones::RemovalMark;
@@ -81,10 +81,8 @@ struct InFlight {
 /// Why the fetcher closes its connection.
 #[derive(Debug, Error)]
 enum FetchError {
-    #[error("it is not in the cluster's image")]
-    NoAddress,
-    #[error("its address {0} is this broker's own; give each inter-broker listener an address that the others reach")]
-    OwnAddress(std::net::SocketAddr),
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
     #[error(transparent)]
     Peer(#[from] PeerError),
     #[error("its answer cannot be read: {0}")]
@@ -158,16 +156,15 @@ impl ReplicaFetcher {
 
             let was_failing = self.is_failing;
             // The metadata may name a leader before it has the leader's address.
-            if self.is_failing || matches!(error, FetchError::NoAddress) {
+            let is_early = matches!(error, FetchError::Connect(ConnectError::NoAddress));
+            if self.is_failing || is_early {
                 debug!(leader = %self.leader, %error, "fetching from a leader fails");
             } else {
                 warn!(leader = %self.leader, %error, "fetching from a leader fails, trying again");
             }
-            self.is_failing |= !matches!(error, FetchError::NoAddress);
+            self.is_failing |= !is_early;
 
-            if let FetchError::Peer(PeerError::Io(cause)) = &error
-                && cause.kind() == std::io::ErrorKind::ConnectionRefused
-            {
+            if matches!(&error, FetchError::Connect(cause) if cause.is_refused()) {
                 unreachable::suspect(&self.manager, self.leader);
                 unreachable::report(&self.manager, self.leader).await;
             }
@@ -258,7 +255,7 @@ impl ReplicaFetcher {
         let number = self.next_request;
         self.next_request += 1;
         let request = self.request(number);
-        let Some(peer) = self.peer.as_mut() else { return Err(FetchError::NoAddress) };
+        let Some(peer) = self.peer.as_mut() else { return Err(PeerError::Ended.into()) };
         let correlation_id = peer.send(FETCH_VERSION, CLIENT_ID, &request).await?;
 
         self.session_epoch = self.session_epoch.checked_add(1).unwrap_or(1);
@@ -269,19 +266,7 @@ impl ReplicaFetcher {
     }
 
     async fn connect(&self) -> Result<Peer, FetchError> {
-        let address = {
-            let image = self.manager.image();
-            image.brokers.get(&self.leader).and_then(|broker| endpoints::between(&self.manager, broker))
-        };
-        let address = address.ok_or(FetchError::NoAddress)?;
-
-        let target = address.host.parse().ok().map(|host| std::net::SocketAddr::new(host, address.port));
-        if let Some(own) = self.manager.config.listeners.iter().find(|own| Some(own.address) == target) {
-            return Err(FetchError::OwnAddress(own.address));
-        }
-
-        let tls = self.manager.node_tls();
-        let peer = Peer::connect_to(self.leader, &address.host, address.port, CONNECT_TIMEOUT, tls).await?;
+        let (peer, address) = routes::connect(&self.manager, self.leader, CLIENT_ID).await?;
         unreachable::trust(&self.manager, self.leader);
         info!(leader = %self.leader, host = %address.host, port = address.port, "fetching from this leader");
         Ok(peer)
@@ -470,8 +455,7 @@ async fn sleep_until(deadline: Option<Instant>) {
 
 /// The newest version. It has topic ids, the follower's broker epoch (KIP-903) and its high watermark (KIP-1166).
 pub(super) const FETCH_VERSION: i16 = 18;
-pub(super) const CLIENT_ID: &str = "thalweg-follower";
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const CLIENT_ID: &str = "thalweg-follower";
 const BACKOFF_FIRST: Duration = Duration::from_millis(1);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The longest that a request waits for a flush. A slower flush is reported by a later request.

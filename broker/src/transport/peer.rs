@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,9 +10,10 @@ use bytes::{Bytes, BytesMut};
 use thalweg_model::NodeId;
 use thalweg_node_tls::{Mode, NodeTls};
 use thalweg_security::subject::Role;
+use thalweg_wire::codec::Reader;
 use thalweg_wire::frame::FRAME_BYTES_MAX;
 use thalweg_wire::header::EncodeFrameError;
-use thalweg_wire::{Request, header};
+use thalweg_wire::{Message, Request, header};
 use thalweg_world::names;
 use thalweg_world::net::end_after_silence;
 use thalweg_world::send::Part;
@@ -89,6 +91,22 @@ impl Peer {
         tls.authenticate(session.peer_certificate().as_ref(), |role| *role == Role::Broker(broker.0))?;
         self.stream.encrypt(session);
         Ok(())
+    }
+
+    pub(crate) fn local_address(&self) -> Result<IpAddr, PeerError> {
+        Ok(self.stream.tcp().local_addr()?.ip().to_canonical())
+    }
+
+    /// One request and its response, while no other is under way. The caller limits the time.
+    pub(crate) async fn call<Q: Request>(
+        &mut self,
+        version: i16,
+        client_id: &str,
+        request: &Q,
+    ) -> Result<Q::Response, Box<dyn std::error::Error + Send + Sync>> {
+        self.send(version, client_id, request).await?;
+        let (_, body) = header::read_response_header(&self.next().await?, Q::API, version)?;
+        Ok(Q::Response::decode(&mut Reader::new(body), version)?)
     }
 
     /// Returns the correlation id.

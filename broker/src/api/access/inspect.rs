@@ -127,7 +127,9 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::GroupRebalance => on("group-rebalance", ResourceType::Group, subject.clone()),
         Question::Quorum | Question::VoterRacks => on_cluster("quorum"),
         Question::BrokerHealth | Question::MetadataLag | Question::Clocks => on_cluster("health"),
-        Question::Obstacles => on_cluster("health"),
+        Question::Obstacles | Question::Paths => on_cluster("health"),
+        // Metadata tells every client as much.
+        Question::Identity => Need::EachItem,
         Question::Diagnostics => on_cluster("diagnostics"),
         Question::BucketHealth | Question::TieredSpace => on_cluster("health"),
         Question::Tiers => on("tiers", ResourceType::Topic, subject.clone()),

@@ -13,6 +13,7 @@ mod history;
 mod holds;
 mod local_retention;
 mod node;
+mod paths;
 mod placement;
 mod replicas;
 mod schemas;
@@ -102,6 +103,8 @@ async fn answer(
             VoterRacks => Box::pin(health::voter_racks(services)).await.map_err(explained)?,
             BrokerHealth => health::broker(services).await,
             Obstacles => health::obstacles(services, cx),
+            Identity => paths::identity(services),
+            Paths => Box::pin(paths::try_all(services)).await,
             MetadataLag => services.metadata_lag(),
             Diagnostics => {
                 let source = services.diagnostics.get().ok_or(INVALID)?;

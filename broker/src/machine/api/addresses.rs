@@ -21,7 +21,17 @@ impl Arrival<'_> {
     /// The narrowest rule for where they come from; else what the broker says everybody is to use; else its address in the
     /// network that they came in on, since that one they reach; else the first.
     pub fn choose<'b>(&self, broker: &'b BrokerImage) -> Option<&'b Endpoint> {
-        let of_listener = || broker.endpoints.iter().filter(|endpoint| endpoint.listener == self.listener);
+        self.choose_among(broker, |_| true)
+    }
+
+    /// [`Arrival::choose`] among the endpoints that are usable.
+    pub(crate) fn choose_among<'b>(
+        &self,
+        broker: &'b BrokerImage,
+        is_usable: impl Fn(&Endpoint) -> bool,
+    ) -> Option<&'b Endpoint> {
+        let of_listener =
+            || broker.endpoints.iter().filter(|endpoint| endpoint.listener == self.listener && is_usable(endpoint));
         let ruled = narrowest(of_listener().map(|endpoint| (endpoint.clients, endpoint)), self.from);
         let for_all = || of_listener().find(|endpoint| endpoint.clients.is_none() && endpoint.network.is_none());
         let nearby = || narrowest(of_listener().map(|endpoint| (endpoint.network, endpoint)), self.to);

@@ -6,5 +6,6 @@ pub(crate) mod failovers;
 pub(crate) mod quorum_survey;
 #[doc(hidden)]
 pub mod reach;
+pub(crate) mod routes;
 pub(crate) mod saturation;
 pub mod suspects;

@@ -16,16 +16,20 @@ pub struct AuthorizerCheck(Mutex<Option<(LiveBrokers, Instant, bool)>>);
 #[derive(Default, PartialEq, Eq)]
 pub struct LiveBrokers {
     cluster_id: Option<String>,
-    /// The epoch and the first address of each.
+    /// The epoch of each, with every address of its first listener: that of one interface may lead nowhere.
     brokers: Vec<(i64, String)>,
 }
 
 impl LiveBrokers {
     pub fn of(state: &State) -> LiveBrokers {
-        let brokers = state.brokers().filter(|(_, broker)| !broker.fenced).filter_map(|(_, broker)| {
-            let first = broker.endpoints.first()?;
-            let address = Advertised { host: first.host.clone(), port: first.port.try_into().ok()? };
-            Some((broker.epoch, address.to_string()))
+        let brokers = state.brokers().filter(|(_, broker)| !broker.fenced).flat_map(|(_, broker)| {
+            let listener = broker.endpoints.first().map(|first| &first.listener);
+            let endpoints =
+                broker.endpoints.iter().filter(move |one| Some(&one.listener) == listener && one.clients.is_empty());
+            endpoints.filter_map(move |one| {
+                let address = Advertised { host: one.host.clone(), port: one.port.try_into().ok()? };
+                Some((broker.epoch, address.to_string()))
+            })
         });
         LiveBrokers { cluster_id: state.cluster_id().map(str::to_owned), brokers: brokers.collect() }
     }
