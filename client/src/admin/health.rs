@@ -8,6 +8,7 @@ use thalweg_wire::exposure::ExposureReport;
 use thalweg_wire::health::{BrokerHealth, MetadataLag, QuorumReport, VoterRack};
 use thalweg_wire::holds::GroupHold;
 use thalweg_wire::obstacles::Obstacles;
+use thalweg_wire::paths::TriedPath;
 use thalweg_wire::tiering::{BucketHealth, PartitionTier, TieredSpace};
 use thalweg_wire::{Question, TypedQuestion, typed};
 
@@ -46,6 +47,15 @@ impl Admin {
     #[doc(hidden)]
     pub async fn obstacles(&self, node: NodeId) -> Result<Option<Obstacles>> {
         self.optional_report::<typed::Obstacles>(node, "", Duration::ZERO).await
+    }
+
+    /// Has a broker try to reach every other. Takes a few seconds if a path is cut.
+    ///
+    /// # Errors
+    /// The broker does not respond.
+    #[doc(hidden)]
+    pub async fn try_paths(&self, node: NodeId) -> Result<Option<Vec<TriedPath>>> {
+        self.optional_report::<typed::Paths>(node, "", SURVEY_TIME_MAX).await
     }
 
     /// Asks one of [`Obstacles::fenced_addresses`].

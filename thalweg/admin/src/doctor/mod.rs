@@ -6,6 +6,7 @@ pub mod findings;
 mod groups;
 mod holds;
 pub mod listeners;
+mod paths;
 mod queues;
 mod racks;
 mod refusals;
@@ -38,10 +39,15 @@ pub async fn diagnose_after(
 ) -> Result<Vec<Finding>, Failure> {
     let mut found = of_health(health);
     let mut refused = Vec::new();
+    let mut is_cut_known = false;
     for broker in cluster.brokers.values().filter(|broker| !health.unavailable.contains(&broker.node)) {
         found.extend(examine_broker(admin, broker, commands).await?);
         match admin.obstacles(broker.node).await {
-            Ok(report) => refused.extend(report.into_iter().flat_map(|report| report.refusals)),
+            Ok(report) => {
+                let report = report.unwrap_or_default();
+                is_cut_known |= !report.unreached.is_empty();
+                refused.extend(report.refusals);
+            }
             Err(error) => found.push(Finding::unchecked("clients", &error.to_string())),
         }
     }
@@ -61,6 +67,7 @@ pub async fn diagnose_after(
     found.extend(groups::examine(admin, commands).await);
     found.extend(queues::examine(admin, commands).await);
     let available = cluster.brokers.keys().copied().filter(|node| !health.unavailable.contains(node)).collect();
+    found.extend(paths::examine(admin, &available, is_cut_known).await);
     found.extend(access::examine(admin, &available, commands).await);
     found.extend(holds::examine(admin, available, commands).await);
     Ok(found)
