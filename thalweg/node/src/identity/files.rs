@@ -26,6 +26,7 @@ pub struct Files {
 }
 
 /// The certificate that this node needs.
+#[derive(Clone)]
 pub(super) struct Wanted {
     pub subject: Subject,
     pub hosts: Vec<String>,

@@ -80,8 +80,12 @@ impl Renewal {
 
     /// Whether the certificate is up to date now. Files that do not load leave the previous ones in use.
     async fn refresh(self: &Arc<Self>, has_changed: bool) -> Result<bool> {
+        // A client is told the address at which it arrived, and the machine may have gained that since the start.
+        let wanted =
+            self.on_disk(|this| Ok(Wanted { hosts: super::hosts(&this.config)?, ..this.wanted.clone() })).await?;
+        let to_load = wanted.clone();
         let reload = move |this: &Renewal| {
-            let loaded = this.files.load(&this.wanted, Some(this.tls.keys().certified.clone()), has_changed);
+            let loaded = this.files.load(&to_load, Some(this.tls.keys().certified.clone()), has_changed);
             this.tls.set_rejected(match &loaded {
                 Ok(keys) => this.files.unused_given(&keys.certified),
                 Err(_) => Some(this.files.provided.clone()),
@@ -93,10 +97,10 @@ impl Renewal {
             info!(target: "audit", event = "node_tls_reloaded", "node identity files reloaded");
         }
         let keys = self.tls.keys();
-        if !self.wanted.is_due(&keys.trust, &keys.certified) {
+        if !wanted.is_due(&keys.trust, &keys.certified) {
             return reloaded.map(|()| true);
         }
-        let renewed = self.renew(&keys).await;
+        let renewed = self.renew(&keys, &wanted).await;
         reloaded?;
         match renewed {
             Ok(()) => Ok(true),
@@ -109,8 +113,8 @@ impl Renewal {
         }
     }
 
-    async fn renew(self: &Arc<Self>, keys: &Keys) -> Result<()> {
-        let Wanted { hosts, lifetime, .. } = &self.wanted;
+    async fn renew(self: &Arc<Self>, keys: &Keys, wanted: &Wanted) -> Result<()> {
+        let Wanted { hosts, lifetime, .. } = wanted;
         let request = |mut client: CertificatesClient<Channel>| async move {
             let key = NewKey::generate()?;
             let request = CertificateRequest { public_key: key.public_key.clone().into(), hosts: hosts.clone() };
@@ -184,7 +188,7 @@ impl Renewal {
         let joined = joined.filter_map(|peer| peer.parse::<CoordinatorPeer>().ok());
         let peers =
             joined.chain(crate::node::recovery::rebuild::other_coordinators(&self.config)?).map(|peer| peer.address);
-        Ok(peers.chain(self.config.broker.coordinators.iter().cloned()).collect())
+        Ok(peers.chain(self.config.broker.coordinators.iter().chain(&self.config.join.join).cloned()).collect())
     }
 
     /// Keeps a slow disk off the network threads.
