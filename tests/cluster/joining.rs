@@ -80,6 +80,39 @@ fn in_sync(cli: &Cli, topic: &str) -> usize {
     listed[0]["isr"].as_array().map_or(0, Vec::len)
 }
 
+/// Goal: `--join` finds a cluster whose stored addresses are all outdated. Method: three voters and a broker restart on other ports,
+/// one of them on another's.
+#[test]
+fn a_joined_cluster_serves_again_after_every_address_has_changed() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let machines = || ["1", "2", "3", "4"].map(|name| Machine::new(folder.path(), name));
+    let start_others = |nodes: &mut [Machine; 4], token: &str| {
+        let join = format!("--join {} --token {}", nodes[0].coordinator, token.trim());
+        nodes[1].begin(&join);
+        nodes[2].begin(&join);
+        nodes[3].begin(&format!("{join} --roles broker"));
+    };
+    let mut before = machines();
+    before[0].start("");
+    let cli = Cli::at(&before[0].kafka);
+    let token = cli.ok("cluster token create").out;
+    start_others(&mut before, &token);
+    before[1..].iter_mut().for_each(Machine::until_ready);
+    until("three coordinators vote", || voters(&cli) == 3);
+    for node in &mut before {
+        node.signal(Signal::KILL);
+    }
+
+    let mut after = machines();
+    after[1].coordinator.clone_from(&before[2].coordinator);
+    after[0].begin("");
+    start_others(&mut after, &token);
+
+    let cli = Cli::at(&after[3].kafka);
+    cli.run_until("coordinator list", |ran| after[..3].iter().all(|node| ran.out.contains(&node.coordinator)));
+    cli.run_until("doctor", |ran| ran.out.contains("12 of 12 paths"));
+}
+
 /// Goal: a preferred id never costs a broker its id or its data. Method: the first broker gets id 1 by assignment and then prefers
 /// 2; the second prefers 1. The second then loses its disk.
 #[test]

@@ -12,7 +12,6 @@ use openraft::async_runtime::WatchReceiver;
 use thalweg_model::TopicId;
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::dismissal::Dismissal;
-use thalweg_proto::v1::BrokerAccess;
 use thalweg_world::Clock;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -21,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use self::config::raft_config;
-pub use self::config::{CoordinatorConfig, Joined};
+pub use self::config::{CoordinatorConfig, Host, Joined};
 pub use self::metrics_source::MetricsSource;
 use super::grpc::connections::Connections;
 use super::grpc::server::serve;
@@ -32,6 +31,7 @@ use super::membership::formation::{CoordinatorPeer, Formation, peer_list};
 use super::membership::members::Members;
 use super::membership::vote_guard::VoteGuard;
 use super::membership::{expiry, lockout, reachability, recall, store_monitor};
+use super::raft::addresses::Own;
 use super::raft::callers::Recall;
 use super::raft::identity::Identity;
 use super::raft::log_store::LogStore;
@@ -101,7 +101,7 @@ impl Coordinator {
         clock: Clock,
         tls: Option<Arc<NodeTls>>,
     ) -> Result<Coordinator, CoordinatorError> {
-        Coordinator::launch(config, timing, store, clock, tls, None, None).await
+        Coordinator::launch(config, timing, store, clock, tls, None, Host::default()).await
     }
 
     /// As [`Coordinator::start_with_tls`], but a node that would found a cluster alone first listens for a while, and founds
@@ -116,16 +116,16 @@ impl Coordinator {
         clock: Clock,
         tls: Option<Arc<NodeTls>>,
     ) -> Result<Coordinator, CoordinatorError> {
-        Coordinator::start_beside(None, config, timing, store, clock, tls).await
+        Coordinator::start_beside(Host::default(), config, timing, store, clock, tls).await
     }
 
-    /// As [`Coordinator::start_guarded`], but it fails instead of joining a cluster that refuses the node's new `broker`.
+    /// As [`Coordinator::start_guarded`], with what its host knows.
     ///
     /// # Errors
     /// As [`Coordinator::start`].
     #[doc(hidden)]
     pub async fn start_beside(
-        broker: Option<BrokerAccess>,
+        host: Host,
         config: CoordinatorConfig,
         timing: RaftTiming,
         store: Arc<dyn KvStore>,
@@ -134,7 +134,7 @@ impl Coordinator {
     ) -> Result<Coordinator, CoordinatorError> {
         // No cluster can know a port that the system has just chosen.
         let founding_wait = (config.listen.port() != 0).then_some(timing.founding_wait());
-        Coordinator::launch(config, timing, store, clock, tls, founding_wait, broker).await
+        Coordinator::launch(config, timing, store, clock, tls, founding_wait, host).await
     }
 
     /// An optimized build compiles an async function in the crate that awaits it. The box keeps Raft and the gRPC server in
@@ -147,7 +147,7 @@ impl Coordinator {
         clock: Clock,
         tls: Option<Arc<NodeTls>>,
         founding_wait: Option<Duration>,
-        broker: Option<BrokerAccess>,
+        host: Host,
     ) -> BoxFuture<'static, Result<Coordinator, CoordinatorError>> {
         Box::pin(Coordinator::start_tasks(config, timing, store, clock, tls, founding_wait, broker))
     }
@@ -164,7 +164,7 @@ impl Coordinator {
         let queued = Arc::new(QueuedStore::start(store).map_err(CoordinatorError::Store)?);
         let store: Arc<dyn KvStore> = queued.clone();
         let me = Arc::new(Identity::claim(Arc::clone(&store), config.node_id)?);
-        me.new_broker.send_replace(broker);
+        me.new_broker.send_replace(host.new_broker);
         let listen = |cause| CoordinatorError::Listen { address: config.listen, cause };
         let listener = TcpListener::bind(config.listen).await.map_err(listen)?;
         let local_addr = listener.local_addr().map_err(listen)?;
@@ -191,6 +191,7 @@ impl Coordinator {
         let raft = Raft::new(config.node_id, raft_config, network.clone(), log_store, state_machine)
             .await
             .map_err(|cause| CoordinatorError::Raft(cause.to_string()))?;
+        let address = settle_addresses(&me, &raft, host, address, local_addr.port()).await?;
 
         let metrics = Arc::new(CoordinatorMetrics::default());
         let stop = CancellationToken::new();
@@ -431,6 +432,28 @@ impl Coordinator {
             }
         }
     }
+}
+
+/// Returns the address that this node starts with: `address`, unless that is a guess and the membership knows better.
+async fn settle_addresses(
+    me: &Identity,
+    raft: &Raft,
+    host: Host,
+    address: String,
+    port: u16,
+) -> Result<String, CoordinatorError> {
+    if let Some(seed) = host.seed {
+        me.addresses.seed.get_or_init(|| seed);
+    }
+    let membership = raft.with_raft_state(|state| state.membership_state.effective().membership().clone()).await;
+    let membership = membership.map_err(|cause| CoordinatorError::Raft(cause.to_string()))?;
+    let recorded = membership.get_node(&me.node_id).map(|node| node.address.as_str());
+    let candidates = host.candidates.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
+
+    let own = Own::new(address, candidates, recorded, membership.nodes().count() > 1);
+    let address = own.address.clone();
+    me.addresses.set_own(own);
+    Ok(address)
 }
 
 fn spawn_until(stop: &CancellationToken, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {

@@ -283,7 +283,8 @@ impl LeaderRunner {
             self.batcher.submit(command(change)).await?;
         }
         // This very node may listen elsewhere than before; nobody else can say so while it leads.
-        let own = CoordinatorNode { address: self.address.clone(), identity: self.members.me.identity.clone() };
+        let address = self.members.me.addresses.own_or(&self.address);
+        let own = CoordinatorNode { address, identity: self.members.me.identity.clone() };
         if self.members.membership().get_node(&self.node_id).is_some_and(|node| *node != own) {
             let change = ChangeMembers::SetNodes(BTreeMap::from([(self.node_id, own)]));
             self.members.change(change).await.map_err(|cause| match cause {

@@ -1,9 +1,9 @@
 //! The configuration of a coordinator node, and Raft's part of it.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use openraft::SnapshotPolicy;
-use thalweg_proto::v1::Levels;
+use thalweg_proto::v1::{BrokerAccess, Levels};
 
 use crate::error::CoordinatorError;
 use crate::settings::CoordinatorSettings;
@@ -42,6 +42,18 @@ pub struct CoordinatorConfig {
 pub struct Joined {
     /// 22 characters.
     pub cluster_id: String,
+}
+
+/// What the process that hosts a coordinator knows beyond [`CoordinatorConfig`].
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct Host {
+    /// The coordinator fails instead of joining a cluster that refuses this broker.
+    pub new_broker: Option<BrokerAccess>,
+    /// `host:port` of any coordinator, which is asked when a known one is missing.
+    pub seed: Option<String>,
+    /// If the advertised address is a guess: the machine's addresses that may replace it.
+    pub candidates: Vec<IpAddr>,
 }
 
 impl Default for CoordinatorConfig {

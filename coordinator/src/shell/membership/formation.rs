@@ -9,6 +9,7 @@
 //! voter when there are fewer than are wanted.
 
 mod peer;
+mod search;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +43,7 @@ pub use peer::{CoordinatorPeer, peer_list};
 /// Finds the node's place, then watches that it keeps it.
 pub struct Formation {
     pub me: Arc<Identity>,
-    /// How the others reach this node.
+    /// How the others reach this node, as of the start.
     pub address: String,
     /// As configured, this node perhaps among them.
     pub peers: Vec<CoordinatorPeer>,
@@ -110,12 +111,22 @@ impl Formation {
         let mut strangers = BTreeSet::new();
         loop {
             if self.is_settled() {
-                tokio::time::sleep(WATCH_INTERVAL).await;
+                let _ = tokio::time::timeout(WATCH_INTERVAL, self.me.addresses.corrected.notified()).await;
                 if self.leads() && self.reaches_all() {
                     continue;
                 }
             }
+            // A leader records its address when it is elected. A later correction takes the way of any other member's.
+            if self.leads()
+                && !self.is_settled()
+                && self.own_address() != self.address
+                && let Err(reason) = self.join(&[self.own_address()]).await
+            {
+                return reason;
+            }
+
             let mut answers = self.ask_all().await;
+            search::find_missing(&self.me, &self.network, &mut answers).await;
             let found = drop_strangers(&mut answers, self.me.node_id, self.me.cluster());
             for peer in found.difference(&strangers) {
                 warn!(%peer, "another node responds at a coordinator's address, and is ignored");
@@ -174,8 +185,12 @@ impl Formation {
         let metrics = self.raft.server_metrics();
         let now = metrics.borrow_watched();
         let membership = now.membership_config.membership();
-        let node = CoordinatorNode { address: self.address.clone(), identity: self.me.identity.clone() };
+        let node = CoordinatorNode { address: self.own_address(), identity: self.me.identity.clone() };
         membership.voter_ids().any(|id| id == self.me.node_id) && membership.get_node(&self.me.node_id) == Some(&node)
+    }
+
+    fn own_address(&self) -> String {
+        self.me.addresses.own_or(&self.address)
     }
 
     fn leads(&self) -> bool {
@@ -280,7 +295,7 @@ impl Formation {
     async fn ask_to_stand_by(&self, addresses: &[String]) -> Result<Option<Result<(), String>>, TooOld> {
         for address in addresses {
             let Ok(channel) = self.network.connection(address) else { continue };
-            let mut request = self.request(OfferRequest { id: self.me.node_id, address: self.address.clone() });
+            let mut request = self.request(OfferRequest { id: self.me.node_id, address: self.own_address() });
             request.set_timeout(OFFER_TIMEOUT);
             match NodesClient::new(channel).offer(request).await {
                 Ok(answer) => {
@@ -328,7 +343,7 @@ impl Formation {
         // Stored first: a founder that dies here founds the same cluster when it comes back.
         let cluster = self.me.cluster().unwrap_or_else(|| Bytes::copy_from_slice(&rand::random::<[u8; 16]>()));
         self.me.bind(&cluster).map_err(|cause| cause.to_string())?;
-        let own = CoordinatorNode { address: self.address.clone(), identity: self.me.identity.clone() };
+        let own = CoordinatorNode { address: self.own_address(), identity: self.me.identity.clone() };
         let mut members = BTreeMap::from([(self.me.node_id, own)]);
         for (peer, answer) in answers {
             if let Some(answer) = answer {
@@ -345,8 +360,7 @@ impl Formation {
     async fn join(&self, addresses: &[String]) -> Result<(), String> {
         for address in addresses {
             let Ok(channel) = self.network.connection(address) else { continue };
-            let mut request =
-                self.request(AddCoordinatorRequest { id: self.me.node_id, address: self.address.clone() });
+            let mut request = self.request(AddCoordinatorRequest { id: self.me.node_id, address: self.own_address() });
             request.set_timeout(JOIN_TIMEOUT);
             match AdminClient::new(channel).add_coordinator(request).await {
                 Ok(answer) => {

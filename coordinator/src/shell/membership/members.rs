@@ -331,14 +331,14 @@ impl Members {
                 return levels;
             }
             match self.network.identify(&node.address).await {
-                Ok(who) => {
+                Ok(who) if who.id == *id => {
                     levels.unknown = match who.levels {
                         Some(_) => String::new(),
                         None => "it has not said so, as earlier versions do not".to_owned(),
                     };
                     (levels.levels, levels.version, levels.answers) = (who.levels, who.version, true);
                 }
-                Err(_) => levels.unknown = format!("it does not answer at {}", node.address),
+                Ok(_) | Err(_) => levels.unknown = format!("it does not answer at {}", node.address),
             }
             levels
         });

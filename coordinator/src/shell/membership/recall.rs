@@ -32,7 +32,7 @@ pub async fn run(members: Members, own_address: String, joined_with: Vec<Coordin
         let leads = members.raft.server_metrics().borrow_watched().state.is_leader();
         let Some(cluster_id) = members.me.cluster_id().filter(|_| leads) else { continue };
         for (id, address) in missing(&members, &joined_with).into_iter().filter(|(id, _)| called.insert(*id)) {
-            let (leader_id, leader_address) = (members.me.node_id, own_address.clone());
+            let (leader_id, leader_address) = (members.me.node_id, members.me.addresses.own_or(&own_address));
             let recall = Recall { cluster_id, coordinator_id: id, leader_id, leader_address };
             let network = members.network.clone();
             calls.push(async move {

@@ -57,8 +57,9 @@ impl VoteGuard {
         let membership = Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config);
         let members = membership.membership().nodes().map(|(id, node)| (*id, &node.address));
         let known = members.chain(self.peers.iter().map(|peer| (peer.id, &peer.address)));
-        let addresses: BTreeSet<String> =
+        let mut addresses: BTreeSet<String> =
             known.filter(|(id, _)| *id != self.me.node_id).map(|(_, address)| address.clone()).collect_tree();
+        addresses.extend(self.me.addresses.found().into_iter().map(|(_, address)| address));
         let requests = addresses.into_iter().map(|address| async move { self.network.identify(&address).await });
         let responses = futures_util::future::join_all(requests).await;
         let cluster = self.me.cluster();

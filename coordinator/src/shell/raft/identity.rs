@@ -16,6 +16,7 @@ use thalweg_proto::v1::RaftParties;
 use thalweg_world::sync::Mutex;
 use tokio::sync::watch;
 
+use super::addresses::Addresses;
 use super::blocking::blocking;
 use super::callers::{Caller, Callers};
 use super::codec;
@@ -42,6 +43,7 @@ pub struct Identity {
     voting: Mutex<Voting>,
     is_outdated: AtomicBool,
     pub(crate) callers: Callers,
+    pub(crate) addresses: Addresses,
     /// 0 without a certificate.
     pub(crate) certificate_expires_at_ms: AtomicI64,
     pub(crate) rack: OnceLock<String>,
@@ -161,6 +163,7 @@ impl Identity {
             voting: Mutex::new(Voting::Suspended),
             is_outdated: AtomicBool::new(false),
             callers: Callers::default(),
+            addresses: Addresses::default(),
             certificate_expires_at_ms: AtomicI64::new(0),
             new_broker: watch::Sender::new(None),
             rack: OnceLock::new(),

@@ -1,5 +1,6 @@
 //! The adapter for openraft: log, state machine, snapshots, transport and timers.
 
+pub(crate) mod addresses;
 pub mod appends;
 pub mod blocking;
 pub mod callers;

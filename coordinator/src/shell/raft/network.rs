@@ -31,6 +31,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 use tracing::{info, warn};
 
+use super::addresses::Introduction;
 use super::appends::Appends;
 use super::blocking::uninterrupted;
 use super::callers::{RECALL, Recall};
@@ -106,10 +107,18 @@ impl Network {
     /// Nobody does, in time.
     pub async fn identify(&self, address: &str) -> Result<v1::IdentifyResponse, Status> {
         let mut client = RaftClient::new(self.channel(address, Lane::Heartbeat, None)?);
-        let request = timed(v1::IdentifyRequest {}, self.timing.election_timeout() * 2);
+        let mut request = timed(v1::IdentifyRequest {}, self.timing.election_timeout() * 2);
+        if let Some(cluster_id) = self.me.cluster_id() {
+            let (id, own) = (self.me.node_id, self.me.addresses.own_or(""));
+            Introduction { cluster_id, id, address: own, called: address.to_owned() }.write(request.metadata_mut());
+        }
+
         let response = client.identify(request).await.inspect_err(|status| self.note_refusal(address, status));
-        let node = response?.into_inner();
+        let (headers, node, _) = response?.into_parts();
         let is_ours = self.me.cluster().as_ref() == Some(&node.cluster_id);
+        if is_ours && node.id != self.me.node_id {
+            self.me.addresses.answered(address, &node, &headers).await;
+        }
         if is_ours && self.is_failing(node.id) {
             let mut shared = self.shared.lock();
             shared.located.insert(node.id, (node.identity.clone(), address.to_owned()));

@@ -4,10 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use thalweg_coordinator::CoordinatorPeer;
 use thalweg_node_tls::NodeTls;
-use thalweg_proto::v1::DescribeCoordinatorsRequest;
 use thalweg_proto::v1::admin_client::AdminClient;
+use thalweg_proto::v1::{DescribeCoordinatorsRequest, DescribeCoordinatorsResponse};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 use tonic::transport::Endpoint;
@@ -20,21 +22,31 @@ use crate::node::data_dir::coordinator::CoordinatorDir;
 /// all the original ones are replaced.
 ///
 /// The stored coordinators may all be removed between two rounds. The node then asks those that its broker has `heard` of, and
-/// those that its coordinator has recorded.
+/// those that its coordinator has recorded. If their addresses have changed, it finds them through `seed`, the address of `--join`.
 pub async fn follow_coordinators(
     data_dir: PathBuf,
+    seed: Option<String>,
     tls: Option<Arc<NodeTls>>,
     heard: impl Fn() -> Vec<String>,
     learn: impl Fn(Vec<String>),
 ) {
     loop {
+        let mut pause = SEARCH_INTERVAL;
         match block_in_place(|| Membership::load(&data_dir)) {
             Ok(Some(known)) => {
                 let recorded = block_in_place(|| CoordinatorDir::new(&data_dir).members());
                 let mut addresses: Vec<String> = known.peers().chain(recorded).map(|peer| peer.address).collect();
                 addresses.extend(heard());
-                if let Some(now) = refreshed(&known, &addresses, tls.as_ref()).await {
-                    learn(now.peers().map(|peer| peer.address).collect());
+                addresses.extend(seed.clone());
+                if let Some(listing) = best_listing(&known.cluster_id, &addresses, tls.as_ref()).await {
+                    if listing.is_leaders {
+                        pause = FOLLOW_INTERVAL;
+                    }
+                    let now = Membership { coordinators: listing.coordinators, ..known.clone() };
+                    let mut usable: Vec<String> = now.peers().map(|peer| peer.address).collect();
+                    // The listed addresses may be outdated, or of no use from this machine.
+                    usable.extend(seed.clone().filter(|seed| *seed == listing.source));
+                    learn(usable);
                     if now != known
                         && let Err(error) = block_in_place(|| now.store(&data_dir))
                     {
@@ -45,23 +57,38 @@ pub async fn follow_coordinators(
             Ok(None) => return,
             Err(error) => warn!("{error:#}"),
         }
-        sleep(FOLLOW_INTERVAL).await;
+        sleep(pause).await;
     }
 }
 
-/// `known` with the leader's list, or else the newest. A coordinator that has lost its vote keeps the list of that moment.
-async fn refreshed(known: &Membership, addresses: &[String], tls: Option<&Arc<NodeTls>>) -> Option<Membership> {
-    let mut newest: Option<(u64, Vec<String>)> = None;
+/// The members according to one coordinator. The greater is the more reliable.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Listing {
+    is_leaders: bool,
+    last_applied: u64,
+    coordinators: Vec<String>,
+    /// The address that responded.
+    source: String,
+}
+
+/// The leader's list, or else the newest. A coordinator that has lost its vote keeps the list of that moment.
+///
+/// The calls start one after another and may overlap, so that silent addresses do not hold up the rest.
+async fn best_listing(cluster_id: &str, addresses: &[String], tls: Option<&Arc<NodeTls>>) -> Option<Listing> {
+    let (mut calls, mut delay) = (FuturesUnordered::new(), Duration::ZERO);
     for (index, address) in addresses.iter().enumerate() {
-        if addresses[..index].contains(address) {
-            continue;
+        if !addresses[..index].contains(address) {
+            calls.push(async move {
+                sleep(delay).await;
+                (address, describe(address, tls).await)
+            });
+            delay += CALL_STAGGER;
         }
-        let Ok(endpoint) = Endpoint::from_shared(format!("http://{address}")) else { continue };
-        let mut client = AdminClient::new(thalweg_node_tls::channel(endpoint.connect_timeout(CONNECT_TIMEOUT), tls));
-        let mut call = tonic::Request::new(DescribeCoordinatorsRequest {});
-        call.set_timeout(CALL_TIMEOUT);
-        let Ok(answer) = client.describe_coordinators(call).await else { continue };
-        let answer = answer.into_inner();
+    }
+
+    let mut best = None;
+    while let Some((address, answer)) = calls.next().await {
+        let Some(answer) = answer.filter(|answer| answer.cluster_id == cluster_id) else { continue };
         // A spare coordinator lists no members.
         let coordinators: Vec<String> = answer
             .nodes
@@ -69,17 +96,30 @@ async fn refreshed(known: &Membership, addresses: &[String], tls: Option<&Arc<No
             .filter(|node| !node.spare)
             .map(|node| CoordinatorPeer { id: node.id, address: node.address.clone() }.to_string())
             .collect();
-        if answer.cluster_id != known.cluster_id || coordinators.is_empty() {
+        if coordinators.is_empty() {
             continue;
         }
-        if answer.nodes.iter().any(|node| node.leader && node.id == answer.responder_id) {
-            return Some(Membership { coordinators, ..known.clone() });
+        let is_leaders = answer.nodes.iter().any(|node| node.leader && node.id == answer.responder_id);
+        let (last_applied, source) = (answer.last_applied, address.clone());
+        best = best.max(Some(Listing { is_leaders, last_applied, coordinators, source }));
+        if is_leaders {
+            break;
         }
-        newest = newest.max(Some((answer.last_applied, coordinators)));
     }
-    newest.map(|(_, coordinators)| Membership { coordinators, ..known.clone() })
+    best
 }
 
+async fn describe(address: &str, tls: Option<&Arc<NodeTls>>) -> Option<DescribeCoordinatorsResponse> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
+    let mut client = AdminClient::new(thalweg_node_tls::channel(endpoint.connect_timeout(CONNECT_TIMEOUT), tls));
+    let mut call = tonic::Request::new(DescribeCoordinatorsRequest {});
+    call.set_timeout(CALL_TIMEOUT);
+    Some(client.describe_coordinators(call).await.ok()?.into_inner())
+}
+
+const CALL_STAGGER: Duration = Duration::from_millis(200);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(10);
+/// While no leader responds.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(2);

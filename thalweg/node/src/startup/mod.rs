@@ -212,8 +212,9 @@ async fn serve(
                 services.coordinators.know(addresses);
             }
         };
+        let seed = config.join.join.clone();
         // Ends with the runtime; what it writes is whole at any time.
-        tokio::spawn(follow::follow_coordinators(config.data_dir.clone(), config.tls.clone(), heard, learn));
+        tokio::spawn(follow::follow_coordinators(config.data_dir.clone(), seed, config.tls.clone(), heard, learn));
     }
     let stop = CancellationToken::new();
     let schemas = Schemas::new(config, broker.as_ref().map(Broker::services), coordinator)?;

@@ -1,6 +1,6 @@
 //! Translates a node's configuration into that of its coordinator and its broker.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -8,7 +8,9 @@ use thalweg_broker::BrokerConfig;
 use thalweg_broker::config::key::Key;
 use thalweg_broker::config::{Properties, keys, security};
 use thalweg_coordinator::store::ReopeningStore;
-use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming};
+use thalweg_coordinator::{
+    Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Host, Joined, RaftTiming,
+};
 use thalweg_model::{NodeId, TopicId};
 use thalweg_proto::v1::BrokerAccess;
 use thalweg_world::Clock;
@@ -40,12 +42,17 @@ pub async fn start_coordinator(
     let (section, tls) = (&config.coordinator, config.tls.clone());
     let peers = section.parsed_peers()?;
     let (rack, is_isolated) = (config.broker.rack.clone(), config.from_kafka.is_isolated);
-    let broker = new_broker(config, properties)?;
+    let guess = section.advertised.is_none().then(|| reachable_at(section, &peers)).flatten();
+    let host = Host {
+        new_broker: new_broker(config, properties)?,
+        seed: config.join.join.clone(),
+        candidates: if guess.is_some() { candidates(section.listen) } else { Vec::new() },
+    };
 
     let config = CoordinatorConfig {
         node_id: section.number(),
         listen: section.listen,
-        advertised: section.advertised.clone().or_else(|| reachable_at(section, &peers)),
+        advertised: section.advertised.clone().or(guess),
         peers,
         joined: config.joined.clone().map(|cluster_id| Joined { cluster_id }),
         settings: coordinator_settings(properties),
@@ -54,7 +61,7 @@ pub async fn start_coordinator(
     let coordinator = match is_isolated {
         // No cluster can call it, so it need not listen for one before it founds its own.
         true => Coordinator::start_with_tls(config, timing, Arc::new(store), clock, tls).await?,
-        false => Coordinator::start_beside(broker, config, timing, Arc::new(store), clock, tls).await?,
+        false => Coordinator::start_beside(host, config, timing, Arc::new(store), clock, tls).await?,
     };
     if let Some(rack) = rack {
         coordinator.set_rack(rack);
@@ -72,7 +79,7 @@ fn new_broker(config: &NodeConfig, properties: &Properties) -> Result<Option<Bro
 }
 
 /// Of a coordinator that listens on every address and is not told which one leads to it: the one that leads to the others, or,
-/// alone, this machine's first.
+/// alone, this machine's first. The coordinator corrects a wrong guess at its first contact with another.
 fn reachable_at(section: &CoordinatorSection, peers: &[CoordinatorPeer]) -> Option<String> {
     let is_named = peers.iter().any(|peer| peer.id == section.number());
     if is_named || !section.listen.ip().is_unspecified() {
@@ -82,6 +89,12 @@ fn reachable_at(section: &CoordinatorSection, peers: &[CoordinatorPeer]) -> Opti
     let first = || thalweg_broker::interfaces().first().map(|interface| interface.address);
     let address = towards.or_else(first)?;
     Some(SocketAddr::new(address, section.listen.port()).to_string())
+}
+
+/// The addresses at which other machines might reach a listener on every address.
+fn candidates(listen: SocketAddr) -> Vec<IpAddr> {
+    let addresses = thalweg_broker::interfaces().into_iter().map(|interface| interface.address);
+    addresses.filter(|address| !address.is_loopback() && (address.is_ipv4() || listen.is_ipv6())).collect()
 }
 
 fn coordinator_settings(properties: &Properties) -> CoordinatorSettings {

@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::shell::grpc::access::require_coordinator;
 use crate::shell::membership::vote_guard::describe;
+use crate::shell::raft::addresses::Introduction;
 use crate::shell::raft::callers::{Caller, RECALL, Recall};
 use crate::shell::raft::codec::{invalid, log_id_from, vote_to};
 use crate::shell::raft::identity::{Identity, Refusal};
@@ -111,6 +112,14 @@ impl RaftService for RaftPeers {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             ..describe(&self.raft, &self.me)
         });
+
+        if let Some(caller) = Introduction::read(request.metadata())
+            && Some(caller.cluster_id) == self.me.cluster_id()
+            && caller.id != self.me.node_id
+            && require_coordinator(&request, caller.id).is_ok()
+        {
+            self.me.addresses.introduced(caller, response.metadata_mut());
+        }
         if let Some(padding) = request.metadata().get(PADDING) {
             response.metadata_mut().insert(PADDING, padding.clone());
         }
