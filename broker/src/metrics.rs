@@ -78,6 +78,7 @@ pub struct Metrics {
     pub fenced: Gauge,
     pub(crate) metadata_lag_seconds: Gauge,
     pub(crate) resource_shortage: Gauge,
+    pub(crate) broker_slow: Gauge,
 }
 
 /// The API that a request is of.
@@ -221,6 +222,7 @@ impl Metrics {
                 "metadata_lag_seconds",
                 "Age of the oldest metadata change that this broker lacks",
             ),
+            broker_slow: gauge(r, "broker_slow", "1 while this broker is marked as much slower than its peers"),
             resource_shortage: gauge(
                 r,
                 "resource_shortage",

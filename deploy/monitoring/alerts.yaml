@@ -50,6 +50,14 @@ groups:
         for: 2m
         labels:
           severity: critical
+      - alert: ThalwegBrokerSlow
+        annotations:
+          remedy: thalweg doctor shows the times; check the node's disks, network and CPU
+          summary: "{{ $labels.instance }} replicates much more slowly than its peers"
+        expr: thalweg_broker_slow == 1
+        for: 1m
+        labels:
+          severity: warning
       - alert: ThalwegMetadataBehind
         annotations:
           remedy: see the node's log, its disks and its network path to the coordinators; restart it if the lag grows

@@ -20,6 +20,7 @@ pub struct Obstacles {
     pub limits: Vec<ReachedLimit>,
     pub saturated: Vec<Saturated>,
     pub refusals: Vec<RefusedRequests>,
+    pub slowness: Option<Slowness>,
 }
 
 /// A directory whose file operations are slow or do not return.
@@ -31,6 +32,17 @@ pub struct DiskDelay {
     pub waited_ms: u64,
     /// The node has stopped relying on the directory.
     pub is_stuck: bool,
+}
+
+/// The coordinators have found that the broker replicates much more slowly than its peers.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
+pub struct Slowness {
+    /// Its time to copy a write when they did.
+    pub median_ms: u32,
+    pub peers_median_ms: u32,
+    /// It is kept from leading, and out of the ISRs that can spare it.
+    pub is_excluded: bool,
 }
 
 /// A limit that refuses clients now.

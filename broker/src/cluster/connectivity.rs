@@ -9,11 +9,13 @@ use super::context::ClusterContext;
 use crate::config::keys;
 use crate::machine::cluster::contacts::Contacts;
 use crate::machine::cluster::reach::Reach;
+use crate::machine::replication::copy_times::CopyTimes;
 
 #[derive(Debug, Default)]
 pub(crate) struct Connectivity {
     contacts: Mutex<Contacts>,
     reach: Mutex<Reach>,
+    copy_times: Mutex<CopyTimes>,
 }
 
 /// A follower's request, until it is answered or dropped.
@@ -30,6 +32,10 @@ impl Connectivity {
 
     pub fn reach(&self) -> MutexGuard<'_, Reach> {
         self.reach.lock()
+    }
+
+    pub fn copy_times(&self) -> MutexGuard<'_, CopyTimes> {
+        self.copy_times.lock()
     }
 
     pub fn open_fetch<'a>(&'a self, cluster: &'a ClusterContext, follower: NodeId) -> OpenFetch<'a> {

@@ -31,6 +31,7 @@ use self::links::LinkTable;
 use super::api::authorizer::AclIndex;
 use super::api::quota::QuotaTable;
 use super::replication::handover::Request;
+use super::replication::leader::SlowBroker;
 use super::replication::loss_guard::AcceptedLoss;
 use crate::config::{Network, properties};
 
@@ -62,6 +63,7 @@ pub struct Image {
     pub(crate) acls: Arc<AclIndex>,
     /// The brokers that had an authorizer at their last heartbeat. Empty below level 14.
     pub(crate) authorizers: Arc<BTreeSet<NodeId>>,
+    pub(crate) slow_mark: Option<(NodeId, v1::SlowMark)>,
     /// `None` while no quota is set.
     pub(crate) quotas: Option<Arc<QuotaTable>>,
     pub(crate) users: SharedMap<Arc<str>, Arc<Credentials>>,
@@ -202,6 +204,16 @@ impl Image {
             false if self.level() >= thalweg_proto::LEVEL_OF_HANDOVER => Request::AtStop,
             false => Request::Unsupported,
         }
+    }
+
+    #[doc(hidden)]
+    pub fn slow_broker(&self) -> Option<SlowBroker> {
+        let (id, mark) = self.slow_mark.filter(|(_, mark)| mark.stage() != v1::SlowStage::Named)?;
+        Some(SlowBroker { id, is_excluded: mark.stage() == v1::SlowStage::Excluded })
+    }
+
+    pub(crate) fn slow_mark_of(&self, broker: NodeId) -> Option<v1::SlowMark> {
+        self.slow_mark.filter(|(id, _)| *id == broker).map(|(_, mark)| mark)
     }
 
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {

@@ -19,6 +19,7 @@ use super::worker::WorkerEnv;
 use crate::machine::image::PartitionImage;
 use crate::machine::partition::tombstones::TombstoneGuard;
 use crate::machine::partition::waiters::Waiters;
+use crate::machine::replication::copy_times::Sampler;
 use crate::machine::replication::follower::Follower;
 use crate::machine::replication::handover::Handover;
 use crate::machine::replication::leader::Leader;
@@ -39,6 +40,7 @@ mod rewind;
 #[cfg(test)]
 mod testing;
 mod tier;
+mod timing;
 mod transactions;
 
 pub use following::Copied;
@@ -91,6 +93,7 @@ pub struct PartitionWriter {
     /// Batches that wait for the end of a handover. They came before those in `inbox`.
     held: Vec<Append>,
     verifications: Verifications,
+    sampler: Sampler,
     flush_under_way: bool,
     unsynced: UnsyncedBytes,
     /// As of the last configuration; see [`is_budgeted`].
@@ -149,6 +152,7 @@ impl PartitionWriter {
             inbox: Vec::new(),
             held: Vec::new(),
             verifications: Verifications::default(),
+            sampler: Sampler::default(),
             flush_under_way: false,
             flush_due: None,
             flush_retry: None,
@@ -198,6 +202,7 @@ impl PartitionWriter {
             ack.answer(outcome);
         }
 
+        self.time_progress();
         if matches!(self.replica.handover(), Handover::Draining { .. }) {
             self.consider_handover(self.env.clock.mono(), false);
         }

@@ -19,6 +19,7 @@ use self::traffic::Traffic;
 use super::inventory;
 use crate::registry::plans::{Progress, is_automatic_on, progress};
 use crate::registry::resources::has_shortage;
+use crate::registry::slow::is_excluded;
 use crate::registry::state::State;
 
 #[derive(Debug, PartialEq)]
@@ -100,7 +101,9 @@ impl Automatic {
                 Some(_) | None => away.insert(*id),
             };
         }
-        let is_open = |id: &NodeId| state.takes_replicas(*id) && !has_shortage(state, *id) && disks.contains_key(id);
+        let is_open = |id: &NodeId| {
+            state.takes_replicas(*id) && !has_shortage(state, *id) && !is_excluded(state, *id) && disks.contains_key(id)
+        };
         let open: BTreeSet<NodeId> = settled.iter().copied().filter(is_open).collect_tree();
         if settings.balances_traffic && settings.threshold_percent < 100 && state.plan().is_none() {
             self.traffic.judge(now, state, &open, settings.threshold_percent);

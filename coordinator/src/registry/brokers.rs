@@ -118,6 +118,7 @@ pub(crate) fn register_broker(
         resources: None,
         access: stored.and_then(|stored| stored.access),
         fencing_index: fencing_index(state, context),
+        slow_mark: None,
     };
     let outcome = accepted(state, &broker);
     let mut records = vec![broker_record(broker)];

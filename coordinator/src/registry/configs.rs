@@ -18,7 +18,7 @@ use super::durability::{self, DURABILITY};
 use super::min_isr::{self, MIN_ISR};
 use super::outcome::Outcome;
 use super::state::State;
-use super::{error, features, limits, ok, tiering, topic_values};
+use super::{error, features, limits, ok, slow, tiering, topic_values};
 
 /// What is set on a topic; `None` if nothing is.
 pub fn of_topic<'a>(state: &'a State, name: &str) -> Option<&'a BTreeMap<String, String>> {
@@ -29,6 +29,14 @@ pub fn of_topic<'a>(state: &'a State, name: &str) -> Option<&'a BTreeMap<String,
 pub fn grows_replicas(state: &State) -> bool {
     let set = state.config(Resource::Broker, "").and_then(|set| set.get(GROW_REPLICAS));
     set.is_none_or(|text| text != "false")
+}
+
+/// The [`FOUNDING_SETTINGS`] of a cluster that begins at `level`.
+pub(super) fn founding_settings(level: u32) -> impl Iterator<Item = record::Kind> {
+    FOUNDING_SETTINGS.iter().filter(move |(since, ..)| level >= *since).map(|&(_, key, value)| {
+        let (resource, name) = (Resource::Broker.into(), String::new());
+        record::Kind::Config(ConfigRecord { resource, name, key: key.to_owned(), value: Some(value.to_owned()) })
+    })
 }
 
 /// What is set once some changes are made.
@@ -102,6 +110,7 @@ pub(super) fn precheck(state: &State, resources: &[ConfigResource]) -> Result<Op
                 check_lengths(state, &records)?;
                 tiering::settings::check_level(state, &records)?;
                 super::plans::check_automatic_level(state, &records)?;
+                check_founding_levels(state, &records)?;
                 record_count += records.len();
                 usage = records.iter().flat_map(|record| &record.kind).fold(usage, |sum, kind| sum.with(state, kind));
             }
@@ -111,6 +120,15 @@ pub(super) fn precheck(state: &State, resources: &[ConfigResource]) -> Result<Op
     }
     state.usage().check(usage)?;
     Ok((!refusals.is_empty() && refusals.len() == resources.len()).then_some(Outcome::AlteredConfigs(refusals)))
+}
+
+/// Refuses the keys of [`FOUNDING_SETTINGS`] while they would have no effect.
+fn check_founding_levels(state: &State, records: &[Record]) -> Result<(), KafkaError> {
+    let mut early = FOUNDING_SETTINGS.iter().filter(|(since, ..)| state.feature_level(features::VERSION) < *since);
+    match early.find(|(_, key, _)| Changed::by(state, records).concerns(key)) {
+        Some((since, key, _)) => Err(topic_values::not_finalized(key, *since)),
+        None => Ok(()),
+    }
 }
 
 fn alter_each<'a>(
@@ -373,6 +391,9 @@ fn differences(
 pub const COORDINATORS: &str = "coordinators";
 /// Whether topics whose creator did not say how many replicas gain some when brokers join; unless set, they do.
 pub const GROW_REPLICAS: &str = "auto.grow.replicas.enable";
+/// What is on in new clusters, and stays off in those of earlier releases: a level, a key and its value. A cluster that is founded at
+/// that level or above stores the value. The rows of a released level never change (REPLICATION R4).
+const FOUNDING_SETTINGS: &[(u32, &str, &str)] = &[(slow::LEVEL, slow::EXCLUSION_KEY, "true")];
 const KIND_TOPIC: i32 = 2;
 /// Kafka's number of the resource type.
 pub const KIND_BROKER: i32 = 4;

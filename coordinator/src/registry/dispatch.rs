@@ -10,7 +10,7 @@ use super::state::State;
 use super::{
     adoption, brokers, configs, consumers, coordinators, deleted_topics, durability, error, features, groups, handover,
     isr, leaders, links, marks, offline, offsets, plans, producer_ids, reassignment, replicas, resources, revocations,
-    schemas, shares, streams, tiering, tokens, topics, transactions,
+    schemas, shares, slow, streams, tiering, tokens, topics, transactions,
 };
 
 /// What a command comes to in this state. Changes nothing, so that "validate only" is the same code.
@@ -75,6 +75,7 @@ fn dispatch(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Reco
         Kind::UnregisterBroker(command) => revocations::unregister(state, context, command),
         Kind::RevokeCertificates(command) => revocations::revoke(state, context, command),
         Kind::ReportResources(command) => resources::report(state, context, command),
+        Kind::MarkSlow(command) => slow::mark(state, context, command),
         Kind::WithdrawReplicas(request) => replicas::withdraw(state, context, request),
         Kind::ElectReplica(request) => replicas::elect(state, context, request),
         Kind::TakeOffline(command) => offline::take_offline(state, context, command),

@@ -67,6 +67,7 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
             thalweg_proto::LEVEL_OF_ASSIGNMENT
         }
         Kind::ReportResources(_) => super::resources::LEVEL,
+        Kind::MarkSlow(_) => super::slow::LEVEL,
         Kind::WithdrawReplicas(_) | Kind::ElectReplica(_) => thalweg_proto::LEVEL_OF_REPAIR,
         Kind::ChangeStreamsGroup(_) => thalweg_proto::LEVEL_OF_STREAMS_GROUPS,
         Kind::StartAutomaticPlan(_) => thalweg_proto::LEVEL_OF_AUTO_REBALANCE,
@@ -116,7 +117,10 @@ pub(crate) fn init_cluster(state: &State, command: &InitCluster) -> (Outcome, Ve
     let producer_ids = super::producer_ids::enter_own_range(state, &id, level);
     let cluster = record::Kind::Cluster(ClusterRecord { cluster_id: id });
     let features = command.features.iter().cloned().map(record::Kind::Feature);
-    let records = std::iter::once(cluster).chain(features).map(|kind| Record { kind: Some(kind) });
+    let records = std::iter::once(cluster)
+        .chain(features)
+        .chain(super::configs::founding_settings(level))
+        .map(|kind| Record { kind: Some(kind) });
     (Outcome::Done, records.chain(producer_ids).collect())
 }
 

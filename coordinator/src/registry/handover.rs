@@ -14,7 +14,7 @@ use super::brokers::rules;
 use super::context::Context;
 use super::election::{Partition, Rules, Succession};
 use super::state::{State, topic_id};
-use super::{features, resources};
+use super::{features, resources, slow};
 
 /// Below the level of handovers, a leader may run a release that would never ask for the election.
 pub(super) fn succession(state: &State) -> Succession {
@@ -50,7 +50,9 @@ pub(super) fn name_successors(state: &State, context: &Context, records: &mut [R
         let Some(Kind::Partition(record)) = &mut record.kind else { continue };
         let Ok(topic) = topic_id(&record.topic_id) else { continue };
         let requested = state.successor(topic, record.partition);
-        let may_need_successor = requested.is_some() || record.removing.contains(&record.leader);
+        let may_need_successor = requested.is_some()
+            || record.removing.contains(&record.leader)
+            || slow::is_excluded(state, NodeId(record.leader));
         if !may_need_successor || record.successor.is_some() || succession(state) == Succession::Immediate {
             continue;
         }
@@ -58,7 +60,7 @@ pub(super) fn name_successors(state: &State, context: &Context, records: &mut [R
         let partition = Partition::from_record(record);
         let rules = rules(state, context, topic, &partition, &is_eligible);
         let successor = preferred(state, &partition, requested, rules).or_else(|| leader_after_move(&partition, rules));
-        record.successor = successor.map(|id| id.0);
+        record.successor = successor.or_else(|| slow::successor(state, &partition, rules)).map(|id| id.0);
     }
 }
 
@@ -90,7 +92,8 @@ pub(super) fn elect(
     if candidates.iter().any(|id| is_eligible(*id)) {
         next.set_isr(isr, rules.min_isr);
         next.settle(rules, Succession::Immediate);
-        next.leader = preferred(state, &next, requested, rules).or(next.leader);
+        next.leader =
+            preferred(state, &next, requested, rules).or_else(|| slow::successor(state, &next, rules)).or(next.leader);
         next.count_changes_since(partition);
     }
     Partition { partition_epoch: PartitionEpoch(partition.partition_epoch.0.saturating_add(1)), ..next }
@@ -98,6 +101,6 @@ pub(super) fn elect(
 
 /// The `requested` successor, while a preferred election would still choose it.
 fn preferred(state: &State, partition: &Partition, requested: Option<NodeId>, rules: Rules<'_>) -> Option<NodeId> {
-    let requested = requested.filter(|id| !resources::has_shortage(state, *id))?;
+    let requested = requested.filter(|id| !resources::has_shortage(state, *id) && !slow::is_excluded(state, *id))?;
     partition.prefer(rules)?.leader.filter(|leader| *leader == requested)
 }

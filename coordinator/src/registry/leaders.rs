@@ -14,7 +14,7 @@ use super::election::Partition;
 use super::outcome::Outcome;
 use super::replicas::election_records;
 use super::state::State;
-use super::{error, features, ok, resources};
+use super::{error, features, ok, resources, slow};
 
 /// Elects in each named partition, or in every one; of "every one" those are left out that need no
 /// election, as Kafka does.
@@ -116,6 +116,9 @@ pub(super) fn decide(
                 ErrorCode::PreferredLeaderNotAvailable,
                 "the preferred replica is out of space or file descriptors, or cannot read the bucket",
             ))
+        }
+        Election::Preferred if partition.replicas.first().is_some_and(|id| slow::is_excluded(state, *id)) => {
+            Err(error(ErrorCode::PreferredLeaderNotAvailable, "the preferred replica is on a slow broker"))
         }
         Election::Preferred => partition.prefer(rules).ok_or_else(|| {
             error(ErrorCode::PreferredLeaderNotAvailable, "the preferred replica is not in sync, or may not lead now")

@@ -99,6 +99,7 @@ fn check_sizes(kind: &Kind) -> Checked {
         | Kind::UnfenceBroker(_)
         | Kind::BeginShutdown(_)
         | Kind::MarkBroker(_)
+        | Kind::MarkSlow(_)
         | Kind::MarkSynced(_)
         | Kind::UnregisterBroker(_)
         | Kind::ReportResources(_)

@@ -48,6 +48,7 @@ pub(crate) mod revocations;
 pub(crate) mod schemas;
 mod security;
 pub(crate) mod shares;
+pub(crate) mod slow;
 pub(crate) mod stamps;
 pub mod state;
 pub(crate) mod streams;

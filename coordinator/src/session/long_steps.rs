@@ -14,6 +14,7 @@ impl Session {
         let walks = self.transactions.id_expiry.as_ref().map(|expiry| expiry.next_slice);
         now >= walks.into_iter().fold(self.expiry.next_slice.min(self.next_preferred), MonoTime::min)
             || self.plans_growth(now, state)
+            || self.slow.walks_replicas(now, state)
             || events.iter().any(is_long)
     }
 }

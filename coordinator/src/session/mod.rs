@@ -28,6 +28,7 @@ mod progress;
 mod reach;
 mod reconciliation;
 mod shares;
+mod slow;
 mod step;
 mod streams;
 mod subscription;
@@ -96,6 +97,7 @@ enum Purpose {
     /// Moves of the plan begin.
     PlanMoves,
     PlanEnd,
+    SlowMark,
     RaiseLevel {
         ticket: Ticket,
         level: u32,
@@ -122,6 +124,7 @@ pub struct Session {
     logs: logs::Logs,
     plan: plans::PlanRun,
     growth: growth::Growth,
+    slow: slow::SlowWatch,
     transactions: transactions::TransactionSessions,
     proposals: BTreeMap<ProposalId, Purpose>,
     next_proposal: u64,
@@ -144,6 +147,7 @@ impl Session {
             logs: logs::Logs::default(),
             plan: plans::PlanRun::restore(machine, now),
             growth: growth::Growth::restore(&settings, now),
+            slow: slow::SlowWatch::restore(machine.state(), now),
             transactions: transactions::TransactionSessions::restore(machine.state(), now),
             proposals: BTreeMap::new(),
             next_proposal: 0,

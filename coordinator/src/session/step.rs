@@ -41,7 +41,10 @@ impl Session {
         match call {
             Call::ReportUnreachable(request) => self.report_unreachable(now, machine, ticket, request, out),
             Call::RegisterBroker(request) => self.register_broker(now, machine, ticket, request, out),
-            Call::BrokerHeartbeat(request) => self.broker_heartbeat(now, machine, ticket, &request, out),
+            Call::BrokerHeartbeat(request) => {
+                self.slow.heard(now, machine.state(), &request);
+                self.broker_heartbeat(now, machine, ticket, &request, out);
+            }
             Call::Heartbeat(request) => {
                 let errors =
                     request.members.iter().map(|member| self.classic_heartbeat(now, machine, member)).collect();
@@ -116,6 +119,7 @@ impl Session {
         feed_index: u64,
         out: &mut Vec<Effect>,
     ) {
+        self.slow.settled(&purpose);
         match purpose {
             Purpose::Register(ticket) => self.broker_registered(now, ticket, outcome, feed_index, out),
             Purpose::Broker { id, heartbeat } => {
@@ -143,7 +147,7 @@ impl Session {
             }
             Purpose::TransactionClock => self.transaction_clock_read(now, machine.state(), &outcome),
             Purpose::ShareHeartbeat(heartbeat) => out.push(self.shares.respond(now, machine, heartbeat, outcome)),
-            Purpose::Unwatched => {}
+            Purpose::SlowMark | Purpose::Unwatched => {}
         }
     }
 
@@ -151,6 +155,7 @@ impl Session {
         self.extend_for_outages(now, machine.state());
         self.fence_expired(now, machine, out);
         self.probe_silent(machine, out);
+        self.tick_slow(now, machine.state(), out);
         self.tick_groups(now, machine, out);
         self.expire_share_members(now, machine.state(), out);
         self.tick_consumers(now, machine, out);

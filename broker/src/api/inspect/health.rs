@@ -4,8 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use thalweg_model::{ErrorCode, PartitionIndex};
+use thalweg_proto::v1::SlowStage;
 use thalweg_wire::health::{BrokerHealth, QuorumReport, Stray, VoterRack};
-use thalweg_wire::obstacles::Obstacles;
+use thalweg_wire::obstacles::{Obstacles, Slowness};
 use tracing::info;
 
 use crate::api::access::Access;
@@ -56,6 +57,11 @@ pub fn obstacles(services: &Services, cx: &RequestContext) -> Obstacles {
         coordinator_id: services.local_coordinator.get().copied(),
         limits: services.refusals.recent(services),
         saturated: services.saturation.report(),
+        slowness: image.slow_mark_of(services.node_id()).map(|mark| Slowness {
+            median_ms: mark.median_ms,
+            peers_median_ms: mark.peers_median_ms,
+            is_excluded: mark.stage() == SlowStage::Excluded,
+        }),
     }
 }
 

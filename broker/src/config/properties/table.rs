@@ -229,6 +229,7 @@ pub const PROPERTIES: &[Property] = &[
     other("sasl.oauthbearer.sub.claim.name", Text, "sub", Broker, "the claim of an access token that names the user"),
     number("sasl.server.max.receive.size", Int, "16384", 1_024, Broker, "the maximum size of a request before the login"),
     other("security.bootstrap.password.file", Text, "", Broker, "file with the password of the user admin, which is created if the cluster has never had a user"),
+    other("slow.broker.exclusion.enable", Boolean, "false", Cluster, "a broker that is much slower than its peers stops leading and leaves the in-sync replicas; a new cluster sets it to true"),
     number("socket.request.max.bytes", Int, "104857600", 1_024, Broker, "the maximum size of a request; the default follows node.memory.bytes"),
     other("ssl.client.auth", Text, "none", Broker, "whether SSL listeners ask for a client certificate: none, requested or required"),
     other("ssl.key.location", Text, "", Broker, "PEM file with the unencrypted private key; if empty, the key is in ssl.keystore.location"),

@@ -1,6 +1,7 @@
 //! A partition's leader within one leader epoch (REPLICATION 3.5).
 
 mod handing_over;
+mod slow_follower;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,6 +9,8 @@ use std::time::Duration;
 use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset, mutant};
 
 pub(crate) use self::handing_over::OwnOffsets;
+#[doc(hidden)]
+pub use self::slow_follower::SlowBroker;
 use super::follower::{EpochEnd, FetchPosition};
 use super::handover::{Cause, Handover};
 use super::isr::{Isr, IsrMember, IsrProposal, ProposalAnswer};
@@ -43,6 +46,10 @@ pub struct Leader {
     is_closed: bool,
     /// The stop of an ISR member will leave fewer than min ISR replicas. That would fail the stored batches, and producers would repeat them.
     is_losing_min_isr: bool,
+    /// Invariant: never the leader itself.
+    slow: Option<SlowBroker>,
+    /// A follower outside the ISR that the high watermark waits for (D6).
+    pub(super) rejoining: Option<NodeId>,
 }
 
 /// A follower's progress in this epoch.
@@ -121,6 +128,8 @@ impl Leader {
             handover: Handover::Idle,
             is_closed: false,
             is_losing_min_isr: false,
+            slow: None,
+            rejoining: None,
         };
         leader.set_replicas(registration, &[], log_end_offset, now);
         leader
@@ -278,11 +287,13 @@ impl Leader {
         if !self.has_min_isr() && !mutant!("strict-min-isr") {
             return None;
         }
-        let counted = |id: NodeId| {
-            if id == self.node { Some(own) } else { self.followers.get(&id)?.fetched.map(|fetched| fetched.counted) }
-        };
         // A member that has not fetched in this epoch stops the high watermark: `None` orders below every offset.
-        self.isr.maximal().map(counted).min()?
+        self.isr.maximal().chain(self.rejoining).map(|id| self.counted_by(id, own)).min()?
+    }
+
+    /// A replica's counted offset, where `own` is the leader's; `None` if it has not fetched in this epoch.
+    pub(crate) fn counted_by(&self, id: NodeId, own: Offset) -> Option<Offset> {
+        if id == self.node { Some(own) } else { self.followers.get(&id)?.fetched.map(|fetched| fetched.counted) }
     }
 
     /// Whether every follower in the maximal ISR has reported a log start of at least `offset`.
@@ -306,6 +317,7 @@ impl Leader {
         high_watermark: Offset,
         by: Judgement<'_>,
     ) -> Option<IsrProposal> {
+        self.rejoining = self.rejoining_follower(log_end_offset, by);
         if self.isr.is_settled()
             && let Some(isr) = self.wanted_isr(log_end_offset, high_watermark, by)
         {
@@ -346,8 +358,9 @@ impl Leader {
 
         let stays =
             |id: NodeId| by.brokers.get(&id).is_some_and(|broker| !broker.fenced) && !self.lags(id, log_end_offset, by);
+        let spared = self.spared_follower(log_end_offset, by);
         let mut isr: Vec<IsrMember> = Vec::new();
-        for id in self.replicas.iter().copied() {
+        for id in self.replicas.iter().copied().filter(|id| Some(*id) != spared) {
             if id == self.node {
                 isr.push(leader);
             } else if self.isr.agreed().contains(&id) {

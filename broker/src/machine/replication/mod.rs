@@ -26,6 +26,7 @@
 
 pub(crate) mod catch_up_pace;
 pub(crate) mod client_strain;
+pub(crate) mod copy_times;
 pub mod follower;
 #[doc(hidden)]
 pub mod follower_lease;

@@ -17,7 +17,7 @@ use thalweg_model::{Durability, ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset
 use super::follower::{FetchAnswer, FetchId, FetchPosition, Follower, FollowerAction};
 use super::handover::{Admission, Handover, Request};
 use super::isr::{IsrProposal, ProposalAnswer};
-use super::leader::{FetchVerdict, FollowerId, Judgement, Leader, OwnOffsets};
+use super::leader::{FetchVerdict, FollowerId, Judgement, Leader, OwnOffsets, SlowBroker};
 use crate::machine::image::{BrokerImage, PartitionImage};
 
 /// A replica's state. All offsets exclusive.
@@ -39,6 +39,7 @@ pub struct Replica {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "a released variant cannot be boxed")]
 pub enum Role {
     /// The partition has no leader, or no registration has arrived yet.
     Idle,
@@ -446,6 +447,21 @@ impl Replica {
         if let Role::Leader(leader) = &mut self.role {
             leader.set_silent(is_silent);
         }
+    }
+
+    /// Comes before [`Replica::proposal`] (REPLICATION D5).
+    #[doc(hidden)]
+    pub fn set_slow_broker(&mut self, slow: Option<SlowBroker>) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.set_slow_broker(slow);
+        }
+    }
+
+    /// Whether the high watermark waits for a follower outside the ISR (REPLICATION D6). [`Replica::proposal`] may end that, and the
+    /// driver then advances it.
+    #[doc(hidden)]
+    pub fn awaits_rejoin(&self) -> bool {
+        self.leader().is_some_and(|leader| leader.rejoining.is_some())
     }
 
     /// A leader that waited for the bucket serves from now on (REPLICATION S7). If its log was replaced meanwhile,

@@ -109,10 +109,23 @@ impl BrokerLifecycle {
             // Here, because the task that sets the other gauges waits for the disks.
             self.services.metrics.oldest_unflushed_seconds.set(self.services.flushers.oldest_seconds());
             self.services.metrics.fenced.set(i64::from(!unfenced));
+            self.publish_slow_mark();
             // Until ready, soon again: being let in is all that is missing. And when nobody answered: the lease runs.
             let is_well = answer.is_ok() && (unfenced || wants_fence) && self.ready.borrow().is_ready();
             let pause = if is_well { interval.saturating_sub(began.elapsed()) } else { interval.min(FENCED_PAUSE) };
             tokio::time::sleep(pause).await;
+        }
+    }
+
+    fn publish_slow_mark(&self) {
+        let mark = self.services.image().slow_mark_of(self.services.node_id());
+        let was_slow = self.services.metrics.broker_slow.set(i64::from(mark.is_some())) == 1;
+        match (mark, was_slow) {
+            (Some(v1::SlowMark { median_ms, peers_median_ms, .. }), false) => {
+                warn!(median_ms, peers_median_ms, "this broker is slow; check its disks, network and CPU");
+            }
+            (None, true) => info!("this broker is no longer marked as slow"),
+            (Some(_), true) | (None, false) => {}
         }
     }
 
@@ -164,6 +177,8 @@ impl BrokerLifecycle {
             }),
             stalled_replicas: resources::stalled_replicas(&self.services),
             access: Some(self.services.config.access()),
+            copy_times: self.take_copy_times(),
+            coordinator_id: self.services.local_coordinator.get().copied(),
         };
         let lane = if intent == HeartbeatIntent::Stop { Lane::Cluster } else { Lane::Lease };
         let mut sent = self.services.clock.mono();
@@ -187,6 +202,11 @@ impl BrokerLifecycle {
         lease.answered(sent, epoch, verdict);
         self.services.lease.set(lease.until());
         Ok(answer)
+    }
+
+    fn take_copy_times(&self) -> Vec<v1::CopyTime> {
+        let (now, image) = (self.services.clock.mono(), self.services.image());
+        self.services.partitions.connectivity.copy_times().report(now, |id| Some(image.brokers.get(&id)?.epoch))
     }
 
     /// What is not to be counted on any more, by topic (REPLICATION G2).

@@ -75,7 +75,11 @@ impl PartitionWriter {
 
     pub(super) fn log_grew(&mut self, now: MonoTime) {
         let had_unflushed = self.unflushed() > 0;
+        let before = self.replica.log_end_offset();
         self.replica.appended(now, self.partition.view().log_end_offset());
+        if self.replica.log_end_offset() > before {
+            self.time_append(now);
+        }
         if !had_unflushed && self.unflushed() > 0 {
             self.flush_due = self.due_after(now);
         }

@@ -84,8 +84,14 @@ impl PartitionWriter {
         self.replica.set_silent(|follower| self.partition.connectivity().contacts().is_silent(now, follower));
         let image = self.env.image.load();
         let broker_epoch = image.brokers.get(&self.replica.node()).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
+        self.replica.set_slow_broker(image.slow_broker());
+
+        let awaited_rejoin = self.replica.awaits_rejoin();
         if let Some(proposal) = self.replica.proposal(now, broker_epoch, &image.brokers) {
             self.send_proposal(proposal);
+        }
+        if awaited_rejoin && !self.replica.awaits_rejoin() {
+            self.advance();
         }
     }
 

@@ -67,6 +67,7 @@ pub(super) fn longest(kind: &Kind) -> usize {
         | Kind::RetireCoordinator(_)
         | Kind::EndPlan(_)
         | Kind::MarkBroker(_)
+        | Kind::MarkSlow(_)
         | Kind::UnregisterBroker(_)
         | Kind::RaiseLevel(_)
         | Kind::CreateToken(_)

@@ -1,4 +1,4 @@
-//! Reacts to the state of the local store: a disk that hangs, and a log that has grown by many bytes.
+//! Reacts to the state of the local store: a disk that hangs, a machine that is slow, and a log that has grown by many bytes.
 
 use std::sync::Arc;
 
@@ -6,6 +6,7 @@ use openraft::async_runtime::WatchReceiver;
 use tracing::{error, warn};
 
 use super::members::Members;
+use crate::registry::slow;
 use crate::shell::raft::proposer::may_be_asked;
 use crate::shell::raft::queued_store::QueuedStore;
 use crate::shell::raft::timers::election_timeout;
@@ -31,6 +32,11 @@ pub(crate) async fn run(store: Arc<QueuedStore>, members: Members) {
             if let Err(cause) = members.transfer_leader(None).await {
                 warn!(%cause, "leadership transfer not confirmed");
             }
+        } else if is_leader && is_slow(&members) && others_can_elect(&members, earlier_end) {
+            warn!("this node's broker is slow; transferring leadership");
+            if let Err(cause) = members.transfer_leader(None).await {
+                warn!(%cause, "leadership transfer not confirmed");
+            }
         }
         // openraft's policy counts entries, and 20,000 large entries would fill a disk. The log since the previous snapshot
         // stays for followers that lag.
@@ -42,6 +48,12 @@ pub(crate) async fn run(store: Arc<QueuedStore>, members: Members) {
             }
         }
     }
+}
+
+/// REPLICATION D4. Slowness is no reason to interrupt a change of the voters.
+fn is_slow(members: &Members) -> bool {
+    members.unfinished().is_none()
+        && slow::is_coordinator_excluded(members.shared.machine().state(), members.me.node_id)
 }
 
 /// Whether a quorum without this node is reachable and has synced the log up to `index`. A transfer cannot be cancelled: if the

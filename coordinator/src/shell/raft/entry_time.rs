@@ -56,6 +56,7 @@ impl EntryTime {
             | Kind::StartPlan(_)
             | Kind::EndPlan(_)
             | Kind::MarkBroker(_)
+            | Kind::MarkSlow(_)
             | Kind::UnregisterBroker(_)
             | Kind::RaiseLevel(_)
             | Kind::RevokeToken(_)

@@ -11,7 +11,7 @@ use thalweg_common::format::list;
 use thalweg_common::time::span;
 use thalweg_model::NodeId;
 use thalweg_model::collect::CollectTree;
-use thalweg_wire::obstacles::{DiskDelay, Obstacles, Resource, Saturated};
+use thalweg_wire::obstacles::{DiskDelay, Obstacles, Resource, Saturated, Slowness};
 use tokio::time::timeout;
 
 use super::{Check, Examination, Fault, RequestError, brokers, in_time};
@@ -86,6 +86,10 @@ impl Survey {
             // Writes wait for a stuck disk too, and less load would not help.
             let saturated = report.saturated.iter().filter(|_| !self.is_stuck(*id));
             found.warnings.extend(saturated.map(|one| describe_saturation(*id, one, commands)));
+            if let Some(slowness) = report.slowness {
+                let check = check("the broker keeps up with its peers", describe_slowness(*id, slowness, commands));
+                found.checks.push(check.explaining([*id]).tolerated_if(true));
+            }
             for limit in &report.limits {
                 let subject = if limit.subject.is_empty() { "it" } else { &limit.subject };
                 let fault = Fault {
@@ -132,6 +136,22 @@ fn describe_disk(id: NodeId, disk: &DiskDelay) -> Fault {
     };
     let problem = format!("the disk of broker {id} is {state}: one {operation} in {path} {outcome} {time}");
     Fault { problem, remedy: remedy.to_owned() }
+}
+
+fn describe_slowness(id: NodeId, slowness: Slowness, commands: &Commands) -> Fault {
+    let Slowness { median_ms, peers_median_ms, is_excluded } = slowness;
+    let outlook = if is_excluded {
+        "it is excluded from leading and from the ISRs that can spare it, and returns when it is quick again".to_owned()
+    } else {
+        let setting = commands.line("cluster config get slow.broker.exclusion.enable");
+        format!("acks=all waits for it while another broker has a fault, or if this is false: {setting}")
+    };
+    Fault {
+        problem: format!(
+            "broker {id} is slow: it took {median_ms} ms to copy a write, and its peers {peers_median_ms} ms"
+        ),
+        remedy: format!("check its disks, network and CPU; {outlook}"),
+    }
 }
 
 fn describe_saturation(id: NodeId, saturated: &Saturated, commands: &Commands) -> Fault {
@@ -185,6 +205,11 @@ mod tests {
         assert_eq!(judged(&report, &cluster(&[2], &[2], &[2])), (Vec::new(), 2));
         let fault = describe_saturation(NodeId(2), &serde_json::from_value(disk).unwrap(), &Commands::default());
         assert_eq!(fault.problem, "the disk of broker 2 is saturated (/d); used most by etl (90%)");
+    }
+
+    #[test]
+    fn a_slow_broker_alone_is_only_a_warning() {
+        assert_eq!(judged(&json!({"slowness": {"median_ms": 400}}), &cluster(&[2], &[2], &[2])), (Vec::new(), 1));
     }
 
     #[test]

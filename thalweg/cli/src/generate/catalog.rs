@@ -159,6 +159,14 @@ pub const ALERTS: &[Alert] = &[
         remedy: "thalweg coordinator list; the network between the two, the coordinators' logs",
     },
     Alert {
+        name: "ThalwegBrokerSlow",
+        expression: "thalweg_broker_slow == 1",
+        lasting: "1m",
+        severity: "warning",
+        summary: "{{ $labels.instance }} replicates much more slowly than its peers",
+        remedy: "thalweg doctor shows the times; check the node's disks, network and CPU",
+    },
+    Alert {
         name: "ThalwegMetadataBehind",
         expression: "thalweg_metadata_lag_seconds > 30",
         lasting: "1m",

@@ -56,7 +56,9 @@ impl Leader {
             return None;
         }
 
-        if self.handover.is_ready(by.now, is_forced || self.backlog(own) == 0) {
+        // The wait for a rejoining follower ends with the next input. Until then it keeps batches unanswered.
+        let is_drained = self.backlog(own) == 0 && self.rejoining.is_none();
+        if self.handover.is_ready(by.now, is_forced || is_drained) {
             let smaller_isr = self.without_laggards(&successors, own, by);
             let is_election = smaller_isr.is_none();
             let proposal = IsrProposal {
@@ -125,7 +127,7 @@ impl Leader {
         self.replicas.iter().filter(counts).any(|id| self.eligible(*id, by).is_some())
     }
 
-    fn eligible(&self, id: NodeId, by: Judgement<'_>) -> Option<IsrMember> {
+    pub(super) fn eligible(&self, id: NodeId, by: Judgement<'_>) -> Option<IsrMember> {
         let broker = by.brokers.get(&id).filter(|broker| !broker.fenced && !broker.shutting_down)?;
         (id != self.node).then_some(IsrMember { id, broker_epoch: broker.epoch })
     }

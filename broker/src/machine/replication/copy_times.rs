@@ -1,0 +1,196 @@
+//! Measures how long each replica takes to count the records that this broker appends as a leader (REPLICATION D1).
+//!
+//! A sample times all replicas on the same records, so a large batch or a pause of the leader delays them alike. It counts only once
+//! it is complete: a replica that has stopped is a matter for fencing and for L5.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use thalweg_model::{BrokerEpoch, MonoTime, NodeId, Offset, PartitionEpoch};
+use thalweg_proto::v1::CopyTime;
+
+/// Takes the samples of one partition, one at a time.
+#[derive(Debug, Default)]
+pub(crate) struct Sampler {
+    began: MonoTime,
+    /// The log end that the replicas must count. `None` between samples.
+    goal: Option<(PartitionEpoch, Offset)>,
+    times_ms: Vec<(NodeId, Option<u32>)>,
+}
+
+impl Sampler {
+    /// Begins a sample if one is due.
+    pub fn appended(
+        &mut self,
+        now: MonoTime,
+        epoch: PartitionEpoch,
+        log_end_offset: Offset,
+        replicas: impl Iterator<Item = NodeId>,
+    ) {
+        if now.since(self.began) < if self.is_running() { SAMPLE_TIMEOUT } else { SAMPLE_INTERVAL } {
+            return;
+        }
+
+        self.began = now;
+        self.times_ms.clear();
+        self.times_ms.extend(replicas.map(|id| (id, None)));
+        self.goal = (self.times_ms.len() > 1).then_some((epoch, log_end_offset));
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.goal.is_some()
+    }
+
+    /// Returns each replica's time in ms when the last one has counted the records. A change of the partition drops the sample.
+    pub fn progressed(
+        &mut self,
+        now: MonoTime,
+        epoch: PartitionEpoch,
+        counted: impl Fn(NodeId) -> Option<Offset>,
+    ) -> Option<Vec<(NodeId, u32)>> {
+        self.goal.take_if(|(began_in, _)| *began_in != epoch);
+        let (_, offset) = self.goal?;
+        let elapsed_ms = u32::try_from(now.since(self.began).as_millis()).unwrap_or(u32::MAX);
+        for (_, time_ms) in self.times_ms.iter_mut().filter(|(id, _)| counted(*id) >= Some(offset)) {
+            time_ms.get_or_insert(elapsed_ms);
+        }
+
+        self.goal.take_if(|_| self.times_ms.iter().all(|(_, time_ms)| time_ms.is_some()))?;
+        self.times_ms.iter().map(|(id, time_ms)| Some((*id, (*time_ms)?))).collect()
+    }
+}
+
+/// Sums up the samples of all partitions for the heartbeats.
+#[derive(Debug, Default)]
+pub(crate) struct CopyTimes {
+    reported_at: MonoTime,
+    by_broker: BTreeMap<NodeId, Times>,
+}
+
+#[derive(Debug, Default)]
+struct Times {
+    /// `None` until the first report.
+    epoch: Option<BrokerEpoch>,
+    own: Distribution,
+    /// Of the slowest other replica in each sample.
+    peers: Distribution,
+}
+
+#[derive(Debug, Default)]
+struct Distribution {
+    /// Since the last report.
+    counts_by_ms: BTreeMap<u32, u32>,
+    /// Of all reports.
+    best_ms: Option<u32>,
+}
+
+impl CopyTimes {
+    /// The time of a lone follower is left out unless it is `marked` already, because the leader's own link may be the cause.
+    pub fn record(&mut self, leader: NodeId, marked: Option<NodeId>, sample: &[(NodeId, u32)]) {
+        for (id, time_ms) in sample.iter().filter(|(id, _)| sample.len() > 2 || *id == leader || Some(*id) == marked) {
+            let others = sample.iter().filter(|(other, _)| other != id);
+            let times = self.by_broker.entry(*id).or_default();
+            times.own.add(*time_ms);
+            times.peers.add(others.map(|(_, time_ms)| *time_ms).max().unwrap_or(0));
+        }
+    }
+
+    /// Takes the samples since the last report, if one is due. Forgets a broker that has registered again, since it may have moved.
+    pub fn report(&mut self, now: MonoTime, epoch_of: impl Fn(NodeId) -> Option<BrokerEpoch>) -> Vec<CopyTime> {
+        if now.since(self.reported_at) < REPORT_INTERVAL_MIN {
+            return Vec::new();
+        }
+        self.reported_at = now;
+        self.by_broker
+            .retain(|id, times| epoch_of(*id).is_some_and(|epoch| *times.epoch.get_or_insert(epoch) == epoch));
+
+        let reports = self.by_broker.iter_mut().filter_map(|(id, times)| {
+            Some(CopyTime {
+                broker_id: id.0,
+                sample_count: times.own.count(),
+                median_ms: times.own.take_median_ms()?,
+                best_ms: times.own.best_ms?,
+                peers_median_ms: times.peers.take_median_ms()?,
+                peers_best_ms: times.peers.best_ms?,
+            })
+        });
+        reports.collect()
+    }
+}
+
+impl Distribution {
+    fn add(&mut self, time_ms: u32) {
+        *self.counts_by_ms.entry(time_ms).or_default() += 1;
+        self.best_ms = Some(self.best_ms.map_or(time_ms, |best_ms| best_ms.min(time_ms)));
+    }
+
+    fn count(&self) -> u32 {
+        self.counts_by_ms.values().sum()
+    }
+
+    fn take_median_ms(&mut self) -> Option<u32> {
+        let (half, mut seen) = (self.count().div_ceil(2), 0);
+        std::mem::take(&mut self.counts_by_ms).into_iter().find_map(|(time_ms, count)| {
+            seen += count;
+            (seen >= half).then_some(time_ms)
+        })
+    }
+}
+
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The coordinators count reports, so frequent heartbeats must not hasten their verdict.
+const REPORT_INTERVAL_MIN: Duration = Duration::from_millis(1_500);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const IDS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+    fn at(ms: u64) -> MonoTime {
+        MonoTime::ZERO.plus_ms(60_000 + ms)
+    }
+
+    fn sample(times_ms: &[u32]) -> Vec<(NodeId, u32)> {
+        IDS.into_iter().zip(times_ms.iter().copied()).collect()
+    }
+
+    #[test]
+    fn a_sample_ends_with_its_last_replica_unless_the_partition_has_changed() {
+        for (last_epoch, expected) in [(0, Some(sample(&[5, 5, 400]))), (1, None)] {
+            let mut sampler = Sampler::default();
+            sampler.appended(at(0), PartitionEpoch(0), Offset(7), IDS.into_iter());
+            assert_eq!(sampler.progressed(at(5), PartitionEpoch(0), |id| Some(Offset(9 - i64::from(id.0)))), None);
+            sampler.appended(at(300), PartitionEpoch(0), Offset(20), IDS.into_iter());
+
+            assert_eq!(sampler.progressed(at(400), PartitionEpoch(last_epoch), |_| Some(Offset(8))), expected);
+            assert!(!sampler.is_running());
+        }
+    }
+
+    #[test]
+    fn a_report_has_the_medians_of_its_period_and_the_best_times_of_the_registration() {
+        let mut times = CopyTimes::default();
+        let mut third = |ms, epoch, samples: &[&[u32]]| {
+            samples.iter().for_each(|times_ms| times.record(IDS[0], None, &sample(times_ms)));
+            let report = times.report(at(ms), |_| Some(BrokerEpoch(epoch)));
+            report.get(2).map(|time| [time.median_ms, time.best_ms, time.peers_median_ms, time.peers_best_ms])
+        };
+
+        assert_eq!(third(0, 1, &[&[1, 2, 3], &[5, 4, 6], &[9, 9, 900]]), Some([6, 3, 5, 2]));
+        assert_eq!(third(100, 1, &[&[7, 8, 400]]), None, "no report is due");
+        assert_eq!(third(2_000, 1, &[]), Some([400, 3, 8, 2]));
+        assert_eq!(third(4_000, 2, &[]), None);
+        assert_eq!(third(6_000, 2, &[&[7, 8, 400]]), Some([400, 400, 8, 8]));
+    }
+
+    #[test]
+    fn a_lone_follower_is_reported_only_while_it_is_marked() {
+        for (marked, count) in [(None, 1), (Some(IDS[1]), 2)] {
+            let mut times = CopyTimes::default();
+            times.record(IDS[0], marked, &sample(&[1, 400]));
+            assert_eq!(times.report(at(0), |_| Some(BrokerEpoch(1))).len(), count);
+        }
+    }
+}

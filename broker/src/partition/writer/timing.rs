@@ -1,0 +1,23 @@
+//! Feeds a leader's appends and the progress of its replicas into the copy times (REPLICATION D1).
+
+use thalweg_model::MonoTime;
+
+use super::PartitionWriter;
+
+impl PartitionWriter {
+    pub(super) fn time_append(&mut self, now: MonoTime) {
+        if let Some(leader) = self.replica.leader() {
+            let epoch = leader.isr().partition_epoch();
+            self.sampler.appended(now, epoch, self.replica.log_end_offset(), leader.timed_replicas());
+        }
+    }
+
+    pub(super) fn time_progress(&mut self) {
+        let Some(leader) = self.replica.leader().filter(|_| self.sampler.is_running()) else { return };
+        let (epoch, own) = (leader.isr().partition_epoch(), self.replica.counted());
+        if let Some(sample) = self.sampler.progressed(self.env.clock.mono(), epoch, |id| leader.counted_by(id, own)) {
+            let marked = self.env.image.load().slow_mark.map(|(id, _)| id);
+            self.partition.connectivity().copy_times().record(self.replica.node(), marked, &sample);
+        }
+    }
+}
