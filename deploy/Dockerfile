@@ -9,11 +9,17 @@ ARG FROM=build
 
 # For another --platform, the compiler runs natively and cross-compiles.
 FROM --platform=$BUILDPLATFORM rust:1.95-bookworm AS build
+COPY deploy/system-packages /usr/local/bin/
+RUN system-packages image
 ARG TARGETARCH
+COPY . /clone
 WORKDIR /src
-COPY . .
-# The caches keep the RocksDB library and the downloaded crates. Cargo's own lock lies outside its cache.
+# The caches keep the RocksDB library, the downloaded crates, and the last build's sources with their `target`.
+# Cargo judges sources by their modification times, so it would ship the last binary for a clone with older files.
+# rsync gives a new time to exactly the files whose contents differ, and the locks keep other builds out meanwhile.
 RUN --mount=type=cache,target=/root/.cache/thalweg --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
+    --mount=type=cache,id=thalweg-bookworm,target=/src,sharing=locked \
+    rsync --recursive --links --perms --checksum --delete --exclude=/target /clone/ /src && \
     make rootfs ARCH=$TARGETARCH DESTDIR=/rootfs
 
 FROM scratch AS prebuilt
