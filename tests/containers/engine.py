@@ -14,12 +14,12 @@ RELEASE = "147c77e"
 
 
 @contextmanager
-def running(networks: bool = True) -> Iterator[None]:
+def running(networks: bool = True, compose: Path = tools.BIN / "docker-compose") -> Iterator[None]:
     """Runs the engine. Without `networks` it only builds images, and adds no bridge and no packet filter rules."""
     plugin = Path.home() / ".docker/cli-plugins/docker-compose"
     if not plugin.exists():
         plugin.parent.mkdir(parents=True)
-        plugin.symlink_to(tools.BIN / "docker-compose")
+        plugin.symlink_to(compose)
     # A relative cgroup parent lies below the machine's own. Without --dns, containers get public resolvers.
     dockerd = ["dockerd", "--cgroup-parent=containers", "--dns=127.0.0.1", "--oom-score-adjust=0", "--storage-driver=overlay2"]
     # Nothing answers at that address, and the name of a stopped container is looked up there.

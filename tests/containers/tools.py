@@ -21,6 +21,8 @@ DEBIAN_PACKAGES = """
 CONDA_PACKAGES = """
     docker-compose=5.5 etcd=3.4 kubernetes-client=1.34 kubernetes-helm=4.2 kubernetes-node=1.34 kubernetes-server=1.34
 """.split()
+# This Compose contains its builder. Version 5 needs buildx, and refuses conda-forge's, which reports no version.
+OLD_COMPOSE_PACKAGE, OLD_COMPOSE = "docker-compose=2.26", DIRECTORY / "old-compose"
 
 
 def missing() -> str | None:
@@ -30,17 +32,18 @@ def missing() -> str | None:
 
 def install() -> None:
     DIRECTORY.mkdir(parents=True, exist_ok=True)
-    stamp, wanted = DIRECTORY / "installed", " ".join(DEBIAN_PACKAGES + CONDA_PACKAGES)
+    stamp, wanted = DIRECTORY / "installed", " ".join([*DEBIAN_PACKAGES, *CONDA_PACKAGES, OLD_COMPOSE_PACKAGE])
     with open(DIRECTORY / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if stamp.exists() and stamp.read_text() == wanted:
             return
         print(f"installing Docker and Kubernetes into {DIRECTORY} (1.2 GB)", flush=True)
         stamp.unlink(missing_ok=True)
-        for directory in (BIN, DEBIAN, CONDA):
+        for directory in (BIN, DEBIAN, CONDA, OLD_COMPOSE):
             shutil.rmtree(directory, ignore_errors=True)
         _unpack_debian()
-        subprocess.run(["micromamba", "create", "-q", "-y", "-p", CONDA, "-c", "conda-forge", *CONDA_PACKAGES], check=True)
+        for prefix, packages in ((CONDA, CONDA_PACKAGES), (OLD_COMPOSE, [OLD_COMPOSE_PACKAGE])):
+            subprocess.run(["micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", *packages], check=True)
         _fill_bin()
         stamp.write_text(wanted)
 

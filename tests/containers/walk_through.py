@@ -7,15 +7,16 @@ import compose
 from steps import ROOT, call, check, say, wait_for
 
 PAGE = ROOT / "docs/start/compose.md"
+BLOCKS = re.findall(r"^```sh\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
 
 
 def walk_through() -> None:
     """docs/start/compose.md: a group gets every record while a broker is added, killed and removed."""
-    blocks = iter(re.findall(r"^```sh\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL))
+    blocks = iter(BLOCKS)
     with compose.project("compose.yaml"):
-        start = next(blocks)
-        os.environ["COMPOSE_FILE"] = start.splitlines()[0].removeprefix("export COMPOSE_FILE=")
-        paste(start)
+        del os.environ["COMPOSE_FILE"]
+        call(ROOT / "deploy/image", "--shell")
+        paste(next(blocks))
 
         paste(next(blocks))
         wait_for(lambda: partitions_of_members() == [6, 6], "two members share the topic")
