@@ -14,6 +14,8 @@
 # docs/internals/testing.md lists the other targets.
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
+# Cargo and the tests use every core. With -j, two targets would ask for the system packages at once.
+.NOTPARALLEL:
 .PHONY: help packages test-packages all-packages build release run install dist test-install test-upgrade test-alerts accidents
 .PHONY: test test-slow test-jobs test-kafka chaos compat compat-full apps lint verify fix docs sim fuzz bench bench-full count
 
@@ -111,6 +113,13 @@ rootfs: $(RELEASE_BUILD)
 test-dist: dist
 	tests/releases/packages "$(DIST_BIN)"
 
+# For .github/workflows/release.yaml: tested packages, a build context with the images' files, and the source of Debian's among those.
+.PHONY: downloads
+downloads: test-dist
+	rm -rf "$(TARGET)/context"
+	deploy/rootfs "$(DIST_BIN)" "$(TARGET)/context/target/image"
+	deploy/sources "$(TARGET)/context/target/image/shell/system" "$(TARGET)/dist/debian-sources-$$(uname -m).tar"
+
 .PHONY: time-first-record
 time-first-record: packages
 	benches/first-record
@@ -183,7 +192,9 @@ lint: test-packages
 	tests/tidy/shared-build
 	tests/tidy/windows-clone
 	cargo tree --locked --manifest-path fuzz/Cargo.toml >/dev/null
+	python3 tests/releases/test_system_packages.py
 	tests/releases/chart $(OR_SKIP)
+	PATH="$(CACHE)/clients/linters/bin:$$PATH" tests/harness/from-conda actionlint=1.7.12 actionlint .github/workflows/*.yaml $(OR_SKIP)
 
 verify: lint
 	cargo fmt --all --check
