@@ -56,7 +56,7 @@ pub const PROPERTIES: &[Property] = &[
     number("connections.max.idle.ms", Long, "600000", 1, Broker, "a connection without traffic is closed after this long"),
     number("connections.max.reauth.ms", Long, "0", 0, Broker, "a SASL client must log in again after this long (KIP-368); 0 means never"),
     other("controlled.shutdown.enable", Boolean, "true", Broker, "move leadership away before the broker stops"),
-    number("coordinator.election.timeout.ms", Int, "1000", 600, Coordinator, "coordinators elect a new leader after this long without a heartbeat; must exceed two round trips; at most 60000"),
+    number("coordinator.election.timeout.ms", Int, "1000", 600, Coordinator, "coordinators elect a new leader after this long without a heartbeat; must exceed a round trip plus the heartbeat interval; at most 60000"),
     number("coordinator.heartbeat.interval.ms", Int, "100", 10, Coordinator, "how often the leading coordinator sends heartbeats; at most a third of coordinator.election.timeout.ms"),
     number("coordinator.replacement.delay.ms", Long, "600000", 1, Coordinator, "a spare replaces a voting coordinator that has not responded for this long"),
     number("coordinator.store.memory.bytes", Long, "67108864", 1_048_576, Coordinator, "write buffers and cache of the coordinator's store; the default follows node.memory.bytes"),
