@@ -38,10 +38,6 @@ impl Aim {
         Aim { statement: "goal: broker CPU at 10,000 records/s at most 0.3x Kafka's", bound: Bound::TimesAtMost(0.3) };
     pub const STOCK_LATENCY_SCALING: Aim =
         Aim { statement: "p99 with 1,000 partitions: at most 3x that with 12", bound: Bound::TimesAtMost(3.0) };
-    pub const SYSCALLS: Aim =
-        Aim { statement: "system calls per small batch: under 2", bound: Bound::AtMost(2.0_f64.next_down(), "calls") };
-    pub const SYSCALLS_GOAL: Aim =
-        Aim { statement: "goal: 1 system call per small batch", bound: Bound::AtMost(1.0, "calls") };
     pub const SLOW_DISK: Aim =
         Aim { statement: "a slow disk, 1,000 partitions: at least 50 MB/s", bound: Bound::AtLeast(50.0, "MB/s") };
     pub const SLOW_DISK_GOAL: Aim =
@@ -66,20 +62,6 @@ impl Aim {
         Aim { statement: "memory of an idle connection: at most 16 KiB", bound: Bound::AtMost(16.0, "KiB") };
     pub const RETENTION_GROUPS_CPU: Aim =
         Aim { statement: "retention.groups on 1,000 topics: at most 1% of a core", bound: Bound::AtMost(1.0, "%") };
-    pub const TLS_CPU: Aim =
-        Aim { statement: "TLS: bytes per broker CPU second at least 1.5x Kafka's", bound: Bound::TimesAtLeast(1.5) };
-    pub const TLS_CONNECTION_MEMORY: Aim =
-        Aim { statement: "memory of an idle TLS connection: at most 48 KiB", bound: Bound::AtMost(48.0, "KiB") };
-    pub const LOGIN_BURST: Aim = Aim {
-        statement: "longest request during a burst of logins: at most 100 ms",
-        bound: Bound::AtMost(100.0, "ms"),
-    };
-    pub const ACL_CPU: Aim = Aim {
-        statement: "10,000 ACLs: at most 1.03x the broker CPU without an authorizer",
-        bound: Bound::TimesAtMost(1.03),
-    };
-    pub const QUOTA: Aim =
-        Aim { statement: "a byte rate stays within 10 % of its quota", bound: Bound::AtMost(10.0, "%") };
     pub const IDLE_COORDINATOR: Aim =
         Aim { statement: "an idle coordinator: at most 2 % of a core", bound: Bound::AtMost(2.0, "%") };
     pub const NEW_TOPIC_CPU: Aim =
@@ -90,20 +72,6 @@ impl Aim {
     };
     pub const TRANSACTIONS: Aim =
         Aim { statement: "transactions a second: at least 2x Kafka's", bound: Bound::TimesAtLeast(2.0) };
-    pub const SETTLING: Aim = Aim {
-        statement: "a consumer group settles after a join: no slower than Kafka",
-        bound: Bound::TimesAtMost(1.0),
-    };
-    pub const SETTLING_CPU: Aim =
-        Aim { statement: "a join into a consumer group: at most half of Kafka's CPU", bound: Bound::TimesAtMost(0.5) };
-    pub const MEMBER_MEMORY: Aim =
-        Aim { statement: "memory of a consumer group: at most 16 KiB a member", bound: Bound::AtMost(16.0, "KiB") };
-    pub const PAUSED: Aim =
-        Aim { statement: "a join pauses only the partitions that move", bound: Bound::AtMost(0.0, "others") };
-    pub const SKEW: Aim = Aim {
-        statement: "`load` assignor: the busiest member within 15 % of the best possible",
-        bound: Bound::TimesAtMost(1.15),
-    };
     pub const QUEUE_KAFKA: Aim =
         Aim { statement: "acknowledged jobs a second: at least 2x Kafka's", bound: Bound::TimesAtLeast(2.0) };
     pub const QUEUE_RABBITMQ: Aim =
@@ -114,12 +82,6 @@ impl Aim {
         Aim { statement: "broker CPU with schema validation: at most 1.1x", bound: Bound::TimesAtMost(1.1) };
     pub const COMMIT_LATENCY: Aim =
         Aim { statement: "p99 of a transaction's commit: at most Kafka's", bound: Bound::TimesAtMost(1.0) };
-    pub const CLEANING: Aim =
-        Aim { statement: "compaction: at least 1.5x Kafka's MB/s", bound: Bound::TimesAtLeast(1.5) };
-    pub const CLEANER_MEMORY: Aim = Aim {
-        statement: "compaction of 50 million distinct keys: at most 128 MiB",
-        bound: Bound::AtMost(128.0, "MiB"),
-    };
     pub const DRAIN: Aim = Aim { statement: "a drain with a bucket: under 15 s", bound: Bound::AtMost(15.0, "s") };
     pub const DRAIN_GROWTH: Aim =
         Aim { statement: "a drain with ten times the history: at most 1.2x the time", bound: Bound::TimesAtMost(1.2) };

@@ -37,6 +37,8 @@ fn replaced(text: &str, id: &str, body: &str) -> Option<String> {
 mod tests {
     use std::collections::BTreeSet;
 
+    use clap::ValueEnum;
+
     use super::*;
     use crate::aims::Aim;
     use crate::experiments::Experiment;
@@ -68,7 +70,8 @@ mod tests {
         let lines = lines.chain(include_str!("../../docs/internals/measurements.md").lines());
         let marked: BTreeSet<String> =
             lines.filter_map(|line| Some(line.strip_prefix("<!-- bench:")?.strip_suffix(" -->")?.to_owned())).collect();
-        let expected = Experiment::DOCUMENTED.into_iter().map(Experiment::name).chain(["machine".to_owned()]).collect();
+        let documented = Experiment::value_variants().iter().copied().filter(|one| one.is_documented());
+        let expected = documented.map(Experiment::name).chain(["machine".to_owned()]).collect();
         assert_eq!(marked, expected);
     }
 }

@@ -1,14 +1,15 @@
 //! What was measured on: without it a figure means nothing.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use rand::RngExt;
 use rustix::process::{Resource, Rlimit};
 
-use crate::loops;
 use crate::report::{Report, Table};
 use crate::stats::{number, quantile};
 
@@ -33,7 +34,32 @@ pub fn describe(report: &mut Report, binary: Option<&Path>, dir: &Path, peers: &
 
 /// The median time of a small append and its sync.
 pub fn sync_ms(dir: &Path) -> Result<f64> {
-    Ok(quantile(&mut loops::fdatasync(dir, 200)?, 500) / 1000.0)
+    let path = dir.join("bare-fdatasync");
+    let mut file = File::create(&path)?;
+    let block = [0x5a; 4096];
+    let mut micros = Vec::new();
+    for _ in 0..200 {
+        let began = Instant::now();
+        file.write_all(&block)?;
+        file.sync_data()?;
+        micros.push(began.elapsed().as_secs_f64() * 1e6);
+    }
+    fs::remove_file(&path)?;
+    Ok(quantile(&mut micros, 500) / 1000.0)
+}
+
+/// Writes and syncs a file of random bytes.
+pub fn write_synced(path: &Path, bytes: u64) -> Result<()> {
+    let mut file = File::create(path)?;
+    let mut chunk = vec![0; 1 << 20];
+    rand::rng().fill(chunk.as_mut_slice());
+    let mut left = bytes;
+    while left > 0 {
+        let count = usize::try_from(left.min(chunk.len() as u64))?;
+        file.write_all(&chunk[..count])?;
+        left -= count as u64;
+    }
+    Ok(file.sync_data()?)
 }
 
 /// Writes to `bytes` of memory and frees them. A virtual machine may return free memory to its host, and the first write to
@@ -84,12 +110,6 @@ pub fn raise_file_limit() -> Result<()> {
     let mut limit = rustix::process::getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     Ok(rustix::process::setrlimit(Resource::Nofile, limit)?)
-}
-
-/// How many partitions a node is given at most: 10,000, or 5,000 where not enough files may be open. Each keeps three.
-pub fn many_partitions() -> u16 {
-    let limit = rustix::process::getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    if limit < 40_000 { 5_000 } else { 10_000 }
 }
 
 /// Waits for a few seconds in which the processors neither work nor wait for a disk.

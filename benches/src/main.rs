@@ -1,4 +1,4 @@
-//! Measures a Thalweg node beside the machine's bare loops and beside Apache Kafka and other peers, which it starts.
+//! Measures a Thalweg node beside Apache Kafka and other peers, which it starts.
 
 mod aims;
 mod answerer;
@@ -6,7 +6,6 @@ mod chart;
 mod document;
 mod experiments;
 mod load;
-mod loops;
 mod machine;
 mod process;
 mod report;
@@ -25,7 +24,7 @@ use experiments::{Bench, Experiment, Pairs};
 use report::{Report, print, progress};
 use servers::Software;
 
-/// Measures a Thalweg node beside the machine's bare loops, Apache Kafka and other peers, which are started here.
+/// Measures a Thalweg node beside Apache Kafka and other peers, which are started here.
 ///
 /// Markdown and the aims go to standard output, progress to standard error. Only 127.0.0.1 is used.
 #[derive(Debug, Parser)]
@@ -54,7 +53,7 @@ struct Options {
     /// The folder benches/peers, which provides the peers and the stock clients.
     #[arg(long)]
     peers: Option<PathBuf>,
-    /// Only these experiments. May be repeated. By default, those that the documents have, and `syscalls`.
+    /// Only these experiments. May be repeated. By default, those that the documents have.
     #[arg(long)]
     only: Vec<Experiment>,
     /// Every experiment.
@@ -78,8 +77,9 @@ fn main() -> Result<()> {
         options.dir.display()
     );
     machine::raise_file_limit()?;
-    let is_wanted =
-        |one: &Experiment| options.all || options.only.contains(one) || (options.only.is_empty() && one.is_default());
+    let is_wanted = |one: &Experiment| {
+        options.all || options.only.contains(one) || (options.only.is_empty() && one.is_documented())
+    };
     let wanted: Vec<Experiment> = Experiment::value_variants().iter().copied().filter(is_wanted).collect();
     let dir = tempfile::Builder::new().prefix("thalweg-bench-").tempdir_in(&options.dir)?;
     let software = match &options.peers {
@@ -148,7 +148,7 @@ fn check_fit_to_publish(options: &Options, dir: &Path) -> Result<()> {
 
 /// A panic becomes an error, so that the later experiments still run.
 fn measure(experiment: Experiment, bench: &mut Bench, pairs: &mut Pairs, report: &mut Report) -> Result<()> {
-    if experiment.uses_targets() {
+    if experiment == Experiment::Paper {
         bench.prepare_targets()?;
     }
     catch_unwind(AssertUnwindSafe(|| experiment.run(bench, pairs, report))).map_err(|_| anyhow!("it panicked"))?

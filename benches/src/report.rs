@@ -78,10 +78,6 @@ pub fn progress(text: &str) {
     let _ = writeln!(std::io::stderr(), "# {text}");
 }
 
-pub fn percent(share: f64) -> String {
-    if share.is_finite() { format!("{:.0} %", share * 100.0) } else { "-".to_owned() }
-}
-
 pub fn times(ratio: f64) -> String {
     if ratio.is_finite() { format!("{}x", crate::stats::number(ratio)) } else { "-".to_owned() }
 }

@@ -21,8 +21,7 @@ var (
 	replicaCount  = flag.Int("replicas", 1, "replicas of a new topic")
 	producerCount = flag.Int("producers", 1, "transactions: concurrent producers")
 	duration      = flag.Duration("duration", time.Second, "stock, transactions: how long to measure")
-	recordCount   = flag.Int64("records", 2000, "records in the log or queue")
-	keyCount      = flag.Int64("keys", 1000, "fill, clean, verify: distinct keys among them")
+	recordCount   = flag.Int64("records", 2000, "records in the queue")
 	valueBytes    = flag.Int("value-bytes", 100, "the size of a value")
 	readTopic     = flag.String("read-topic", "", "soak: the topic whose oldest records are read")
 	topicSettings = map[string]*string{}
@@ -36,18 +35,14 @@ func main() {
 	})
 	flag.Parse()
 	commands := map[string]func(context.Context){
-		"transactions": transactions, "fill": fill, "clean": clean, "verify": verify,
-		"create": create, "stock": stock, "remove": remove, "soak": soak,
+		"transactions": transactions, "create": create, "stock": stock, "remove": remove, "soak": soak,
 		"share-queue": shareQueue, "amqp-queue": amqpQueue,
 	}
 	command := commands[flag.Arg(0)]
 	if command == nil || *broker == "" || *topic == "" {
-		log.Fatal("usage: -broker HOST:PORT -topic NAME [flags] create|stock|remove|soak|transactions|fill|clean|verify|share-queue|amqp-queue")
+		log.Fatal("usage: -broker HOST:PORT -topic NAME [flags] create|stock|remove|soak|transactions|share-queue|amqp-queue")
 	}
 	limit := 90*time.Second + *lead + *duration*time.Duration(*windowCount)
-	if slices.Contains([]string{"fill", "clean", "verify"}, flag.Arg(0)) {
-		limit = 15 * time.Minute
-	}
 	time.AfterFunc(limit, func() { log.Fatalf("not finished within %v", limit) })
 	command(context.Background())
 }

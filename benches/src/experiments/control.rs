@@ -83,7 +83,7 @@ impl Figures {
 fn clusters(bench: &Bench, node: &Node, node_count: usize) -> Result<Vec<Cluster>> {
     let folder = |name: &str| bench.dir.join(format!("control-{node_count}-{name}"));
     let start = |binary: &Path, name: &str| match node_count {
-        1 => Ok(Thalweg::start(binary, &folder(name))?.0),
+        1 => Thalweg::start(binary, &folder(name)),
         _ => Thalweg::start_three(binary, &folder(name)),
     };
     let mut clusters = vec![start(&node.binary, "thalweg")?];

@@ -20,7 +20,7 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     let software = |name| bench.software.get(name).map_err(|reason| anyhow!("needs {name} from --peers: {reason}"));
     let folder = tempfile::tempdir_in(&bench.dir)?;
     let kafka = Kafka::start(software("kafka")?, &folder.path().join("kafka"), 1)?;
-    let (thalweg, _) = Thalweg::start(&node.binary, &folder.path().join("thalweg"))?;
+    let thalweg = Thalweg::start(&node.binary, &folder.path().join("thalweg"))?;
     let (source, cli) = (kafka.target(), Cli { binary: &node.binary, target: thalweg.target() });
     let (linked, mirrored) = (Topics::create(bench, &source, "linked")?, Topics::create(bench, &source, "mirrored")?);
     cli.run(&format!("link create {LINK} --from {} --topics linked-.*", source.address))?;

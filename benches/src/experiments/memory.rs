@@ -16,7 +16,7 @@ use crate::stats::number;
 pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     let count = if bench.quick { 100 } else { 1_000 };
     let folder = tempfile::tempdir_in(&bench.dir)?;
-    let start = |name: &str| Thalweg::start(&node.binary, &folder.path().join(name)).map(|(cluster, _)| cluster);
+    let start = |name: &str| Thalweg::start(&node.binary, &folder.path().join(name));
     let (empty, written) = partitions(&start("partitions")?.target(), count)?;
     let connected = connections(&start("connections")?.target(), count)?;
     report.section("memory", "Memory of partitions and connections");
@@ -71,7 +71,7 @@ fn connections(target: &Target, count: usize) -> Result<f64> {
 }
 
 /// Resident bytes, once they have hardly changed for a while. (A JVM's never stand still.)
-pub fn settled(target: &Target) -> Result<u64> {
+fn settled(target: &Target) -> Result<u64> {
     let began = Instant::now();
     let mut last = target.processes.memory()?.resident;
     let mut unchanged = 0;

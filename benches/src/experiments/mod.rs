@@ -1,42 +1,28 @@
 //! One file per experiment. Each alternates its sides within a run, so that a change of the machine's mood in the
 //! middle hits all of them alike.
 
-mod assignment;
 mod cli;
-mod compaction;
-mod consume;
 mod control;
-mod figures;
-mod growth;
-mod latency;
 mod link;
-mod loops;
-mod matrix;
 mod memory;
 mod metadata;
 mod network;
 mod pair;
 mod paper;
-mod produce;
 mod queue;
 mod readers;
 mod replay;
 mod retention_groups;
 mod retries;
 mod schemas;
-mod security;
-mod sendfile;
 mod slow_disk;
 mod stand_in;
 mod start;
 mod stock;
-mod syscalls;
 mod throughput;
 mod tiering;
 mod transactions;
-mod unbatched;
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -59,7 +45,6 @@ pub enum Experiment {
     Replicas,
     Start,
     Readers,
-    Syscalls,
     Transactions,
     Queue,
     Replay,
@@ -74,20 +59,7 @@ pub enum Experiment {
     Link,
     Schemas,
     Paper,
-    Loops,
-    Produce,
-    Unbatched,
-    Consume,
-    Latency,
-    Sendfile,
     Control,
-    Security,
-    Growth,
-    Matrix,
-    Members,
-    Skew,
-    Cleaning,
-    Keys,
     RetentionGroups,
     Metadata,
     Retries,
@@ -95,51 +67,13 @@ pub enum Experiment {
 }
 
 impl Experiment {
-    /// Those that have a section of the same name on one of the benchmark pages.
-    pub const DOCUMENTED: [Experiment; 21] = {
-        use Experiment::*;
-        [
-            Stock,
-            Replicas,
-            Start,
-            Readers,
-            Transactions,
-            Queue,
-            Replay,
-            Network,
-            SlowDisk,
-            Memory,
-            Throughput,
-            Drain,
-            Uploads,
-            BucketReplay,
-            Objects,
-            Link,
-            Schemas,
-            Paper,
-            RetentionGroups,
-            Retries,
-            Validation,
-        ]
-    };
-
+    /// Whether a benchmark page has a generated section of its name. These run when no experiment is named.
     pub fn is_documented(self) -> bool {
-        Experiment::DOCUMENTED.contains(&self)
-    }
-
-    /// Whether it runs when none is named.
-    pub fn is_default(self) -> bool {
-        self.is_documented() || self == Experiment::Syscalls
+        !matches!(self, Experiment::Control | Experiment::Metadata)
     }
 
     pub fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
-    }
-
-    /// Whether it loads [`Bench::targets`].
-    pub fn uses_targets(self) -> bool {
-        use Experiment::*;
-        matches!(self, Paper | Produce | Unbatched | Consume | Latency | Matrix)
     }
 
     /// The number of nodes of the pair that it shares with other experiments.
@@ -176,7 +110,6 @@ impl Experiment {
             Experiment::Replicas => stock::three_nodes(bench, pairs.get(bench, node()?, 3)?, report),
             Experiment::Start => start::run(bench, node()?, report),
             Experiment::Readers => readers::run(bench, pairs.get(bench, node()?, 1)?, report),
-            Experiment::Syscalls => syscalls::run(bench, node()?, report),
             Experiment::Transactions => {
                 let node_count = if bench.load.as_deref() == Some("3 nodes") { 3 } else { 1 };
                 transactions::run(bench, pairs.get(bench, node()?, node_count)?, report)
@@ -196,20 +129,7 @@ impl Experiment {
             Experiment::Retries => retries::run(bench, node()?, report),
             Experiment::Validation => schemas::validation::run(bench, node()?, report),
             Experiment::Paper => paper::run(bench, report),
-            Experiment::Loops => loops::run(bench, report),
-            Experiment::Produce => produce::run(bench, report),
-            Experiment::Unbatched => unbatched::run(bench, report),
-            Experiment::Consume => consume::run(bench, report),
-            Experiment::Latency => latency::run(bench, report),
-            Experiment::Sendfile => sendfile::run(bench, node()?, report),
             Experiment::Control => control::run(bench, node()?, report),
-            Experiment::Security => security::run(bench, node()?, report),
-            Experiment::Growth => growth::run(bench, node()?, report),
-            Experiment::Matrix => matrix::run(bench, node()?, report),
-            Experiment::Members => assignment::members(bench, node()?, report),
-            Experiment::Skew => assignment::skew(bench, node()?, report),
-            Experiment::Cleaning => compaction::speed(bench, node()?, report),
-            Experiment::Keys => compaction::memory(bench, node()?, report),
             Experiment::RetentionGroups => retention_groups::run(bench, node()?, report),
             Experiment::Metadata => metadata::run(bench, node()?, report),
         }
@@ -234,11 +154,10 @@ pub struct Bench {
     /// The same for the main comparison with Kafka.
     pub long_turn: Duration,
     pub quick: bool,
-    /// For data directories and the bare loops' files; on a disk.
+    /// For data directories and the files that measure the disk; on a disk.
     pub dir: PathBuf,
     /// Brokers of one node that speak Kafka's protocol: ours first.
     pub targets: Vec<Target>,
-    are_targets_prepared: bool,
 }
 
 /// A node of another build of Thalweg, to be compared with.
@@ -254,7 +173,6 @@ pub struct Other {
 pub struct Node {
     pub binary: PathBuf,
     pub cluster: Cluster,
-    pub http: SocketAddr,
 }
 
 impl Bench {
@@ -273,16 +191,16 @@ impl Bench {
             Some(binary) => {
                 progress("starting the node");
                 let binary = binary.canonicalize().with_context(|| format!("no binary at {}", binary.display()))?;
-                let (cluster, http) = Thalweg::start(&binary, &dir.join("thalweg"))?;
+                let cluster = Thalweg::start(&binary, &dir.join("thalweg"))?;
                 targets.push(cluster.target());
-                Some(Node { binary, cluster, http })
+                Some(Node { binary, cluster })
             }
         };
         let mut others = Vec::new();
         for (number, binary) in beside.iter().enumerate() {
             let binary = binary.canonicalize().with_context(|| format!("no binary at {}", binary.display()))?;
             let name = format!("beside {}", number + 1);
-            let (cluster, _) = Thalweg::start(&binary, &dir.join(&name))?;
+            let cluster = Thalweg::start(&binary, &dir.join(&name))?;
             targets.push(Target { name: name.clone(), ..cluster.target() });
             others.push(Other { name, binary, cluster });
         }
@@ -300,15 +218,11 @@ impl Bench {
             quick,
             dir: dir.to_owned(),
             targets,
-            are_targets_prepared: false,
         })
     }
 
-    /// Adds Kafka to the targets, when it was fetched, and warms them all. Only the first call does so.
+    /// Adds Kafka to the targets, when it was fetched, and warms them all.
     pub fn prepare_targets(&mut self) -> Result<()> {
-        if std::mem::replace(&mut self.are_targets_prepared, true) {
-            return Ok(());
-        }
         if let Ok(found) = self.software.get("kafka") {
             progress("starting Kafka");
             let cluster = Kafka::start(found, &self.dir.join("kafka"), 1)?;
@@ -418,20 +332,6 @@ fn in_turn_writing<S>(
         touch_memory(bytes);
         measure(side)
     })
-}
-
-/// How much a bare loop that syncs each chunk moves: a synced chunk takes about the time of many that are not.
-fn synced_bytes(bytes: u64, chunk_bytes: usize) -> u64 {
-    (bytes / 4).min(1000 * chunk_bytes as u64)
-}
-
-/// `left` of a figure per `right` of Kafka's: the targets' median of it, ours and the peer's; none without both.
-fn of_both<T>(bench: &Bench, figures: &[T], median: impl Fn(&T) -> f64) -> Option<(f64, f64)> {
-    let find = |is_thalweg: bool| {
-        let at = bench.targets.iter().position(|target| target.is_thalweg == is_thalweg)?;
-        Some(median(&figures[at]))
-    };
-    Some((find(true)?, find(false)?))
 }
 
 /// The figure that `pick` selects, from each run.

@@ -53,7 +53,7 @@ impl Pair {
         let folder = tempfile::tempdir_in(&bench.dir)?;
         let home = folder.path().join("thalweg");
         let mut clusters = vec![match node_count {
-            1 => Thalweg::start_with(&node.binary, &home, &SETTINGS)?.0,
+            1 => Thalweg::start_with(&node.binary, &home, &SETTINGS)?,
             _ => Thalweg::start_relayed(&node.binary, &home, &SETTINGS, relays[0])?,
         }];
         if let Ok(kafka) = bench.software.get("kafka") {

@@ -18,7 +18,7 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     let (count, checks) = if bench.quick { (20, 1) } else { (1_000, 4) };
     let folder = tempfile::tempdir_in(&bench.dir)?;
     let interval = format!("log.retention.check.interval.ms={}", INTERVAL.as_millis());
-    let (cluster, _) = Thalweg::start_with(&node.binary, folder.path(), &[&interval])?;
+    let cluster = Thalweg::start_with(&node.binary, folder.path(), &[&interval])?;
     let (cli, batch) = (Cli { binary: &node.binary, target: cluster.target() }, Batch::of(200, 0)?);
     let names = Vec::from_iter((0..count).map(|number| format!("bench-{number}")));
     for name in &names {

@@ -12,7 +12,7 @@ use crate::stats::Series;
 pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     let (client, job_count, mut topic_count) = (bench.franz_go()?, if bench.quick { 20_000 } else { 1_000_000 }, 0);
     let folder = tempfile::tempdir_in(&bench.dir)?;
-    let (cluster, _) = Thalweg::start_with(&node.binary, folder.path(), &["group.share.heartbeat.interval.ms=1000"])?;
+    let cluster = Thalweg::start_with(&node.binary, folder.path(), &["group.share.heartbeat.interval.ms=1000"])?;
     let cli = Cli { binary: &node.binary, target: cluster.target() };
     let sides = [("none", 0), ("one in ten", 10)];
     let rates = bench.turns(FIXED_RATE_BYTES, &sides, |&(name, retry_every)| {

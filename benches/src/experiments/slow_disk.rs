@@ -11,7 +11,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use super::{Bench, FIXED_RATE, FIXED_RATE_BYTES, Node, series};
 use crate::aims::Aim;
 use crate::load::StockLoad;
-use crate::loops;
+use crate::machine::write_synced;
 use crate::process::Process;
 use crate::report::{Report, Table};
 use crate::servers::Thalweg;
@@ -29,7 +29,7 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     let limit = WriteLimit::new(folder.path())?;
     let mut command = Command::new(&node.binary);
     command.env("LD_PRELOAD", library);
-    let (cluster, _) = Thalweg::start_as(command, folder.path(), &[])?;
+    let cluster = Thalweg::start_as(command, folder.path(), &[])?;
     let (targets, process) = ([cluster.target()], cluster.processes().0[0]);
     ensure!(process.read("maps")?.contains("slow-sync"), "syncs are not delayed: the binary is statically linked");
     let fixed = bench.stock_load("slow-disk", FIXED_RATE)?;
@@ -40,7 +40,7 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     let top = bench.turns(bench.top_rate_bytes(), &targets, |target| top.measure(target))?;
     cluster.kill()?;
     let (began, bytes) = (Instant::now(), bench.limits().bytes / 2);
-    loops::cached_file(&folder.path().join("sequential"), bytes)?;
+    write_synced(&folder.path().join("sequential"), bytes)?;
     let bandwidth = mb_per_s(bytes, began.elapsed().as_secs_f64());
 
     report.paragraph(&format!(

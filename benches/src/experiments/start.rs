@@ -11,8 +11,7 @@ use crate::servers::{Cluster, Kafka, Thalweg};
 pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     let folder = tempfile::tempdir_in(&bench.dir)?;
     let (ours, theirs) = (folder.path().join("thalweg"), folder.path().join("kafka"));
-    let mut starts: Vec<Box<dyn Fn() -> Result<Cluster>>> =
-        vec![Box::new(|| Ok(Thalweg::start(&node.binary, &ours)?.0))];
+    let mut starts: Vec<Box<dyn Fn() -> Result<Cluster>>> = vec![Box::new(|| Thalweg::start(&node.binary, &ours))];
     if let Ok(software) = bench.software.get("kafka") {
         starts.push(Box::new(|| Kafka::start(software, &theirs, 1)));
     }

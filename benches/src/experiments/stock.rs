@@ -8,7 +8,7 @@ use super::pair::Pair;
 use super::{Bench, FIXED_RATE, series};
 use crate::aims::Aim;
 use crate::load::{Sample, Target};
-use crate::loops;
+use crate::machine::write_synced;
 use crate::report::{Report, Table};
 use crate::stats::{Series, mb_per_s};
 
@@ -135,7 +135,7 @@ fn disk_mb_per_s(bench: &Bench, pair: &Pair) -> Result<f64> {
     let write = |name: &str| -> Result<u64> {
         let mut bytes = 0;
         while began.elapsed() < duration {
-            loops::cached_file(&folder.path().join(name), DISK_FILE_BYTES)?;
+            write_synced(&folder.path().join(name), DISK_FILE_BYTES)?;
             bytes += DISK_FILE_BYTES;
         }
         Ok(bytes)

@@ -21,25 +21,13 @@ impl Batch {
     pub fn of(value_bytes: usize, batch_bytes_max: usize) -> Result<Batch> {
         let mut value = vec![0; value_bytes];
         rand::rng().fill(value.as_mut_slice());
-        Batch::from_values(std::iter::repeat(value), batch_bytes_max, Compression::None)
-    }
-
-    /// The same of values that compress to about a third, as text does.
-    pub fn compressed(value_bytes: usize, batch_bytes_max: usize, compression: Compression) -> Result<Batch> {
-        let mut random = rand::rng();
-        // Three bits of each byte are random.
-        let values = std::iter::repeat_with(|| (0..value_bytes).map(|_| b'a' + random.random_range(0..8u8)).collect());
-        Batch::from_values(values, batch_bytes_max, compression)
+        Batch::from_values(std::iter::repeat(value), batch_bytes_max)
     }
 
     /// As many of `values` as fit into `batch_bytes_max`, at least one.
-    pub fn from_values(
-        values: impl Iterator<Item = Vec<u8>>,
-        batch_bytes_max: usize,
-        compression: Compression,
-    ) -> Result<Batch> {
+    pub fn from_values(values: impl Iterator<Item = Vec<u8>>, batch_bytes_max: usize) -> Result<Batch> {
         let timestamp = Clock::real().wall();
-        let mut builder = RecordBatchBuilder::new(compression);
+        let mut builder = RecordBatchBuilder::new(Compression::None);
         let mut value_bytes = 0;
         for value in values {
             let next_bytes = builder.size_bytes() + value.len() + RECORD_OVERHEAD_BYTES_MAX;

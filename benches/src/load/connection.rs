@@ -1,18 +1,16 @@
 //! One connection to a broker.
 
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Bytes, BytesMut};
-use rustls::{ClientConnection, StreamOwned};
 use thalweg_wire::header::{encode_request, read_response_header};
 use thalweg_wire::{Message, Request};
 
 use super::input::Input;
-use crate::loops::READ_BUFFER_BYTES;
 
 /// A connection that frames requests and takes answers in order.
 #[derive(Debug)]
@@ -26,86 +24,38 @@ pub struct Connection {
 
 /// Both halves of a connection by one descriptor: thousands are open at a time.
 #[derive(Clone, Debug)]
-pub enum Socket {
-    Plain(Arc<TcpStream>),
-    /// For one thread only: a read holds the lock.
-    Tls(Arc<Mutex<StreamOwned<ClientConnection, BufferedTcp>>>),
-}
-
-/// rustls reads 4 KiB at a time.
-#[derive(Debug)]
-pub struct BufferedTcp(BufReader<TcpStream>);
+pub struct Socket(Arc<TcpStream>);
 
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Socket::Plain(stream) => (&**stream).read(buffer),
-            Socket::Tls(stream) => stream.lock().unwrap_or_else(PoisonError::into_inner).read(buffer),
-        }
+        (&*self.0).read(buffer)
     }
 }
 
 impl Socket {
     fn write_all(&self, bytes: &[u8]) -> io::Result<()> {
-        match self {
-            Socket::Plain(stream) => (&**stream).write_all(bytes),
-            Socket::Tls(stream) => stream.lock().unwrap_or_else(PoisonError::into_inner).write_all(bytes),
-        }
-    }
-}
-
-impl Read for BufferedTcp {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read(buffer)
-    }
-}
-
-impl Write for BufferedTcp {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.get_mut().write(bytes)
-    }
-
-    fn write_vectored(&mut self, slices: &[io::IoSlice<'_>]) -> io::Result<usize> {
-        self.0.get_mut().write_vectored(slices)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.get_mut().flush()
+        (&*self.0).write_all(bytes)
     }
 }
 
 impl Connection {
     pub fn open(address: SocketAddr) -> Result<Connection> {
-        Connection::with(address, READ_BUFFER_BYTES, None)
+        Connection::with(address, READ_BUFFER_BYTES)
     }
 
     /// With a buffer so small that thousands fit.
     pub fn open_small(address: SocketAddr) -> Result<Connection> {
-        Connection::with(address, 1024, None)
+        Connection::with(address, 1024)
     }
 
-    pub(super) fn with(address: SocketAddr, buffer_bytes: usize, tls: Option<ClientConnection>) -> Result<Connection> {
+    fn with(address: SocketAddr, buffer_bytes: usize) -> Result<Connection> {
         let stream = TcpStream::connect(address).with_context(|| format!("cannot connect to {address}"))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(ANSWER_WITHIN))?;
         stream.set_write_timeout(Some(ANSWER_WITHIN))?;
-        let output = match tls {
-            None => Socket::Plain(Arc::new(stream)),
-            Some(session) => {
-                let stream = BufferedTcp(BufReader::with_capacity(buffer_bytes, stream));
-                Socket::Tls(Arc::new(Mutex::new(StreamOwned::new(session, stream))))
-            }
-        };
+        let output = Socket(Arc::new(stream));
         let input = Input::with_buffer(output.clone(), buffer_bytes);
         Ok(Connection { output, queued: Vec::new(), input, next_correlation_id: 0 })
-    }
-
-    /// One half for sending and one for answers, for two threads.
-    pub fn split(self) -> (Connection, Connection) {
-        let output = self.output.clone();
-        let input = Input::new(output.clone());
-        let next_correlation_id = self.next_correlation_id;
-        (Connection { output, queued: Vec::new(), input, next_correlation_id }, self)
     }
 
     /// Sends one request and waits for its answer.
@@ -175,5 +125,6 @@ impl Frame {
 
 /// After size, key and version.
 const CORRELATION_ID_AT: usize = 8;
+const READ_BUFFER_BYTES: usize = 256 << 10;
 const QUEUED_BYTES_MAX: usize = 64 << 10;
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);

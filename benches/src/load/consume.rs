@@ -8,7 +8,7 @@ use thalweg_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 
 use super::connection::Frame;
 use super::input::Input;
-use super::threads::{Share, measure};
+use super::threads::measure;
 use super::{Connection, Outcome, Target, Topic};
 
 /// Reads partition 0 over and over.
@@ -41,21 +41,19 @@ pub fn read_once(topic: &Topic, end_offset: i64, deadline: Instant) -> Result<()
     Ok(())
 }
 
-fn run(mut connection: Connection, topic: &Topic, load: &ConsumeLoad) -> Result<Share> {
+fn run(mut connection: Connection, topic: &Topic, load: &ConsumeLoad) -> Result<u64> {
     let began = Instant::now();
-    let mut share = Share::default();
+    let mut record_count = 0;
     let mut offset = 0;
     while began.elapsed() < load.duration {
         let mut frame = Frame::encode(&request(topic, offset, load.max_bytes), VERSION)?;
         let correlation_id = connection.send(&mut frame)?;
         let next = read_answer(&mut connection.input, correlation_id, offset)?;
         ensure!(next > offset, "nothing to read at {offset}, before the end {}", load.end_offset);
-        share.request_count += 1;
-        share.record_count += u64::try_from(next - offset)?;
+        record_count += u64::try_from(next - offset)?;
         offset = if next >= load.end_offset { 0 } else { next };
     }
-    share.bytes = share.record_count * load.value_bytes_per_record;
-    Ok(share)
+    Ok(record_count * load.value_bytes_per_record)
 }
 
 fn request(topic: &Topic, offset: i64, max_bytes: i32) -> FetchRequest {
@@ -210,7 +208,7 @@ mod tests {
     }
 
     fn next_offset(answer: &[u8]) -> Result<i64> {
-        let mut input = Input::new(answer);
+        let mut input = Input::with_buffer(answer, 1024);
         let next = read_answer(&mut input, 7, 10)?;
         ensure!(input.array::<1>().is_err(), "bytes left in the socket");
         Ok(next)
@@ -229,6 +227,6 @@ mod tests {
     fn a_hole_an_error_and_a_strange_correlation_id_are_noticed() {
         assert!(next_offset(&answer(batches(&[10, 14]), 0)).is_err());
         assert!(next_offset(&answer(Vec::new(), 6)).is_err());
-        assert!(read_answer(&mut Input::new(&answer(Vec::new(), 0)[..]), 8, 10).is_err());
+        assert!(read_answer(&mut Input::with_buffer(&answer(Vec::new(), 0)[..], 1024), 8, 10).is_err());
     }
 }

@@ -25,7 +25,7 @@ pub struct Member {
 }
 
 /// Where the group is fronted. Kafka answers "not available" until it has made its topic for offsets.
-pub fn find_coordinator(broker: SocketAddr, group: &str) -> Result<SocketAddr> {
+fn find_coordinator(broker: SocketAddr, group: &str) -> Result<SocketAddr> {
     let request = FindCoordinatorRequest { key: group.to_owned(), ..FindCoordinatorRequest::default() };
     let began = Instant::now();
     loop {

@@ -5,8 +5,6 @@ use std::io::Read;
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 
-use crate::loops::READ_BUFFER_BYTES;
-
 /// Reads off a socket (or what stands for one) in large pieces; lets most bytes go by without a second look.
 #[derive(Debug)]
 pub struct Input<S> {
@@ -18,10 +16,6 @@ pub struct Input<S> {
 }
 
 impl<S: Read> Input<S> {
-    pub fn new(stream: S) -> Input<S> {
-        Input::with_buffer(stream, READ_BUFFER_BYTES)
-    }
-
     pub fn with_buffer(stream: S, bytes: usize) -> Input<S> {
         Input { stream, buffer: vec![0; bytes], start: 0, end: 0 }
     }

@@ -9,9 +9,6 @@ mod consume;
 mod franz_go;
 pub mod group;
 mod input;
-mod latency;
-mod login;
-pub mod members;
 mod produce;
 mod stock;
 mod threads;
@@ -22,8 +19,6 @@ pub use calls::{CallLoad, Called, Caller, call};
 pub use connection::Connection;
 pub use consume::{ConsumeLoad, consume, read_once};
 pub use franz_go::FranzGo;
-pub use latency::{Latencies, LatencyLoad, latency};
-pub use login::Login;
 pub use produce::{ProduceLoad, produce};
 pub use stock::{Sample, StockLoad};
 pub use topic::{Topic, Wanted};
@@ -55,14 +50,9 @@ pub struct Limits {
 /// What one run of a load came to.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    pub request_count: u64,
-    pub record_count: u64,
-    /// Of record values: without batch headers and record framing, which makes every ratio to a bare loop a little
-    /// too low rather than too high.
+    /// Of record values: without batch headers and record framing.
     pub bytes: u64,
     pub elapsed: Duration,
     pub server_cpu: Duration,
     pub client_cpu: Duration,
-    /// Of each request, in µs; only where a load asks for them.
-    pub latencies_us: Vec<f64>,
 }

@@ -8,7 +8,7 @@ use thalweg_wire::Message;
 use thalweg_wire::messages::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
 
 use super::connection::Frame;
-use super::threads::{Share, measure};
+use super::threads::measure;
 use super::{Batch, Connection, Limits, Outcome, Target, Topic};
 
 /// One batch, sent again and again.
@@ -25,8 +25,6 @@ pub struct ProduceLoad {
     /// ones. Divides `partition_count`.
     pub partitions_per_request: i32,
     pub limits: Limits,
-    /// Whether to keep the latency of each request.
-    pub timed: bool,
 }
 
 impl ProduceLoad {
@@ -39,11 +37,10 @@ impl ProduceLoad {
             partition_count,
             partitions_per_request: 1,
             limits: Limits { duration: Duration::ZERO, bytes: 0 },
-            timed: false,
         }
     }
 
-    pub fn connection_count(&self) -> i32 {
+    fn connection_count(&self) -> i32 {
         self.partition_count / self.partitions_per_request
     }
 
@@ -61,7 +58,7 @@ pub fn produce(target: &Target, topic: &Topic, load: &ProduceLoad) -> Result<Out
 struct Producer {
     connection: Connection,
     frame: Frame,
-    sent: VecDeque<(i32, Instant)>,
+    sent: VecDeque<i32>,
     next_offset: Option<i64>,
 }
 
@@ -79,31 +76,25 @@ impl Producer {
         Ok(Producer { connection: topic.connect(first)?, frame, sent: VecDeque::new(), next_offset: None })
     }
 
-    fn run(mut self, load: &ProduceLoad) -> Result<Share> {
+    fn run(mut self, load: &ProduceLoad) -> Result<u64> {
         let began = Instant::now();
         let share_of_bytes = load.limits.bytes / u64::from(load.connection_count().unsigned_abs());
         let request_count_max = (share_of_bytes / load.batch.value_bytes / load.batches_per_request()).max(1);
         let mut request_count = 0;
-        let mut latencies_us = Vec::new();
         loop {
             let over =
                 request_count > 0 && (request_count >= request_count_max || began.elapsed() >= load.limits.duration);
             if !over && self.sent.len() < load.in_flight {
                 let correlation_id = self.connection.send(&mut self.frame)?;
-                self.sent.push_back((correlation_id, Instant::now()));
+                self.sent.push_back(correlation_id);
                 request_count += 1;
                 continue;
             }
-            let Some((correlation_id, sent_at)) = self.sent.pop_front() else { break };
+            let Some(correlation_id) = self.sent.pop_front() else { break };
             self.take_answer(correlation_id, load.batch.record_count)?;
-            if load.timed {
-                latencies_us.push(sent_at.elapsed().as_secs_f64() * 1e6);
-            }
         }
 
-        let batch_count = request_count * load.batches_per_request();
-        let (record_count, bytes) = (batch_count * load.batch.record_count, batch_count * load.batch.value_bytes);
-        Ok(Share { request_count, record_count, bytes, latencies_us })
+        Ok(request_count * load.batches_per_request() * load.batch.value_bytes)
     }
 
     fn take_answer(&mut self, correlation_id: i32, record_count: u64) -> Result<()> {

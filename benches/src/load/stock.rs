@@ -36,9 +36,8 @@ pub struct Sample {
     pub p50_ms: f64,
     pub p99_ms: f64,
     pub p999_ms: f64,
-    /// This and the next figure are known only for franz-go producers with a rate.
+    /// Known only for franz-go producers with a rate.
     pub acknowledged_p99_ms: f64,
-    pub batches_per_s: f64,
     /// Of one core, for all nodes.
     pub cpu_percent: f64,
 }
@@ -91,23 +90,14 @@ impl StockLoad {
                 Ok((100.0 * cpu.div_duration_f64(took), (disk_flushes() - flushes) as f64 / took.as_secs_f64(), result))
             },
         )?;
-        let [records_per_s, p50_ms, p99_ms, acknowledged_p99_ms, batches_per_s, p999_ms, worst_second_records] =
+        let [records_per_s, p50_ms, p99_ms, acknowledged_p99_ms, _batches_per_s, p999_ms, worst_second_records] =
             figures;
         progress(&format!(
             "{topic} on {}: {records_per_s} records/s, p99 {p99_ms} ms, CPU {cpu_percent:.1} %, {flushes_per_s:.0} disk flushes/s",
             target.name
         ));
         Ok((
-            Sample {
-                records_per_s,
-                worst_second_records,
-                p50_ms,
-                p99_ms,
-                p999_ms,
-                acknowledged_p99_ms,
-                batches_per_s,
-                cpu_percent,
-            },
+            Sample { records_per_s, worst_second_records, p50_ms, p99_ms, p999_ms, acknowledged_p99_ms, cpu_percent },
             result,
         ))
     }

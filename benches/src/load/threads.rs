@@ -8,21 +8,12 @@ use anyhow::{Result, anyhow};
 use super::{Outcome, Target};
 use crate::process::thread_cpu;
 
-/// One connection's part of an [`Outcome`].
-#[derive(Default)]
-pub(super) struct Share {
-    pub request_count: u64,
-    pub record_count: u64,
-    pub bytes: u64,
-    pub latencies_us: Vec<f64>,
-}
-
-/// The threads start to `run` when all have connected.
+/// The threads start to `run` when all have connected. Each returns the bytes of its record values.
 pub(super) fn measure<N: Send, C>(
     target: &Target,
     numbers: impl ExactSizeIterator<Item = N>,
     connect: impl Fn(N) -> Result<C> + Sync,
-    run: impl Fn(C) -> Result<Share> + Sync,
+    run: impl Fn(C) -> Result<u64> + Sync,
 ) -> Result<Outcome> {
     let barrier = Barrier::new(numbers.len() + 1);
     let work = &|number| {
@@ -43,12 +34,9 @@ pub(super) fn measure<N: Send, C>(
         let (elapsed, server_cpu) = (began.elapsed(), target.processes.cpu()?.since(cpu?));
         let mut outcome = Outcome { elapsed, server_cpu, ..Outcome::default() };
         for result in results {
-            let (share, client_cpu) = result?;
-            outcome.request_count += share.request_count;
-            outcome.record_count += share.record_count;
-            outcome.bytes += share.bytes;
+            let (bytes, client_cpu) = result?;
+            outcome.bytes += bytes;
             outcome.client_cpu += client_cpu;
-            outcome.latencies_us.extend(share.latencies_us);
         }
         Ok(outcome)
     })

@@ -11,8 +11,7 @@ use thalweg_wire::messages::delete_topics::DeleteTopicsRequest;
 use thalweg_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use thalweg_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 
-use super::{Batch, Connection, Login, ProduceLoad, Target, produce};
-use crate::loops::READ_BUFFER_BYTES;
+use super::{Batch, Connection, ProduceLoad, Target, produce};
 
 /// A topic of its own for a measurement. Deleted with [`Topic::delete`], so that runs do not fill the disk.
 #[derive(Debug)]
@@ -20,8 +19,6 @@ pub struct Topic {
     pub name: String,
     /// Of each partition; what is sent elsewhere would be refused.
     pub leaders: Vec<SocketAddr>,
-    /// Replaces `leaders` for producers and consumers.
-    pub login: Option<Login>,
 }
 
 /// How a topic is to be.
@@ -87,7 +84,7 @@ impl Topic {
                 ensure!(result.error_code == 0, "cannot add partitions to {name}: error {}", result.error_code);
             }
         }
-        Ok(Topic { name: name.into(), leaders: Vec::new(), login: None })
+        Ok(Topic { name: name.into(), leaders: Vec::new() })
     }
 
     pub fn leader(&self, partition: i32) -> Result<SocketAddr> {
@@ -96,15 +93,7 @@ impl Topic {
     }
 
     pub fn connect(&self, partition: i32) -> Result<Connection> {
-        match &self.login {
-            Some(login) => login.connect(READ_BUFFER_BYTES),
-            None => Connection::open(self.leader(partition)?),
-        }
-    }
-
-    /// The same topic after its one broker came back, under another address.
-    pub fn at(&self, address: SocketAddr) -> Topic {
-        Topic { name: self.name.clone(), leaders: vec![address; self.leaders.len()], login: None }
+        Connection::open(self.leader(partition)?)
     }
 
     /// The end of partition 0, exclusive.

@@ -63,7 +63,7 @@ impl Kafka {
 }
 
 /// The addresses of an earlier start on this folder, or free ones.
-pub(super) fn ports(folder: &Path, count: usize) -> Result<Vec<SocketAddr>> {
+fn ports(folder: &Path, count: usize) -> Result<Vec<SocketAddr>> {
     let file = folder.join("addresses");
     if let Ok(text) = fs::read_to_string(&file) {
         return text.lines().map(|line| Ok(line.parse()?)).collect();

@@ -1,7 +1,6 @@
 //! Thalweg: a node as `thalweg dev` runs it, or three as processes of their own.
 
 use std::fs;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
@@ -15,18 +14,18 @@ use super::spawned::{Spawned, free_addresses};
 pub struct Thalweg;
 
 impl Thalweg {
-    /// One node, and where it shows its metrics. Data that is there is kept.
-    pub fn start(binary: &Path, folder: &Path) -> Result<(Cluster, SocketAddr)> {
+    /// One node. Data that is there is kept.
+    pub fn start(binary: &Path, folder: &Path) -> Result<Cluster> {
         Thalweg::start_with(binary, folder, &[])
     }
 
     /// With more properties, each `key=value`.
-    pub fn start_with(binary: &Path, folder: &Path, settings: &[&str]) -> Result<(Cluster, SocketAddr)> {
+    pub fn start_with(binary: &Path, folder: &Path, settings: &[&str]) -> Result<Cluster> {
         Thalweg::start_as(Command::new(binary), folder, settings)
     }
 
     /// `command` names the binary and its environment.
-    pub fn start_as(mut command: Command, folder: &Path, settings: &[&str]) -> Result<(Cluster, SocketAddr)> {
+    pub fn start_as(mut command: Command, folder: &Path, settings: &[&str]) -> Result<Cluster> {
         fs::create_dir_all(folder)?;
         let addresses = free_addresses(2)?;
         let (client, http) = (addresses[0], addresses[1]);
@@ -36,7 +35,7 @@ impl Thalweg {
         let node = Spawned::start(command, &folder.join("log"))?;
         let mut cluster = Cluster::new("Thalweg", vec![node], vec![client], true);
         cluster.await_ready()?;
-        Ok((cluster, http))
+        Ok(cluster)
     }
 
     /// Three nodes, each a broker and a coordinator, on a folder without data.

@@ -9,7 +9,6 @@ use anyhow::{Result, ensure};
 use rand::RngExt;
 use serde_json::{Value, json};
 use thalweg_model::Durability;
-use thalweg_wire::compression::Compression;
 
 use super::http::Http;
 use crate::experiments::{Bench, Node};
@@ -24,7 +23,7 @@ pub struct Exports {
 
 pub fn measure(bench: &Bench, node: &Node, target: &Target, registry: SocketAddr, folder: &Path) -> Result<Exports> {
     let id = Http::connect(registry)?.register("orders-value", &order_schema())?;
-    let batch = || Batch::from_values(std::iter::repeat_with(|| order(id)), 1_000_000, Compression::None);
+    let batch = || Batch::from_values(std::iter::repeat_with(|| order(id)), 1_000_000);
     let wanted = Wanted { partition_count: PARTITION_COUNT, ..Wanted::single(Durability::Replicated) };
     let first = batch()?;
     let topic = Topic::create(target, "orders", wanted, &first)?;

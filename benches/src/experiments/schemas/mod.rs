@@ -76,7 +76,7 @@ fn start(node: &Node, folder: &Path) -> Result<(Cluster, SocketAddr)> {
     let address = free_addresses(1)?[0];
     let mut command = Command::new(&node.binary);
     command.env("THALWEG_SCHEMA_REGISTRY_LISTEN", address.to_string());
-    Ok((Thalweg::start_as(command, folder, &[])?.0, address))
+    Ok((Thalweg::start_as(command, folder, &[])?, address))
 }
 
 /// Each version of a subject adds an optional field to the one before.

@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::json;
 use thalweg_model::Durability;
-use thalweg_wire::compression::Compression;
 
 use super::http::Http;
 use crate::aims::Aim;
@@ -42,11 +41,11 @@ fn costs(cli: &Cli<'_>, registry: SocketAddr, value_bytes: usize) -> Result<[f64
     let id = Http::connect(registry)?.register("validated-value", &json!("bytes"))?;
     let mut value = [&[0][..], &id.to_be_bytes()].concat();
     value.resize(value_bytes, b'x');
-    let batch = Batch::from_values(std::iter::repeat(value), 16 << 10, Compression::None)?;
+    let batch = Batch::from_values(std::iter::repeat(value), 16 << 10)?;
     let create = |name| Topic::create(&cli.target, name, Wanted::single(Durability::Flushed), &batch);
     let topics = [create("plain")?, create("validated")?];
     cli.run("topic alter validated --set value.schema.validation=true")?;
-    let plain = Batch::from_values(std::iter::once(vec![b'x']), 0, Compression::None)?;
+    let plain = Batch::from_values(std::iter::once(vec![b'x']), 0)?;
     let is_refused = produce(&cli.target, &topics[1], &ProduceLoad::one_request_each(&plain, 1)).is_err();
     ensure!(is_refused, "value.schema.validation is not in effect");
     let limits = Limits { duration: Duration::from_millis(50), bytes: 1 << 30 };

@@ -44,7 +44,7 @@ impl Cli<'_> {
 fn start_with<'a>(s3: &S3, node: &'a Node, folder: &Path, settings: &[&str]) -> Result<(Cluster, Cli<'a>)> {
     let mut command = Command::new(&node.binary);
     command.envs(s3.variables());
-    let (cluster, _) = Thalweg::start_as(command, folder, settings)?;
+    let cluster = Thalweg::start_as(command, folder, settings)?;
     let cli = Cli { binary: &node.binary, target: cluster.target() };
     cli.run(&format!("cluster config set remote.storage.url {}", s3.url()))?;
     Ok((cluster, cli))
