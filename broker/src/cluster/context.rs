@@ -2,13 +2,14 @@
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicConfig, TopicPartition};
 use thalweg_node_tls::NodeTls;
 use thalweg_world::Clock;
+use thalweg_world::sync::Mutex;
 use tokio::sync::{Notify, watch};
 use tracing::warn;
 

@@ -2,7 +2,6 @@
 //! out (REPLICATION B5). Fencing early is always safe.
 
 use std::io::ErrorKind;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use thalweg_model::NodeId;
@@ -14,30 +13,25 @@ use tracing::{debug, info};
 use super::context::ClusterContext;
 use super::routes;
 use super::rpc::in_time;
-use crate::machine::cluster::suspects::Suspects;
 
 /// `leader` refuses connections: clients are not sent there until one stands again, for a short while at most. A connection that
 /// only ended is no reason: that happens in planned moves too, and another stands at once.
 pub fn suspect(cluster: &ClusterContext, leader: NodeId) {
     if let Some(broker) = cluster.image().brokers.get(&leader) {
-        lock(&cluster.suspects).refused(cluster.clock.mono(), leader, broker.epoch);
+        cluster.suspects.lock().refused(cluster.clock.mono(), leader, broker.epoch);
     }
 }
 
 /// A connection to `leader` stands.
 pub fn trust(cluster: &ClusterContext, leader: NodeId) {
-    lock(&cluster.suspects).answers(leader);
+    cluster.suspects.lock().answers(leader);
 }
 
 /// Whether clients should not be sent to `leader` at the moment.
 pub fn is_suspect(cluster: &ClusterContext, leader: NodeId) -> bool {
     let image = cluster.image();
     let now = cluster.clock.mono();
-    image.brokers.get(&leader).is_some_and(|broker| lock(&cluster.suspects).holds(now, leader, broker.epoch))
-}
-
-fn lock(suspects: &Mutex<Suspects>) -> MutexGuard<'_, Suspects> {
-    suspects.lock().unwrap_or_else(PoisonError::into_inner)
+    image.brokers.get(&leader).is_some_and(|broker| cluster.suspects.lock().holds(now, leader, broker.epoch))
 }
 
 /// Reports that `suspect` refused a connection. Whether there is nothing more to report: it is fenced, or unknown.

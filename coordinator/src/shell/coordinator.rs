@@ -149,7 +149,7 @@ impl Coordinator {
         founding_wait: Option<Duration>,
         host: Host,
     ) -> BoxFuture<'static, Result<Coordinator, CoordinatorError>> {
-        Box::pin(Coordinator::start_tasks(config, timing, store, clock, tls, founding_wait, broker))
+        Box::pin(Coordinator::start_tasks(config, timing, store, clock, tls, founding_wait, host))
     }
 
     async fn start_tasks(
@@ -159,7 +159,7 @@ impl Coordinator {
         clock: Clock,
         tls: Option<Arc<NodeTls>>,
         founding_wait: Option<Duration>,
-        broker: Option<BrokerAccess>,
+        host: Host,
     ) -> Result<Coordinator, CoordinatorError> {
         let queued = Arc::new(QueuedStore::start(store).map_err(CoordinatorError::Store)?);
         let store: Arc<dyn KvStore> = queued.clone();
