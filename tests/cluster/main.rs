@@ -18,5 +18,6 @@ mod removal;
 mod replication;
 mod schema_validation;
 mod schemas;
+mod slow_broker;
 mod switches;
 mod unreachable_leader;
