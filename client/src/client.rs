@@ -96,7 +96,7 @@ struct Inner {
 }
 
 impl Client {
-    /// Connects to the first bootstrap address that answers.
+    /// Connects to the first bootstrap address that answers. Each has a head start of 500 ms over the next.
     ///
     /// # Errors
     /// [`ClientError::Unreachable`] if none does.
@@ -335,6 +335,21 @@ impl Client {
         self.connection(node, lane).await?.call(request, extra).await
     }
 
+    /// Sends a request that changes nothing, and gives it up when the cluster gives up the broker.
+    pub(crate) async fn read_node<R: Request>(&self, node: NodeId, request: &R) -> Result<R::Response> {
+        let connection = self.connection(node, Lane::Control).await?;
+        tokio::select! {
+            biased;
+            answer = connection.call(request, Duration::ZERO) => answer,
+            error = self.until_unlisted(node) => Err(error),
+        }
+    }
+
+    /// How long a read that can give a partial answer repeats its requests to a broker that is listed but fails.
+    pub(crate) fn failover_wait(&self) -> Duration {
+        self.inner.config.request_timeout.min(FAILOVER_TIME_MAX)
+    }
+
     /// Who coordinates a group; its address is in the snapshot afterwards.
     ///
     /// # Errors
@@ -401,3 +416,5 @@ impl Client {
 const UNKNOWN_TRIES: u32 = 2;
 /// The same while it is being created.
 const UNKNOWN_TRIES_CREATING: u32 = 6;
+/// A broker's lease, and an election among the coordinators before it.
+const FAILOVER_TIME_MAX: Duration = Duration::from_secs(15);

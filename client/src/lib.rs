@@ -111,7 +111,7 @@ pub use consumer::{
 };
 pub use error::{ClientError, Result};
 pub use metadata::{BrokerInfo, Metadata, PartitionInfo, TopicInfo};
-pub use offsets::{Isolation, ListedOffset, OffsetSpec};
+pub use offsets::{AvailableOffsets, Isolation, ListedOffset, OffsetSpec};
 pub use producer::{
     Acks, Delivered, Delivery, Header, Partitioner, Producer, ProducerConfig, ProducerRecord, ProducerStats,
     TransactionConfig, TransactionError, TransactionalProducer,

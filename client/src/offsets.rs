@@ -2,15 +2,15 @@
 
 mod epochs;
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
-use thalweg_model::collect::CollectTree;
+use futures_util::future::join_all;
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp, TopicPartition};
 use thalweg_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use thalweg_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
-use crate::client::{Client, Lane};
+use crate::client::Client;
 use crate::consumer::topic_partition;
 use crate::error::{ClientError, Result};
 
@@ -45,6 +45,15 @@ pub struct ListedOffset {
     pub leader_epoch: LeaderEpoch,
 }
 
+/// The answer of [`Client::list_available_offsets`]. Each partition is in one of the two maps.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AvailableOffsets {
+    pub found: BTreeMap<TopicPartition, ListedOffset>,
+    /// The last error of each, which is retriable: [`ClientError::NoLeader`], or that of its leader.
+    pub missing: BTreeMap<TopicPartition, ClientError>,
+}
+
 impl OffsetSpec {
     pub(crate) fn code(self) -> i64 {
         match self {
@@ -70,88 +79,136 @@ impl Client {
     /// Asks the leaders; retries those that moved until the request timeout.
     ///
     /// # Errors
-    /// The first partition that cannot be answered.
+    /// The first partition that cannot be answered. [`Client::list_available_offsets`] returns the others.
     pub async fn list_offsets(
         &self,
         specs: &BTreeMap<TopicPartition, OffsetSpec>,
         isolation: Isolation,
     ) -> Result<BTreeMap<TopicPartition, ListedOffset>> {
-        let mut found = BTreeMap::new();
-        let mut backoff = self.backoff();
-        let deadline = std::time::Instant::now() + self.config().request_timeout;
+        let listed = self.list_offsets_retrying(specs, isolation, |_| self.config().request_timeout).await?;
+        listed.missing.into_values().next().map_or(Ok(listed.found), Err)
+    }
+
+    /// As [`Client::list_offsets`], but a partition that cannot be answered does not hide the others.
+    ///
+    /// Waits `election_wait` for partitions without a leader. A leader that fails is asked again for 15 s, in which the cluster
+    /// replaces a dead one. The request timeout limits both.
+    ///
+    /// # Errors
+    /// No broker answers, or an error is not retriable, such as that for an unknown topic.
+    pub async fn list_available_offsets(
+        &self,
+        specs: &BTreeMap<TopicPartition, OffsetSpec>,
+        isolation: Isolation,
+        election_wait: Duration,
+    ) -> Result<AvailableOffsets> {
+        let election_wait = election_wait.min(self.config().request_timeout);
+        let patience = |error: &ClientError| {
+            if matches!(error, ClientError::NoLeader { .. }) { election_wait } else { self.failover_wait() }
+        };
+        self.list_offsets_retrying(specs, isolation, patience).await
+    }
+
+    /// `patience` says for how long, from the start, an error is a reason to ask again.
+    async fn list_offsets_retrying(
+        &self,
+        specs: &BTreeMap<TopicPartition, OffsetSpec>,
+        isolation: Isolation,
+        patience: impl Fn(&ClientError) -> Duration,
+    ) -> Result<AvailableOffsets> {
+        let (began, mut backoff, mut found) = (Instant::now(), self.backoff(), BTreeMap::new());
         loop {
-            let left: BTreeMap<_, _> = specs.iter().filter(|(tp, _)| !found.contains_key(*tp)).collect_tree();
-            if left.is_empty() {
-                return Ok(found);
-            }
-            match self.list_offsets_once(&left, isolation, &mut found).await {
-                Err(error) if !error.is_retriable() || std::time::Instant::now() >= deadline => return Err(error),
-                Err(_) => {
-                    tokio::time::sleep(backoff.next(rand::random())).await;
-                    self.refresh_metadata().await?;
+            let left = specs.iter().filter(|(tp, _)| !found.contains_key(*tp)).collect();
+            let mut missing = BTreeMap::new();
+            for (tp, result) in self.list_offsets_once(left, isolation).await {
+                match result {
+                    Ok(listed) => _ = found.insert(tp, listed),
+                    Err(error) if error.is_retriable() => _ = missing.insert(tp, error),
+                    Err(error) => return Err(error),
                 }
-                Ok(()) => {}
             }
+
+            let time_left = missing.values().map(&patience).max().unwrap_or_default().saturating_sub(began.elapsed());
+            if time_left.is_zero() {
+                return Ok(AvailableOffsets { found, missing });
+            }
+            tokio::time::sleep(backoff.next(rand::random()).min(time_left)).await;
+            self.refresh_metadata().await?;
         }
     }
 
-    async fn list_offsets_once(
+    /// Asks all leaders at once. Has a result for each partition.
+    async fn list_offsets_once(&self, specs: Vec<(&TopicPartition, &OffsetSpec)>, isolation: Isolation) -> Results {
+        let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+        let (mut results, mut refreshed) = (Results::new(), BTreeSet::new());
+        for &(tp, spec) in &specs {
+            let (topic, partition) = (tp.topic.as_str(), tp.partition.0);
+            // One request for metadata serves all of a topic's partitions without a leader.
+            let is_known = self.metadata().topic(topic).is_some_and(|known| known.partition(partition).is_some());
+            let leader = match self.leader(topic, partition) {
+                Some(leader) => Ok(leader),
+                None if refreshed.insert(topic) || !is_known => self.find_leader(topic, partition).await,
+                None => Err(ClientError::NoLeader { topic: topic.to_owned(), partition }),
+            };
+            match leader {
+                Ok((node, leader_epoch)) => by_leader.entry(node).or_default().push((tp, *spec, leader_epoch)),
+                Err(error @ ClientError::NoLeader { .. }) => _ = results.insert(tp.clone(), Err(error)),
+                Err(error) => return specs.iter().map(|(tp, _)| ((*tp).clone(), Err(error.clone()))).collect(),
+            }
+        }
+
+        let calls = Vec::from_iter(by_leader.iter().map(|(node, asked)| self.list_offsets_at(*node, asked, isolation)));
+        results.extend(join_all(calls).await.into_iter().flatten());
+        results
+    }
+
+    async fn list_offsets_at(
         &self,
-        specs: &BTreeMap<&TopicPartition, &OffsetSpec>,
+        leader: NodeId,
+        asked: &[(&TopicPartition, OffsetSpec, LeaderEpoch)],
         isolation: Isolation,
-        found: &mut BTreeMap<TopicPartition, ListedOffset>,
-    ) -> Result<()> {
-        let mut by_leader: BTreeMap<NodeId, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
-        for (tp, spec) in specs {
-            let (leader, leader_epoch) = self.find_leader(tp.topic.as_str(), tp.partition.0).await?;
-            by_leader.entry(leader).or_default().entry(tp.topic.as_str()).or_default().push(ListOffsetsPartition {
+    ) -> Results {
+        let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
+        for (tp, spec, leader_epoch) in asked {
+            topics.entry(tp.topic.as_str()).or_default().push(ListOffsetsPartition {
                 partition_index: tp.partition.0,
                 current_leader_epoch: leader_epoch.0,
                 timestamp: spec.code(),
             });
         }
-        let mut first_error = None;
-        for (leader, topics) in by_leader {
-            let request = ListOffsetsRequest {
-                replica_id: -1,
-                isolation_level: isolation.code(),
-                topics: topics
-                    .into_iter()
-                    .map(|(name, partitions)| ListOffsetsTopic { name: name.to_owned(), partitions })
-                    .collect(),
-                timeout_ms: i32::try_from(self.config().request_timeout.as_millis()).unwrap_or(i32::MAX),
-            };
-            let answer = self.call_node(leader, Lane::Control, &request, Duration::ZERO).await;
-            if let Err(error) = answer.and_then(|answer| take_offsets(&answer, specs, found)) {
-                first_error.get_or_insert(error);
-            }
-        }
-        first_error.map_or(Ok(()), Err)
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            isolation_level: isolation.code(),
+            topics: topics
+                .into_iter()
+                .map(|(name, partitions)| ListOffsetsTopic { name: name.to_owned(), partitions })
+                .collect(),
+            timeout_ms: i32::try_from(self.config().request_timeout.as_millis()).unwrap_or(i32::MAX),
+        };
+
+        let mut answered = self.read_node(leader, &request).await.map(|answer| results_of(&answer));
+        let mut result_of = |tp: &TopicPartition| {
+            let omitted = || ClientError::from_code(ErrorCode::UnknownTopicOrPartition.code(), tp.to_string(), None);
+            answered.as_mut().map_err(|error| error.clone())?.remove(tp).ok_or_else(omitted)?
+        };
+        asked.iter().map(|(tp, ..)| ((*tp).clone(), result_of(tp))).collect()
     }
 }
 
-/// Moves what the answer holds into `found`; the first partition in error is the error.
-fn take_offsets(
-    answer: &ListOffsetsResponse,
-    specs: &BTreeMap<&TopicPartition, &OffsetSpec>,
-    found: &mut BTreeMap<TopicPartition, ListedOffset>,
-) -> Result<()> {
-    let mut first_error = None;
+type Results = BTreeMap<TopicPartition, Result<ListedOffset>>;
+
+fn results_of(answer: &ListOffsetsResponse) -> Results {
+    let mut results = Results::new();
     for topic in &answer.topics {
         for partition in &topic.partitions {
-            let tp = topic_partition(&topic.name, partition.partition_index).ok();
-            let Some(tp) = tp.filter(|tp| specs.contains_key(tp)) else { continue };
-            if partition.error_code != ErrorCode::None as i16 {
-                first_error.get_or_insert(ClientError::from_code(partition.error_code, tp.to_string(), None));
-                continue;
-            }
-            let listed = ListedOffset {
+            let Ok(tp) = topic_partition(&topic.name, partition.partition_index) else { continue };
+            let result = ClientError::check(partition.error_code, || tp.to_string(), None).map(|()| ListedOffset {
                 offset: Offset(partition.offset),
                 timestamp: Timestamp(partition.timestamp),
                 leader_epoch: LeaderEpoch(partition.leader_epoch),
-            };
-            found.insert(tp, listed);
+            });
+            results.insert(tp, result);
         }
     }
-    first_error.map_or(Ok(()), Err)
+    results
 }

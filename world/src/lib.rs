@@ -11,6 +11,8 @@ pub mod disk;
 #[doc(hidden)]
 pub mod names;
 pub mod net;
+#[doc(hidden)]
+pub mod race;
 #[cfg(target_os = "linux")]
 pub mod send;
 #[cfg(target_os = "linux")]

@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
-/// Connects to the first address of `host` that accepts. The caller limits the time.
+use crate::race::first_success;
+
+/// Races the addresses of `host`, and keeps the first connection. The caller limits the time.
 ///
 /// # Errors
 /// `ConnectionRefused` only for an address that the name has now, because callers conclude that the peer's process has ended.
@@ -104,7 +106,10 @@ impl Names {
 impl Resolved {
     async fn connect(mut self, port: u16) -> io::Result<TcpStream> {
         self.addresses.iter_mut().for_each(|address| address.set_port(port));
-        match TcpStream::connect(self.addresses.as_slice()).await {
+        let attempts = self.addresses.into_iter().map(TcpStream::connect).collect();
+        let last =
+            |mut errors: Vec<io::Error>| errors.pop().unwrap_or_else(|| io::Error::other("the name has no address"));
+        match first_success(attempts, HEAD_START).await.map_err(last) {
             Err(error) if !self.is_current => {
                 Err(io::Error::other(format!("{error} at the name's last address; its look-up is slow")))
             }
@@ -116,6 +121,8 @@ impl Resolved {
 static NAMES: Names = Names(Mutex::new(BTreeMap::new()));
 /// From the start of a look-up. Well below the coordinators' election timeout.
 const PATIENCE: Duration = Duration::from_millis(200);
+/// Of each address of a name over the next.
+const HEAD_START: Duration = Duration::from_millis(250);
 const NAME_COUNT_MAX: usize = 1_024;
 
 #[cfg(test)]
@@ -161,6 +168,22 @@ mod tests {
             assert_eq!(resolved.unwrap(), Resolved { addresses: at(last), is_current: true });
         }
         names.resolve("a", LONG, |_| Err(io::Error::other("no such name"))).await.unwrap_err();
+    }
+
+    /// Method: Linux ignores attempts to connect to a listener whose queue is full.
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_silent_address_of_a_name_does_not_hold_up_the_next() {
+        let silent = tokio::net::TcpSocket::new_v4().unwrap();
+        silent.bind(at(2)[0]).unwrap();
+        let silent = silent.listen(0).unwrap();
+        let port = silent.local_addr().unwrap().port();
+        let _queued = TcpStream::connect(("127.0.0.2", port)).await.unwrap();
+        let living = tokio::net::TcpListener::bind(("127.0.0.3", port)).await.unwrap();
+
+        let connecting = Resolved { addresses: [at(2), at(3)].concat(), is_current: true }.connect(port);
+        let stream = tokio::time::timeout(Duration::from_secs(60), connecting).await.unwrap().unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), living.local_addr().unwrap());
     }
 
     #[tokio::test]

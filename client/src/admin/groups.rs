@@ -1,8 +1,9 @@
 //! Groups and their offsets.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use thalweg_model::{ErrorCode, NodeId, TopicPartition};
 use thalweg_wire::codec::Request;
 use thalweg_wire::messages::describe_groups::{DescribedGroup, DescribedGroupMember};
@@ -30,6 +31,16 @@ pub struct GroupListing {
     pub kind: String,
     /// The broker that coordinates it.
     pub coordinator: NodeId,
+}
+
+/// The answer of [`Admin::available_groups`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AvailableGroups {
+    /// Sorted by id.
+    pub found: Vec<GroupListing>,
+    /// The brokers whose groups are unknown, each with its last error.
+    pub missing: BTreeMap<NodeId, ClientError>,
 }
 
 /// A group with its members.
@@ -60,28 +71,59 @@ impl Admin {
     /// All groups, by id: each broker lists those it coordinates.
     ///
     /// # Errors
-    /// A broker that does not answer.
+    /// A broker neither answers nor leaves the cluster in time; see [`Admin::available_groups`].
     pub async fn groups(&self) -> Result<Vec<GroupListing>> {
-        let cluster = self.client.fetch_brokers().await?;
-        let mut groups = BTreeMap::new();
-        for node in cluster.brokers.into_keys() {
-            let request = ListGroupsRequest::default();
-            let answer = self.client.call_node(node, Lane::Control, &request, Duration::ZERO).await?;
-            ClientError::check(answer.error_code, || format!("groups of broker {node}"), None)?;
-            for group in answer.groups {
-                groups.insert(
-                    group.group_id.clone(),
-                    GroupListing {
-                        group_id: group.group_id,
-                        protocol_type: group.protocol_type,
-                        state: group.group_state,
-                        kind: group.group_type,
-                        coordinator: node,
-                    },
-                );
+        let AvailableGroups { found, missing } = self.available_groups(Duration::MAX).await?;
+        missing.into_values().next().map_or(Ok(found), Err)
+    }
+
+    /// The groups of the brokers that answer.
+    ///
+    /// A failover moves a broker's groups to the others. While one fails, all are therefore asked again, for the shortest of
+    /// `retry_for`, the request timeout and 15 s.
+    ///
+    /// # Errors
+    /// No broker lists its groups, or an error is not retriable.
+    pub async fn available_groups(&self, retry_for: Duration) -> Result<AvailableGroups> {
+        let deadline = Instant::now() + retry_for.min(self.client.failover_wait());
+        let mut backoff = self.client.backoff();
+        loop {
+            let listed = self.list_groups_once().await;
+            let may_improve =
+                listed.as_ref().map_or_else(ClientError::is_retriable, |listed| !listed.missing.is_empty());
+            if !may_improve || Instant::now() >= deadline {
+                return listed;
+            }
+            tokio::time::sleep(backoff.next(rand::random())).await;
+        }
+    }
+
+    async fn list_groups_once(&self) -> Result<AvailableGroups> {
+        let nodes = Vec::from_iter(self.client.fetch_brokers().await?.brokers.into_keys());
+        let answers = join_all(nodes.iter().map(|node| self.groups_of(*node))).await;
+
+        let (mut found, mut missing) = (BTreeMap::new(), BTreeMap::new());
+        for (node, answer) in nodes.iter().zip(answers) {
+            match answer {
+                Ok(groups) => found.extend(groups.into_iter().map(|group| (group.group_id.clone(), group))),
+                Err(error) if !error.is_retriable() || missing.len() + 1 == nodes.len() => return Err(error),
+                Err(error) => _ = missing.insert(*node, error),
             }
         }
-        Ok(groups.into_values().collect())
+        Ok(AvailableGroups { found: found.into_values().collect(), missing })
+    }
+
+    async fn groups_of(&self, node: NodeId) -> Result<Vec<GroupListing>> {
+        let answer = self.client.read_node(node, &ListGroupsRequest::default()).await?;
+        ClientError::check(answer.error_code, || format!("groups of broker {node}"), None)?;
+        let listings = answer.groups.into_iter().map(|group| GroupListing {
+            group_id: group.group_id,
+            protocol_type: group.protocol_type,
+            state: group.group_state,
+            kind: group.group_type,
+            coordinator: node,
+        });
+        Ok(listings.collect())
     }
 
     /// A group of any kind. [`Admin::group_details`] also tells the kind.

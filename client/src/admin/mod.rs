@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 
 pub use configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 pub use group_kinds::{GroupDetails, GroupKind, MemberDetails};
-pub use groups::{GroupDescription, GroupListing, GroupMember};
+pub use groups::{AvailableGroups, GroupDescription, GroupListing, GroupMember};
 pub use log_dirs::LogDir;
 pub use moves::Reassignment;
 pub use quorum::QuorumMember;

@@ -69,7 +69,7 @@ impl Admin {
         let list = || async {
             let mut found = BTreeMap::new();
             for node in self.client.ask_topics(Vec::new()).await?.brokers.into_keys() {
-                let response = self.client.call_node(node, Lane::Control, &request, Duration::ZERO).await?;
+                let response = self.client.read_node(node, &request).await?;
                 ClientError::check(response.error_code, || format!("transactions of broker {node}"), None)?;
                 for entry in response.transaction_states {
                     let listing = TransactionListing {

@@ -1,10 +1,11 @@
 //! The connections of a client: one for each node and lane, and the choice of a broker for calls that any can serve.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use thalweg_model::NodeId;
+use thalweg_world::race::{HANDSHAKE_HEAD_START, first_success};
 use tracing::debug;
 
 use super::{Client, Lane, OwnerId};
@@ -26,6 +27,8 @@ pub(super) struct Slot {
     connection: Option<Connection>,
     backoff: Backoff,
     retry_at: Option<Instant>,
+    /// When the last attempt to connect began, unless it succeeded. It may have lost a race.
+    attempted_at: Option<Instant>,
 }
 
 impl Client {
@@ -33,12 +36,22 @@ impl Client {
     pub(crate) async fn connection(&self, node: NodeId, lane: Lane) -> Result<Connection> {
         let address = self.inner.broker_addresses.lock().get(&node).cloned();
         let address = address.or_else(|| self.metadata().brokers.get(&node).map(crate::metadata::BrokerInfo::address));
-        match address {
-            Some(address) => self.connect_to(Target::Node(node), lane, &address).await,
-            None => Err(ClientError::Disconnected {
-                address: format!("broker {node}"),
-                cause: "it is not in the cluster's list of live brokers".to_owned(),
-            }),
+        let address = address.ok_or_else(|| unlisted(node))?;
+        tokio::select! {
+            biased;
+            connection = self.connect_to(Target::Node(node), lane, &address) => connection,
+            error = self.until_unlisted(node) => Err(error),
+        }
+    }
+
+    /// Runs beside a wait for `node`, and ends once the cluster has given that broker up. A broker that is only slow stays listed.
+    pub(super) async fn until_unlisted(&self, node: NodeId) -> ClientError {
+        loop {
+            tokio::time::sleep(LISTING_INTERVAL).await;
+            if !self.metadata().brokers.contains_key(&node) && !self.inner.broker_addresses.lock().contains_key(&node) {
+                return unlisted(node);
+            }
+            self.request_refresh_avoiding(node);
         }
     }
 
@@ -86,30 +99,56 @@ impl Client {
         let bootstrap = self.inner.config.bootstrap.iter();
         targets.extend(bootstrap.map(|address| (Target::Bootstrap(address.clone()), address.clone())));
         let at_a_loss = self.inner.at_a_loss.lock().clone();
-        if let Some(at_a_loss) = at_a_loss {
-            let others = targets.iter().filter(|(_, address)| *address != at_a_loss);
-            for (target, address) in others {
-                let connecting = self.connect_to(target.clone(), Lane::Control, address);
-                if let Ok(Ok(connection)) = tokio::time::timeout(ELSEWHERE_WITHIN, connecting).await {
-                    return Ok(connection);
-                }
-            }
+        if let Some(at_a_loss) = at_a_loss
+            && let Some(connection) = self.connection_avoiding(&at_a_loss, &targets).await
+        {
+            return Ok(connection);
         }
         if let Some(connection) = self.preferred_open_connection(&targets) {
             return Ok(connection);
         }
-        let mut causes: BTreeMap<String, ClientError> = BTreeMap::new();
-        for (target, address) in targets {
-            match self.connect_to(target, Lane::Control, &address).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => {
-                    debug!(%address, %error, "broker not reached");
-                    causes.insert(address, error);
-                }
-            }
-        }
+
+        let attempt = |(target, address): (Target, String)| async move {
+            let connected = self.connect_to(target, Lane::Control, &address).await;
+            connected
+                .inspect_err(|error| debug!(%address, %error, "broker not reached"))
+                .map_err(|error| (address, error))
+        };
+        let attempts = self.starting_order(&targets).into_iter().map(attempt).collect();
+        let causes = match first_success(attempts, HANDSHAKE_HEAD_START).await {
+            Ok(connection) => return Ok(connection),
+            Err(causes) => BTreeMap::from_iter(causes),
+        };
         // A refused login is not retriable, and must not look like an outage.
         Err(causes.values().find(|error| error.is_refused_login()).cloned().unwrap_or_else(|| unreachable(&causes)))
+    }
+
+    async fn connection_avoiding(&self, avoided: &str, targets: &[(Target, String)]) -> Option<Connection> {
+        // Every broker is at a loss while a partition has no leader. Each call would then wait for a dead bootstrap address.
+        let is_gone = |target: &Target| matches!(target, Target::Bootstrap(_)) && self.is_suspect(target);
+        let mut others = self.starting_order(targets);
+        others.retain(|(target, address)| address != avoided && !is_gone(target));
+
+        let attempt = |(target, address): (Target, String)| async move {
+            let connecting = self.connect_to(target, Lane::Control, &address);
+            tokio::time::timeout(ELSEWHERE_WITHIN, connecting).await.map_err(drop)?.map_err(drop)
+        };
+        let attempts = others.into_iter().map(attempt).collect();
+        first_success(attempts, HANDSHAKE_HEAD_START).await.ok()
+    }
+
+    /// Each address once, and the suspect ones last.
+    fn starting_order(&self, targets: &[(Target, String)]) -> Vec<(Target, String)> {
+        let mut seen = BTreeSet::new();
+        let mut distinct = Vec::from_iter(targets.iter().filter(|(_, address)| seen.insert(address)).cloned());
+        distinct.sort_by_cached_key(|(target, _)| self.is_suspect(target));
+        distinct
+    }
+
+    /// Whether an attempt to connect is under way, or a recent one has not succeeded.
+    fn is_suspect(&self, target: &Target) -> bool {
+        let Some(slot) = self.slots().get(&(target.clone(), Lane::Control)).cloned() else { return false };
+        slot.try_lock().ok().is_none_or(|slot| slot.attempted_at.is_some_and(|at| at.elapsed() < SUSPECT_FOR))
     }
 
     /// To the broker that was asked last, else to the first of `targets` that has one.
@@ -131,7 +170,14 @@ impl Client {
         let mut active = self.inner.metadata.active.subscribe();
         loop {
             let backoff = self.backoff();
-            let new = || Arc::new(tokio::sync::Mutex::new(Slot { connection: None, backoff, retry_at: None }));
+            let new = || {
+                Arc::new(tokio::sync::Mutex::new(Slot {
+                    connection: None,
+                    backoff,
+                    retry_at: None,
+                    attempted_at: None,
+                }))
+            };
             let slot = Arc::clone(self.slots().entry((target.clone(), lane)).or_insert_with(new));
             tokio::select! {
                 biased;
@@ -153,11 +199,12 @@ impl Client {
         if let Some(retry_at) = slot.retry_at {
             tokio::time::sleep_until(retry_at.into()).await;
         }
+        slot.attempted_at = Some(Instant::now());
         match Connection::open(address, self.connection_config()).await {
             Ok(connection) => {
                 connection.notify_on_close(Arc::clone(&self.inner.metadata.connection_closed));
                 slot.backoff.reset();
-                slot.retry_at = None;
+                (slot.retry_at, slot.attempted_at) = (None, None);
                 slot.connection = Some(connection.clone());
                 Ok(connection)
             }
@@ -185,6 +232,13 @@ impl Client {
     }
 }
 
+fn unlisted(node: NodeId) -> ClientError {
+    ClientError::Disconnected {
+        address: format!("broker {node}"),
+        cause: "it is not in the cluster's list of live brokers".to_owned(),
+    }
+}
+
 /// One error for all addresses that were tried.
 fn unreachable(causes: &BTreeMap<String, ClientError>) -> ClientError {
     let addresses = causes.keys().cloned().collect::<Vec<_>>().join(", ");
@@ -201,3 +255,6 @@ fn unreachable(causes: &BTreeMap<String, ClientError>) -> ClientError {
 
 /// How long a connection to each other broker may take where one is at a loss.
 const ELSEWHERE_WITHIN: Duration = Duration::from_secs(1);
+const SUSPECT_FOR: Duration = Duration::from_secs(5);
+/// How often the other brokers are asked about a silent one.
+const LISTING_INTERVAL: Duration = Duration::from_secs(1);

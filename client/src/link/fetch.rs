@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 use thalweg_model::NodeId;
 use thalweg_wire::codec::Request;
 use thalweg_wire::messages::MetadataRequest;
 use thalweg_wire::messages::metadata::MetadataRequestTopic;
+use thalweg_world::race::{HANDSHAKE_HEAD_START, first_success};
 use thalweg_world::sync::Mutex;
 
 use crate::client::Client;
@@ -49,23 +48,12 @@ impl Source {
         let shift = rand::random::<u32>() as usize % addresses.len().max(1);
         addresses.rotate_left(shift);
         addresses.extend_from_slice(&self.bootstrap);
-        let mut addresses = addresses.iter();
-        let (mut calls, mut last_error) = (FuturesUnordered::new(), ClientError::Closed);
-        loop {
-            if let Some(address) = addresses.next() {
-                calls.push(self.open(address, topics));
-            }
-            let patience = if addresses.len() > 0 { NEXT_BROKER_AFTER } else { self.config.request_timeout };
-            match tokio::time::timeout(patience, calls.next()).await {
-                Ok(Some(Ok((_, metadata)))) => {
-                    *self.brokers() = metadata.brokers.values().cloned().collect();
-                    return Ok(metadata);
-                }
-                Ok(Some(Err(error))) => last_error = error,
-                Ok(None) => return Err(last_error),
-                Err(_) => {}
-            }
-        }
+
+        let attempts = addresses.iter().map(|address| self.open(address, topics)).collect();
+        let answered = first_success(attempts, HANDSHAKE_HEAD_START).await;
+        let (_, metadata) = answered.map_err(|mut errors| errors.pop().unwrap_or(ClientError::Closed))?;
+        *self.brokers() = metadata.brokers.values().cloned().collect();
+        Ok(metadata)
     }
 
     /// Connects to a broker of the last lookup.
@@ -118,6 +106,5 @@ impl SourceBroker {
     }
 }
 
-const NEXT_BROKER_AFTER: Duration = Duration::from_millis(500);
 /// That one lookup tries.
 const BROKERS_MAX: usize = 16;

@@ -3,12 +3,9 @@
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::iter::successors;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::time::Duration;
 
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -19,7 +16,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status};
-use tower::{BoxError, ServiceExt, service_fn};
+use tower::service_fn;
 
 use crate::verifier::ServerVerifier;
 use crate::{Limited, Mode, NodeTls, with_role};
@@ -32,8 +29,7 @@ pub fn channel(endpoint: Endpoint, tls: Option<&Arc<NodeTls>>) -> Channel {
 /// As [`channel`]. With `id`, the server must prove that it is that coordinator.
 pub fn channel_to(endpoint: Endpoint, tls: Option<&Arc<NodeTls>>, id: Option<u64>) -> Channel {
     let Some(tls) = tls.cloned() else {
-        let timeout = endpoint.get_connect_timeout();
-        return endpoint.connect_with_connector_lazy(service_fn(move |uri| dial(uri, timeout)));
+        return endpoint.connect_with_connector_lazy(service_fn(|uri| async { tcp(uri).await.map(TokioIo::new) }));
     };
     endpoint.connect_with_connector_lazy(service_fn(move |uri| connect(uri, Arc::clone(&tls), id)))
 }
@@ -89,28 +85,21 @@ async fn handshake(uri: Uri, config: Arc<ClientConfig>) -> io::Result<TlsStream<
     })
 }
 
+/// The channel applies the endpoint's connect timeout.
 async fn tcp(uri: Uri) -> io::Result<TcpStream> {
-    dial(uri, None).await.map(TokioIo::into_inner).map_err(io::Error::other)
-}
-
-/// Connects as tonic does, which tries IPv4 and IPv6 side by side and divides `timeout` among a name's addresses.
-async fn dial(uri: Uri, timeout: Option<Duration>) -> Result<TokioIo<TcpStream>, BoxError> {
-    let mut connector = HttpConnector::new_with_resolver(service_fn(resolve));
-    connector.set_nodelay(true);
-    connector.set_connect_timeout(timeout);
-    let stream = connector.oneshot(uri).await?;
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    let stream = names::connect(host, uri.port_u16().unwrap_or(HTTP_PORT)).await?;
+    stream.set_nodelay(true)?;
     // Closing discards unsent requests. Otherwise the kernel delivers them when a cut heals, long after their callers gave up.
-    stream.inner().set_zero_linger()?;
+    stream.set_zero_linger()?;
     Ok(stream)
-}
-
-async fn resolve(name: Name) -> io::Result<std::vec::IntoIter<SocketAddr>> {
-    Ok(names::resolve(name.as_str()).await?.into_iter())
 }
 
 fn certificate(stream: &TlsStream<TcpStream>) -> Option<&CertificateDer<'static>> {
     stream.get_ref().1.peer_certificates()?.first()
 }
+
+const HTTP_PORT: u16 = 80;
 
 #[cfg(test)]
 mod tests {

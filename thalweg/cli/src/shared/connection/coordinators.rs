@@ -1,6 +1,6 @@
 //! Finds the coordinators and sends gRPC requests to their leader.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::error::Error;
 use std::future::Future;
 use std::iter::successors;
@@ -17,6 +17,7 @@ use thalweg_node::identity;
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::{DescribeCoordinatorsRequest, KafkaError};
+use thalweg_world::race::{HANDSHAKE_HEAD_START, first_success};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
@@ -55,6 +56,9 @@ enum Source {
     /// The default address, because no broker answered at its own default. Holds that error message.
     Default(String),
 }
+
+/// The address that answered first with its channel, or each address with its error.
+type Probed = Result<(String, Channel), Vec<(String, Status)>>;
 
 impl Connect {
     /// The coordinators of `--coordinators`, or else those that a broker reports, with the leader first.
@@ -159,7 +163,8 @@ impl Coordinators {
         let (mut asked, mut answers, mut older) = (Vec::new(), Vec::new(), None);
         let (began, mut may_recover, mut may_be_applied) = (Instant::now(), false, false);
         loop {
-            let Some(address) = left.pop_front() else {
+            left.retain(|address| !asked.contains(address));
+            if left.is_empty() {
                 if !may_recover
                     || may_be_applied
                     || older.is_some()
@@ -171,20 +176,22 @@ impl Coordinators {
                 left.extend(self.addresses.iter().cloned());
                 (asked, answers, may_recover) = (Vec::new(), Vec::new(), false);
                 continue;
-            };
-            if asked.contains(&address) {
-                continue;
             }
+
+            let (address, channel) = match self.first_to_answer(&left).await? {
+                Ok(answering) => answering,
+                Err(failures) => {
+                    for (address, status) in failures {
+                        may_recover |= status.code() == Code::DeadlineExceeded;
+                        answers.push(format!("{address}: {}", root_cause(&status)));
+                        asked.push(address);
+                    }
+                    continue;
+                }
+            };
             asked.push(address.clone());
 
-            let endpoint = Endpoint::from_shared(format!("http://{address}"))
-                .map_err(|_| Failure::usage(format!("'{address}' is not host:port")))?;
-            let channel = thalweg_node_tls::channel(endpoint.connect_timeout(CONNECT_TIMEOUT), self.tls());
-            let (is_sent, result) = match probe(channel.clone()).await {
-                Ok(()) => (true, call(channel).await),
-                Err(status) => (false, Err(status)),
-            };
-            let status = match result {
+            let status = match call(channel).await {
                 Ok(answer) => return Ok(answer.into_inner()),
                 // It may be a follower, which cannot redirect a call that it does not know.
                 Err(status) if status.code() == Code::Unimplemented => {
@@ -203,7 +210,7 @@ impl Coordinators {
 
             let leader = status.metadata().get("thalweg-leader").and_then(|leader| leader.to_str().ok());
             may_recover |= leader.is_some() || status.code() == Code::DeadlineExceeded;
-            may_be_applied |= is_sent && leader.is_none();
+            may_be_applied |= leader.is_none();
             if let Some((_, leader)) = leader.and_then(|leader| leader.split_once('@')) {
                 left.push_front(leader.to_owned());
             }
@@ -218,6 +225,26 @@ impl Coordinators {
             return Err(Failure::failed(message));
         }
         Err(Failure::no_cluster(self.nobody(&answers.join("; "))))
+    }
+
+    /// Races probes, so that the call itself goes to one coordinator at a time.
+    async fn first_to_answer(&self, addresses: &VecDeque<String>) -> Result<Probed, Failure> {
+        let (mut probes, mut seen) = (Vec::new(), BTreeSet::new());
+        for address in addresses {
+            if !seen.insert(address) {
+                continue;
+            }
+            let endpoint = Endpoint::from_shared(format!("http://{address}"))
+                .map_err(|_| Failure::usage(format!("'{address}' is not host:port")))?;
+            probes.push(async move {
+                let channel = thalweg_node_tls::channel(endpoint.connect_timeout(CONNECT_TIMEOUT), self.tls());
+                match probe(channel.clone()).await {
+                    Ok(()) => Ok((address.clone(), channel)),
+                    Err(status) => Err((address.clone(), status)),
+                }
+            });
+        }
+        Ok(first_success(probes, HANDSHAKE_HEAD_START).await)
     }
 
     fn nobody(&self, answers: &str) -> String {
