@@ -12,6 +12,7 @@ pub mod configs;
 pub mod doctor;
 pub mod failure;
 pub mod figures;
+pub mod gaps;
 pub mod group;
 pub mod health;
 pub mod link;

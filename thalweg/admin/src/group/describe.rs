@@ -11,11 +11,12 @@ use thalweg_client::{Client, ClientError};
 use thalweg_model::TopicPartition;
 
 use super::diagnosis::{self, DiagnosisView};
-use super::lag::{self, Commits, Lag, Leaderless};
+use super::lag::{self, Commits, Lag};
 use super::progress::Progress;
 use super::queues::{CountsView, QueueView, Queues};
 use crate::commands::Commands;
 use crate::failure::Failure;
+use crate::gaps::Gaps;
 
 pub struct GroupStatus {
     pub group: GroupDescription,
@@ -41,7 +42,7 @@ impl GroupStatus {
         client: &Client,
         group_id: &str,
         commands: &Commands,
-        leaderless: Leaderless<'_>,
+        gaps: &mut Gaps,
     ) -> Result<GroupStatus, Failure> {
         let admin = client.admin();
         let described = admin.group_details(group_id).await?;
@@ -56,7 +57,7 @@ impl GroupStatus {
             }
         }
         let Progress { committed, lags, queues } =
-            Progress::measure(client, group_id, kind, readers.keys().cloned().collect(), leaderless).await?;
+            Progress::measure(client, group_id, kind, readers.keys().cloned().collect(), gaps).await?;
         let commits = if kind == GroupKind::Share { None } else { commits(&admin, group_id).await? };
         let found = if kind == GroupKind::Share { None } else { diagnosis::fetch(&admin, Some(group_id)).await? };
         let diagnosis = found.iter().flat_map(|found| &found.groups).find(|one| one.group == group_id);
@@ -91,14 +92,20 @@ impl GroupStatus {
     pub fn is_keeping_up(&self) -> bool {
         let is_running = self.commits.is_some() || !self.group.members.is_empty();
         is_running
+            && !self.is_incomplete()
             && self.diagnosis.as_ref().is_none_or(DiagnosisView::allows_keeping_up)
             && lag::is_keeping_up(self.lags.values(), self.commits)
     }
 
-    /// `None` if nobody reads, or not fast enough.
+    /// `None` if nobody reads, or not fast enough, or the lag is incomplete.
     pub fn drain_ms(&self) -> Option<i64> {
         let read_rate = self.read_rate().filter(|_| !self.is_stalled());
-        lag::drain_ms(self.total_lag(), read_rate.unwrap_or(0.0), self.write_rate())
+        lag::drain_ms(self.total_lag(), read_rate.unwrap_or(0.0), self.write_rate()).filter(|_| !self.is_incomplete())
+    }
+
+    /// Whether the totals lack a partition for which no leader has answered.
+    pub fn is_incomplete(&self) -> bool {
+        self.lags.values().any(|lag| lag.is_unavailable)
     }
 
     /// Whether the diagnosis overrules the read rate, which also counts earlier commits and other partitions.
@@ -147,6 +154,7 @@ impl GroupStatus {
             coordinator: self.group.coordinator.0,
             diagnosis: self.diagnosis.as_ref(),
             total_lag: self.total_lag(),
+            lag_incomplete: self.is_incomplete(),
             lag_from_log_start: self.lacks_offsets(),
             deleted_unread: self.deleted_count(),
             time_lag_ms: self.time_lag_ms(),
@@ -170,6 +178,7 @@ impl GroupStatus {
             metadata: committed.map(|committed| committed.metadata.as_str()),
             log_end_offset: lag.end.map(|end| end.0),
             lag: lag.records,
+            unavailable: lag.is_unavailable,
             lag_from_log_start: lag.lacks_offset(),
             deleted_unread: lag.deleted_count,
             time_lag_ms: lag.ms,
@@ -214,6 +223,8 @@ pub struct GroupView<'a> {
     pub coordinator: i32,
     pub diagnosis: Option<&'a DiagnosisView>,
     pub total_lag: i64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lag_incomplete: bool,
     pub lag_from_log_start: bool,
     pub deleted_unread: i64,
     pub time_lag_ms: Option<i64>,
@@ -238,6 +249,8 @@ pub struct PartitionView<'a> {
     pub metadata: Option<&'a str>,
     pub log_end_offset: Option<i64>,
     pub lag: Option<i64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unavailable: bool,
     pub lag_from_log_start: bool,
     pub deleted_unread: i64,
     pub time_lag_ms: Option<i64>,

@@ -9,17 +9,18 @@ use std::time::{Duration, Instant};
 use thalweg_client::admin::Admin;
 use thalweg_client::{Client, ClientError, Consumer, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, StartAt};
 use thalweg_common::time;
-use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, Offset, Timestamp, TopicPartition};
 
-use crate::Notes;
 use crate::failure::Failure;
+use crate::gaps::Gaps;
 
 /// What is known of one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lag {
     /// `None` if the partition is gone or has no leader.
     pub records: Option<i64>,
+    /// The partition exists, but no leader has answered for it.
+    pub is_unavailable: bool,
     /// The group has no offset, so `records` and `ms` count from the log's start.
     pub is_from_log_start: bool,
     /// Between the group's offset and the log's start.
@@ -39,14 +40,6 @@ impl Lag {
     }
 }
 
-/// How to measure while some partitions have no leader.
-pub enum Leaderless<'a> {
-    /// Waits for leaders or fails, so that a script never gets a total that is too low.
-    Wait,
-    /// Leaves them out with a note, so that the console can show a group during an outage.
-    Skip(&'a mut Notes),
-}
-
 /// The lag of each partition of `partitions`, of which `committed` has stored offsets.
 ///
 /// # Errors
@@ -55,45 +48,36 @@ pub async fn measure(
     client: &Client,
     partitions: &BTreeSet<TopicPartition>,
     committed: &BTreeMap<TopicPartition, Offset>,
-    leaderless: Leaderless<'_>,
+    gaps: &mut Gaps,
 ) -> Result<BTreeMap<TopicPartition, Lag>, Failure> {
     let now = time::now();
-    let mut present = existing(&client.admin(), partitions).await?;
-    if let Leaderless::Skip(notes) = leaderless {
-        let (metadata, count) = (client.metadata(), present.len());
-        present.retain(|tp| {
-            metadata.topic(tp.topic.as_str()).and_then(|topic| topic.partition(tp.partition.0)?.leader).is_some()
-        });
-        if present.len() < count {
-            notes.push(format!("{} partition(s) have no leader and are not counted in the lag", count - present.len()));
-        }
-    }
-    let ask = |spec| present.iter().map(|tp| (tp.clone(), spec)).collect_tree::<BTreeMap<_, _>>();
-    let starts = client.list_offsets(&ask(OffsetSpec::Earliest), Isolation::ReadUncommitted).await?;
-    let ends = client.list_offsets(&ask(OffsetSpec::Latest), Isolation::ReadUncommitted).await?;
-    let since = ask(OffsetSpec::AtTime(Timestamp(now.0 - RATE_WINDOW_MS)));
-    let recent = client.list_offsets(&since, Isolation::ReadUncommitted).await?;
+    let present = existing(&client.admin(), partitions).await?;
+    let logs = gaps.logs(client, &present, Isolation::ReadUncommitted).await?;
+    let since = OffsetSpec::AtTime(Timestamp(now.0 - RATE_WINDOW_MS));
+    let recent = gaps.offsets(client, &present, since, Isolation::ReadUncommitted).await?;
+
     let mut lags = BTreeMap::new();
     let mut unread = BTreeMap::new();
     for tp in partitions {
-        let mut lag = Lag { end: ends.get(tp).map(|listed| listed.offset), ..Lag::default() };
-        if let (Some(start), Some(end)) = (starts.get(tp), lag.end) {
+        let mut lag = Lag { is_unavailable: gaps.partitions.contains_key(tp), ..Lag::default() };
+        if let (Some(log), Some(first_recent)) = (logs.get(tp), recent.get(tp)) {
             let stored = committed.get(tp).filter(|offset| **offset >= Offset::ZERO);
-            let offset = stored.unwrap_or(&start.offset);
-            (lag.is_from_log_start, lag.deleted_count) = (stored.is_none(), start.offset.since(*offset).max(0));
-            let records = offset.lag_in(start.offset..end);
-            lag.records = Some(records);
+            let offset = stored.unwrap_or(&log.start);
+            (lag.is_from_log_start, lag.deleted_count) = (stored.is_none(), log.start.since(*offset).max(0));
+            let records = offset.lag_in(log.clone());
+            (lag.records, lag.end) = (Some(records), Some(log.end));
             if records == 0 {
                 lag.ms = Some(0);
             } else {
-                unread.insert(tp.clone(), start.offset.max(*offset));
+                unread.insert(tp.clone(), log.start.max(*offset));
             }
-        }
-        if let (Some(end), Some(first)) = (lag.end, recent.get(tp).filter(|first| first.offset >= Offset::ZERO)) {
-            lag.recent_count = end.since(first.offset).max(0);
+            if *first_recent >= Offset::ZERO {
+                lag.recent_count = log.end.since(*first_recent).max(0);
+            }
         }
         lags.insert(tp.clone(), lag);
     }
+
     for (tp, written) in record_times(client, unread).await? {
         if let Some(lag) = lags.get_mut(&tp) {
             lag.ms = Some(written.map_or(0, |written| now.ms_since(written).max(0)));

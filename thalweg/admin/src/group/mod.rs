@@ -23,6 +23,7 @@ use self::diagnosis::DiagnosisView;
 use crate::Notes;
 use crate::commands::Commands;
 use crate::failure::Failure;
+use crate::gaps::Gaps;
 
 #[derive(Serialize)]
 pub struct ListingView<'a> {
@@ -65,8 +66,13 @@ impl Listed {
     }
 }
 
-pub async fn list(admin: &Admin, commands: &Commands, notes: &mut Notes) -> Result<Vec<Listed>, Failure> {
-    let groups = admin.groups().await?;
+pub async fn list(
+    admin: &Admin,
+    commands: &Commands,
+    gaps: &mut Gaps,
+    notes: &mut Notes,
+) -> Result<Vec<Listed>, Failure> {
+    let groups = gaps.groups(admin).await?;
     let found = diagnosis::fetch(admin, None).await.unwrap_or_else(|failure| {
         notes.push(format!("the diagnoses are missing: {}", failure.message()));
         None

@@ -12,6 +12,7 @@ use thalweg_common::time;
 use tokio::time::timeout;
 
 use crate::commands::Commands;
+use crate::gaps::{Gaps, NOT_READ};
 
 #[derive(Debug, Serialize)]
 pub struct QueueProblem {
@@ -31,7 +32,8 @@ pub async fn queue_problems(admin: &Admin, only: Option<&str>, commands: &Comman
         problem: printable(&problem),
         remedy: format!("run {}", commands.line("cluster health")),
     };
-    let mut groups = match in_time(admin.groups()).await {
+    let mut gaps = Gaps::default();
+    let mut groups = match in_time(gaps.groups(admin)).await {
         Ok(groups) => groups,
         Err(cause) => return vec![unknown("", format!("share groups cannot be listed: {cause}"))],
     };
@@ -41,6 +43,7 @@ pub async fn queue_problems(admin: &Admin, only: Option<&str>, commands: &Comman
         (group, reports)
     };
     let (mut examined, mut problems) = (stream::iter(groups).map(examine).buffered(CALLS_MAX), Vec::new());
+    problems.extend(gaps.notes(NOT_READ).into_iter().map(|gap| unknown("", gap)));
     while let Some((group, reports)) = examined.next().await {
         match reports {
             Ok(reports) => problems.extend(of_group(&group, &reports, commands)),

@@ -7,8 +7,9 @@ use thalweg_client::consumer::{CommittedOffset, topic_partition};
 use thalweg_client::{Client, ClientError};
 use thalweg_model::{LeaderEpoch, Offset, TopicPartition};
 
-use super::lag::{self, Lag, Leaderless};
+use super::lag::{self, Lag};
 use crate::failure::Failure;
+use crate::gaps::Gaps;
 
 #[derive(Default)]
 pub struct Progress {
@@ -26,10 +27,10 @@ impl Progress {
         group_id: &str,
         kind: GroupKind,
         partitions: BTreeSet<TopicPartition>,
-        leaderless: Leaderless<'_>,
+        gaps: &mut Gaps,
     ) -> Result<Progress, Failure> {
         let mut progress = Progress::stored(&client.admin(), group_id, kind).await?;
-        progress.read_logs(client, partitions, leaderless).await?;
+        progress.read_logs(client, partitions, gaps).await?;
         Ok(progress)
     }
 
@@ -38,11 +39,11 @@ impl Progress {
         &mut self,
         client: &Client,
         mut partitions: BTreeSet<TopicPartition>,
-        leaderless: Leaderless<'_>,
+        gaps: &mut Gaps,
     ) -> Result<(), Failure> {
         partitions.extend(self.committed.keys().chain(self.queues.keys()).cloned());
         let offsets = self.committed.iter().map(|(tp, committed)| (tp.clone(), committed.offset)).collect();
-        for (tp, measured) in lag::measure(client, &partitions, &offsets, leaderless).await? {
+        for (tp, measured) in lag::measure(client, &partitions, &offsets, gaps).await? {
             // A share group without a start offset begins where its configuration says.
             if measured.is_from_log_start && self.queues.contains_key(&tp) {
                 self.lags.insert(tp, Lag { end: measured.end, recent_count: measured.recent_count, ..Lag::default() });

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde::Serialize;
-use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource};
-use thalweg_client::{Isolation, PartitionInfo, TopicInfo};
+use thalweg_client::admin::{ConfigEntry, ConfigResource};
+use thalweg_client::consumer::topic_partition;
+use thalweg_client::{Client, ClientError, Isolation, PartitionInfo, TopicInfo};
 use thalweg_model::{ErrorCode, Offset};
 use thalweg_wire::link::{LinkedState, TopicLink};
 use thalweg_wire::tiering::PartitionTier;
@@ -14,6 +15,7 @@ use super::tiers::Tiers;
 use crate::Notes;
 use crate::configs::ConfigView;
 use crate::failure::Failure;
+use crate::gaps::Gaps;
 
 pub struct TopicDetails {
     pub topic: TopicInfo,
@@ -26,7 +28,14 @@ pub struct TopicDetails {
 }
 
 impl TopicDetails {
-    pub async fn fetch(admin: &Admin, name: &str, notes: &mut Notes) -> Result<TopicDetails, Failure> {
+    /// `gaps` gets the partitions whose leader fails. That a partition has no leader is part of the description.
+    pub async fn fetch(
+        client: &Client,
+        name: &str,
+        gaps: &mut Gaps,
+        notes: &mut Notes,
+    ) -> Result<TopicDetails, Failure> {
+        let admin = &client.admin();
         let topic = admin.topic(name).await?;
         let configs = match admin.describe_configs(&ConfigResource::Topic(name.to_owned())).await {
             Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
@@ -39,9 +48,15 @@ impl TopicDetails {
         // Partitions without a serving leader are shown as such; the others' ends are asked for.
         let mut led = topic.clone();
         led.partitions.retain(|partition| partition.leader.is_some() && !tiers.is_opening(partition.index));
-        let ends = admin.topic_ends(&led, Isolation::ReadUncommitted).await?;
-        let ends = ends.into_iter().map(|(tp, range)| (tp.partition.0, range)).collect();
-        let link = match led.partitions.iter().find_map(|partition| partition.leader) {
+        let asked = led.partitions.iter().map(|one| topic_partition(name, one.index)).collect::<Result<_, _>>()?;
+        let ends = gaps.logs(client, &asked, Isolation::ReadUncommitted).await?;
+        let ends = BTreeMap::from_iter(ends.into_iter().map(|(tp, range)| (tp.partition.0, range)));
+        gaps.partitions.retain(|_, error| !matches!(error, ClientError::NoLeader { .. }));
+
+        // Leaders may have changed during that wait.
+        let topic = client.metadata().topic(name).filter(|now| now.id == topic.id).cloned().unwrap_or(topic);
+        let answering = ends.keys().find_map(|index| topic.partition(*index)?.leader);
+        let link = match answering {
             Some(leader) => admin.topic_link(leader, name).await,
             None => Ok(None),
         };

@@ -7,6 +7,7 @@ use serde::Serialize;
 use thalweg_client::TopicInfo;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::report::{PartitionReport, TopicReport};
+use thalweg_client::consumer::topic_partition;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::compaction::ReplicaCompaction;
@@ -17,6 +18,7 @@ use super::holds;
 use super::tiers::Tiers;
 use crate::Notes;
 use crate::failure::Failure;
+use crate::gaps::Gaps;
 
 pub struct Retention {
     pub report: TopicReport,
@@ -27,14 +29,15 @@ pub struct Retention {
 
 impl Retention {
     pub async fn fetch(admin: &Admin, topic: &str, notes: &mut Notes) -> Result<Retention, Failure> {
-        let report = admin.explain_topic(topic).await?;
+        let report = admin.retrying(|| admin.explain_topic(topic)).await?;
         let info = admin.topic(topic).await?;
-        let missing_count = info.partitions.len().saturating_sub(report.partitions.len());
-        if missing_count > 0 {
-            notes.push(format!(
-                "{missing_count} partition(s) have no leader and are not shown; see `thalweg cluster health`"
-            ));
+        let (shown, mut gaps) =
+            (BTreeSet::from_iter(report.partitions.iter().map(|one| one.partition)), Gaps::default());
+        for partition in info.partitions.iter().filter(|one| !shown.contains(&one.index)) {
+            gaps.add_leaderless(topic_partition(topic, partition.index)?);
         }
+        notes.extend(gaps.check("are not shown").err().map(|failure| failure.message().to_owned()));
+
         let replicas = compaction(admin, &info, notes).await?;
         let leaders = info.partitions.iter().filter_map(|partition| partition.leader).collect();
         let holds = holds::fetch(admin, leaders, topic, notes).await;

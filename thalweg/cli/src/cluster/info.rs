@@ -3,6 +3,7 @@
 use clap::Args;
 use serde_json::json;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::gaps::{Gaps, NOT_READ};
 use thalweg_client::BrokerInfo;
 
 use crate::shared::connection::Connection;
@@ -19,25 +20,27 @@ pub struct Info {
 impl Info {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
+        let mut gaps = Gaps::patient();
+        let group_count = gaps.groups(&admin).await?.len();
         let cluster = admin.cluster().await?;
-        let group_count = admin.groups().await?.len();
         let topic_count = cluster.topics.values().filter(|topic| !topic.is_internal).count();
         let partition_count: i32 = cluster.topics.values().map(|topic| topic.partition_count()).sum();
         let cluster_id = cluster.cluster_id.clone().unwrap_or_else(|| "-".to_owned());
         let rack = |broker: &BrokerInfo| broker.rack.clone().unwrap_or_else(|| "-".to_owned());
         if self.output.format.is_data() {
             let broker = |broker: &BrokerInfo| json!({"broker": broker.node.0, "host": broker.host, "port": broker.port, "rack": broker.rack});
-            return print_value(
+            print_value(
                 self.output.format,
                 &json!({
-                    "cluster_id": cluster.cluster_id,
-                    "controller": cluster.controller.map(|node| node.0),
-                    "brokers": cluster.brokers.values().map(broker).collect::<Vec<_>>(),
-                    "topics": topic_count,
-                    "partitions": partition_count,
-                    "groups": group_count,
+                                    "cluster_id": cluster.cluster_id,
+                                    "controller": cluster.controller.map(|node| node.0),
+                                    "brokers": cluster.brokers.values().map(broker).collect::<Vec<_>>(),
+                                    "topics": topic_count,
+                                    "partitions": partition_count,
+                                    "groups": group_count,
                 }),
-            );
+            )?;
+            return gaps.check(NOT_READ);
         }
         let mut summary = Table::new(&["CLUSTER", &cluster_id]);
         summary.row(vec!["topics".into(), topic_count.to_string()]);
@@ -49,6 +52,7 @@ impl Info {
         for broker in cluster.brokers.values() {
             table.row(vec![broker.node.to_string(), broker.address(), rack(broker)]);
         }
-        table.print()
+        table.print()?;
+        gaps.check(NOT_READ)
     }
 }

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::gaps::{Gaps, NOT_COUNTED};
 use thalweg_admin::group::describe::GroupStatus;
 use thalweg_admin::group::diagnosis::UNSUPPORTED;
-use thalweg_admin::group::lag::{Lag, Leaderless};
+use thalweg_admin::group::lag::Lag;
 use thalweg_admin::group::queues::{CountsView, Queues};
 use thalweg_client::admin::GroupKind;
 use thalweg_common::format::{grouped, list};
@@ -31,10 +32,9 @@ pub struct Describe {
 impl Describe {
     pub async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
-        let mut all = Vec::new();
+        let (mut all, mut gaps) = (Vec::new(), Gaps::patient());
         for (i, group_id) in self.groups.iter().enumerate() {
-            let described =
-                GroupStatus::fetch(&client, group_id, &self.connection.commands(), Leaderless::Wait).await?;
+            let described = GroupStatus::fetch(&client, group_id, &self.connection.commands(), &mut gaps).await?;
             if self.output.format.is_data() {
                 all.push(described);
                 continue;
@@ -45,15 +45,15 @@ impl Describe {
             print(&described, self.output.format.is_wide())?;
         }
         if self.output.format.is_data() {
-            print_reports(self.output.format, all.iter().map(GroupStatus::view))
-        } else {
-            Ok(())
+            print_reports(self.output.format, all.iter().map(GroupStatus::view))?;
         }
+        gaps.check(NOT_COUNTED)
     }
 }
 
 fn total_lag_text(status: &GroupStatus) -> String {
-    let total = format!("{} record(s)", grouped(status.total_lag().unsigned_abs()));
+    let scope = if status.is_incomplete() { " in the available partitions" } else { "" };
+    let total = format!("{} record(s){scope}", grouped(status.total_lag().unsigned_abs()));
     if status.lacks_offsets() {
         format!("up to {total}, counted from the log's start where there is no offset")
     } else if status.lags.is_empty() {
@@ -65,7 +65,7 @@ fn total_lag_text(status: &GroupStatus) -> String {
 
 fn drain_text(status: &GroupStatus) -> String {
     match (status.drain_ms(), status.read_rate()) {
-        _ if status.lags.is_empty() => "-".to_owned(),
+        _ if status.lags.is_empty() || status.is_incomplete() => "-".to_owned(),
         (Some(0), _) => "now".to_owned(),
         (_, Some(rate)) if status.is_keeping_up() => {
             format!("keeping up, consuming {rate:.0}/s, producing {:.0}/s", status.write_rate())

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use thalweg_admin::Notes;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::gaps::{Gaps, NOT_COUNTED};
 use thalweg_admin::group::consumers::{self, TopicConsumer};
 use thalweg_admin::group::{self, Listed};
 use thalweg_common::time;
@@ -27,11 +28,17 @@ pub struct List {
 
 impl List {
     pub async fn run(self) -> Result<(), Failure> {
-        if let Some(topic) = &self.topic {
-            return self.list_consumers(topic).await;
+        let mut gaps = Gaps::patient();
+        match &self.topic {
+            Some(topic) => self.list_consumers(topic, &mut gaps).await?,
+            None => self.list_all(&mut gaps).await?,
         }
+        gaps.check(NOT_COUNTED)
+    }
+
+    async fn list_all(&self, gaps: &mut Gaps) -> Result<(), Failure> {
         let (admin, mut notes) = (self.connection.open().await?.admin(), Notes::new());
-        let mut groups = group::list(&admin, &self.connection.commands(), &mut notes).await?;
+        let mut groups = group::list(&admin, &self.connection.commands(), gaps, &mut notes).await?;
         groups.retain(|one| one.group.group_id.contains(self.filter.as_deref().unwrap_or_default()));
         notes.iter().for_each(|line| note(line));
         if self.output.format.is_data() {
@@ -52,19 +59,21 @@ impl List {
         table.print()
     }
 
-    async fn list_consumers(&self, topic: &str) -> Result<(), Failure> {
+    async fn list_consumers(&self, topic: &str, gaps: &mut Gaps) -> Result<(), Failure> {
         let (client, mut notes) = (self.connection.open().await?, Notes::new());
-        let mut found = consumers::of_topic(&client, topic, SEARCH_TIME_MAX, &mut notes).await?;
+        let mut found = consumers::of_topic(&client, topic, SEARCH_TIME_MAX, gaps, &mut notes).await?;
         found.retain(|one| one.group.group_id.contains(self.filter.as_deref().unwrap_or_default()));
         notes.iter().for_each(|line| note(line));
         if self.output.format.is_data() {
             return print_reports(self.output.format, found.iter().map(TopicConsumer::view));
         }
         let mut table = Table::new(&["GROUP", "STATE", "TYPE", "MEMBERS", "LAG", "TIME-LAG"]);
-        for TopicConsumer { group, member_count, lag, time_lag_ms, is_from_log_start, deleted_count } in found {
+        for one in found {
+            let TopicConsumer { group, member_count, lag, time_lag_ms, is_from_log_start, deleted_count, .. } = one;
+            let gap = if one.is_incomplete { " (incomplete)" } else { "" };
             let bound = if is_from_log_start { "up to " } else { "" };
             let lost = if deleted_count > 0 { format!(" ({deleted_count} deleted)") } else { String::new() };
-            let lags = [lag.map(|lag| format!("{bound}{lag}{lost}")), time_lag_ms.map(time::span)];
+            let lags = [lag.map(|lag| format!("{bound}{lag}{lost}{gap}")), time_lag_ms.map(time::span)];
             let cells = [group.group_id, group.state, group.kind, member_count.to_string()];
             table.row(cells.into_iter().chain(lags.map(|cell| cell.unwrap_or_else(|| "-".to_owned()))).collect());
         }

@@ -12,7 +12,7 @@ use thalweg_model::NodeId;
 
 use super::partitions;
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, print_value, with_notes};
+use crate::shared::output::{Output, Table, note, print_value};
 
 #[derive(Debug, Args)]
 pub struct List {
@@ -68,8 +68,12 @@ impl List {
         if is_wide {
             headings.extend(["IN", "OUT"]);
         }
-        let brokers = cluster.brokers.keys().copied().filter(|_| is_wide);
-        let traffic = with_notes(async |notes| Traffic::ask(&admin, brokers, notes).await).await?;
+        let ask = || async {
+            let (brokers, mut notes) = (admin.cluster().await?.brokers, Vec::new());
+            Ok((Traffic::ask(&admin, brokers.into_keys(), &mut notes).await?, notes))
+        };
+        let (traffic, notes) = if is_wide { admin.retrying(ask).await? } else { Default::default() };
+        notes.iter().for_each(|line| note(line));
         let mut table = Table::new(&headings);
         for (tp, partition, found) in rows {
             let mut row = vec![

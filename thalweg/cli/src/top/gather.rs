@@ -1,17 +1,16 @@
 //! Looks at the cluster, and remembers the last look for rates.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use thalweg_admin::commands::Commands;
 use thalweg_admin::failure::Failure;
-use thalweg_admin::group::lag::Leaderless;
+use thalweg_admin::gaps::{Gaps, NOT_READ};
 use thalweg_admin::group::progress::Progress;
 use thalweg_admin::health::{examine, without_arriving_replicas};
 use thalweg_client::admin::GroupKind;
 use thalweg_client::consumer::topic_partition;
-use thalweg_client::{Client, ClientError, Isolation, Metadata, OffsetSpec};
-use thalweg_model::{Offset, TopicPartition};
+use thalweg_client::{Client, ClientError, Isolation, Metadata};
 
 use super::state::{GroupRow, Picture, TopicRow};
 
@@ -19,20 +18,22 @@ use super::state::{GroupRow, Picture, TopicRow};
 pub struct Gatherer {
     client: Client,
     before: Option<Counts>,
+    /// What the last look lacks.
+    pub gaps: Gaps,
 }
 
 /// What only grows, when it was read.
 struct Counts {
     at: Instant,
-    /// By topic: the sum of the ends, and bytes.
-    topics: BTreeMap<String, (i64, u64)>,
+    /// The sum of the ends, and bytes. By topic and number of available partitions, so that one that returns is no traffic.
+    topics: BTreeMap<(String, usize), (i64, u64)>,
     /// By group: the sum of the stored offsets.
     groups: BTreeMap<String, i64>,
 }
 
 impl Gatherer {
     pub fn new(client: Client) -> Gatherer {
-        Gatherer { client, before: None }
+        Gatherer { client, before: None, gaps: Gaps::default() }
     }
 
     /// # Errors
@@ -43,12 +44,13 @@ impl Gatherer {
         let cluster = without_arriving_replicas(&admin, &admin.cluster().await?).await;
         let health = examine(&admin, &Commands::default()).await?;
         let mut counts = Counts { at: started, topics: BTreeMap::new(), groups: BTreeMap::new() };
+        self.gaps = Gaps::default();
         let topics = self.topics(&cluster, &mut counts).await?;
         let groups = self.groups(&mut counts).await?;
         let picture = Picture {
             cluster_id: cluster.cluster_id.clone().unwrap_or_default(),
             broker_count: cluster.brokers.len(),
-            troubles: health.problems(),
+            troubles: [health.problems(), self.gaps.notes(NOT_READ)].concat(),
             warnings: health.warnings.into_iter().map(|fault| fault.problem).collect(),
             topics,
             groups,
@@ -58,48 +60,37 @@ impl Gatherer {
         Ok(picture)
     }
 
-    async fn topics(&self, cluster: &Metadata, counts: &mut Counts) -> Result<Vec<TopicRow>, Failure> {
-        let mut led = Vec::new();
+    async fn topics(&mut self, cluster: &Metadata, counts: &mut Counts) -> Result<Vec<TopicRow>, Failure> {
+        let mut led = BTreeSet::new();
         for topic in cluster.topics.values().filter(|topic| !topic.is_internal) {
             for partition in topic.partitions.iter().filter(|partition| partition.leader.is_some()) {
-                led.push(topic_partition(&topic.name, partition.index)?);
+                led.insert(topic_partition(&topic.name, partition.index)?);
             }
         }
-        let starts = self.offsets(&led, OffsetSpec::Earliest).await?;
-        let ends = self.offsets(&led, OffsetSpec::Latest).await?;
+        let logs = self.gaps.logs(&self.client, &led, Isolation::ReadUncommitted).await?;
         let sizes = self.sizes(cluster).await;
-        let sum = |of: &BTreeMap<TopicPartition, Offset>, name: &str| -> i64 {
-            of.iter().filter(|(tp, _)| tp.topic.as_str() == name).map(|(_, offset)| offset.0).sum()
-        };
+
         let mut rows = Vec::new();
         for topic in cluster.topics.values().filter(|topic| !topic.is_internal) {
-            let end = sum(&ends, &topic.name);
+            let own = Vec::from_iter(logs.iter().filter(|(tp, _)| tp.topic.as_str() == topic.name).map(|(_, log)| log));
+            let end: i64 = own.iter().map(|log| log.end.0).sum();
+            let key = (topic.name.clone(), own.len());
             let size_bytes = sizes.get(&topic.name).copied().unwrap_or(0);
-            let before = self.before.as_ref().and_then(|before| Some((before.at, *before.topics.get(&topic.name)?)));
+            let before = self.before.as_ref().and_then(|before| Some((before.at, *before.topics.get(&key)?)));
             let rate =
                 |now: f64, then: f64, at: Instant| (now - then).max(0.0) / (counts.at - at).as_secs_f64().max(1e-9);
             rows.push(TopicRow {
                 name: topic.name.clone(),
                 partition_count: topic.partition_count(),
-                record_count: end - sum(&starts, &topic.name),
+                record_count: own.iter().map(|log| log.end.since(log.start)).sum(),
                 size_bytes,
                 records_per_s: before.map(|(at, (then, _))| rate(end as f64, then as f64, at)),
                 bytes_per_s: before.map(|(at, (_, then))| rate(size_bytes as f64, then as f64, at)),
                 is_well: topic.partitions.iter().all(|p| p.leader.is_some() && p.isr.len() >= p.replicas.len()),
             });
-            counts.topics.insert(topic.name.clone(), (end, size_bytes));
+            counts.topics.insert(key, (end, size_bytes));
         }
         Ok(rows)
-    }
-
-    async fn offsets(
-        &self,
-        partitions: &[TopicPartition],
-        spec: OffsetSpec,
-    ) -> Result<BTreeMap<TopicPartition, Offset>, Failure> {
-        let specs = partitions.iter().map(|tp| (tp.clone(), spec)).collect();
-        let found = self.client.list_offsets(&specs, Isolation::ReadUncommitted).await?;
-        Ok(found.into_iter().map(|(tp, listed)| (tp, listed.offset)).collect())
     }
 
     /// One copy of each record, as its leader has it; of brokers that do not answer nothing.
@@ -118,10 +109,10 @@ impl Gatherer {
         sizes
     }
 
-    async fn groups(&self, counts: &mut Counts) -> Result<Vec<GroupRow>, Failure> {
+    async fn groups(&mut self, counts: &mut Counts) -> Result<Vec<GroupRow>, Failure> {
         let admin = self.client.admin();
         let mut rows = Vec::new();
-        for listed in admin.groups().await? {
+        for listed in self.gaps.groups(&admin).await? {
             let id = listed.group_id;
             let member_count = match admin.describe_group(&id).await {
                 Ok(group) => group.members.len(),
@@ -132,7 +123,7 @@ impl Gatherer {
             let is_share = listed.kind.eq_ignore_ascii_case(GroupKind::Share.name());
             let kind = if is_share { GroupKind::Share } else { GroupKind::Classic };
             let Progress { committed, lags, .. } =
-                Progress::measure(&self.client, &id, kind, [].into(), Leaderless::Wait).await?;
+                Progress::measure(&self.client, &id, kind, [].into(), &mut self.gaps).await?;
             let sum: i64 = committed.values().map(|stored| stored.offset.0).sum();
             let before = self.before.as_ref().and_then(|before| Some((before.at, *before.groups.get(&id)?)));
             rows.push(GroupRow {

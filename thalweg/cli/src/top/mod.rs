@@ -11,6 +11,7 @@ use clap::Args;
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
 use thalweg_admin::failure::Failure;
+use thalweg_admin::gaps::NOT_READ;
 use tokio::sync::mpsc;
 
 use self::gather::Gatherer;
@@ -43,7 +44,8 @@ impl Top {
         if self.once || !io::stdout().is_terminal() {
             tokio::time::sleep(interval).await;
             view.take(gatherer.look().await?);
-            return print_line(&screen::as_text(&view, TEXT_COLUMNS, TEXT_ROWS)?);
+            print_line(&screen::as_text(&view, TEXT_COLUMNS, TEXT_ROWS)?)?;
+            return gatherer.gaps.check(NOT_READ);
         }
         let mut terminal = ratatui::init();
         let result = show(&mut terminal, &mut view, &mut gatherer, interval).await;

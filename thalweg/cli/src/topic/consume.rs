@@ -1,18 +1,20 @@
 //! `thalweg topic consume`: records to stdout.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueEnum};
 use thalweg_admin::failure::Failure;
 use thalweg_admin::group::intent::refuse_share_id;
 use thalweg_client::admin::GroupKind;
-use thalweg_client::consumer::Assignor;
-use thalweg_client::{Client, Consumer, ConsumerConfig, GroupProtocol, Isolation, OffsetReset, TopicInfo};
+use thalweg_client::consumer::{Assignor, topic_partition};
+use thalweg_client::{Consumer, ConsumerConfig, GroupProtocol, Isolation, OffsetReset, TopicInfo};
 use thalweg_common::format::grouped;
 use thalweg_common::text::shell_word;
-use thalweg_model::{ErrorCode, Offset, TopicPartition};
+use thalweg_model::{ErrorCode, TopicPartition};
 
+use super::absence::Absence;
+use super::bounds::{Bounds, Span};
 use super::consume_share::Worker;
 use super::reading::{Reading, Scope};
 use super::record_output::RecordOutput;
@@ -136,25 +138,23 @@ impl Consume {
         if let Some(group) = self.group.as_deref().filter(|_| self.protocol.is_none()) {
             refuse_share_id(&client.admin(), group, "add --share, or choose a --protocol").await?;
         }
-        let ends = self.log_ends(&client, &topics).await?;
-        let stops = match self.to.or(self.exit.then_some(StartPoint::End)) {
-            Some(to) => Some(to.offsets(&client, &ends, self.isolation()).await?),
-            None => None,
-        };
+
+        let from = self.offset.unwrap_or(StartPoint::Beginning);
+        if from == StartPoint::Stored && self.group.is_none() {
+            return Err(Failure::usage("-o stored needs a group: -G GROUP"));
+        }
+        let span = Span { from, to: self.to.or(self.exit.then_some(StartPoint::End)), isolation: self.isolation() };
+        let bounds = Bounds::find(&client, self.wanted_partitions(&topics)?, span).await?;
         let mut consumer = Consumer::with_protocol(&client, config, protocol)?;
-        if self.group.is_some() {
+        let is_member = self.group.is_some();
+        if is_member {
             consumer.subscribe(&self.topics)?;
         } else {
-            let start = self.offset.unwrap_or(StartPoint::Beginning);
-            if start == StartPoint::Stored {
-                return Err(Failure::usage("-o stored needs a group: -G GROUP"));
-            }
-            start.check(&ends, "-o")?;
-            consumer.assign(ends.iter().map(|(tp, log)| (tp.clone(), start.resolve(log.start, log.end))))?;
+            consumer.assign(bounds.starts.clone())?;
         }
 
-        let assigns_added = self.group.is_none() && self.partitions.is_empty() && stops.is_none();
-        let scope = Scope { client: &client, topics, assigns_added, ends: stops };
+        let assigns_added = !is_member && self.partitions.is_empty() && !bounds.has_end();
+        let scope = Scope { client: &client, topics, is_member, assigns_added, bounds, absence: Absence::default() };
         let output = RecordOutput::open(self.group.is_some())?;
         let mut reading = Reading::new(scope, view, output, self.count.unwrap_or(u64::MAX));
         let result = reading.run(&mut consumer).await;
@@ -255,28 +255,19 @@ impl Consume {
         if self.committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
     }
 
-    /// First offset and end of each partition that is wanted.
-    async fn log_ends(
-        &self,
-        client: &Client,
-        topics: &[TopicInfo],
-    ) -> Result<BTreeMap<TopicPartition, std::ops::Range<Offset>>, Failure> {
-        let mut ends = BTreeMap::new();
+    fn wanted_partitions(&self, topics: &[TopicInfo]) -> Result<BTreeSet<TopicPartition>, Failure> {
+        let mut wanted = BTreeSet::new();
         for topic in topics {
-            let mut wanted = topic.clone();
-            if !self.partitions.is_empty() {
-                for partition in &self.partitions {
-                    if topic.partition(*partition).is_none() {
-                        let (name, last) = (&topic.name, topic.partition_count() - 1);
-                        return Err(Failure::not_found(format!(
-                            "topic {name} has partitions 0 to {last}, not {partition}"
-                        )));
-                    }
-                }
-                wanted.partitions.retain(|partition| self.partitions.contains(&partition.index));
+            if let Some(partition) = self.partitions.iter().find(|index| topic.partition(**index).is_none()) {
+                let (name, last) = (&topic.name, topic.partition_count() - 1);
+                return Err(Failure::not_found(format!("topic {name} has partitions 0 to {last}, not {partition}")));
             }
-            ends.extend(client.admin().topic_ends(&wanted, self.isolation()).await?);
+            for partition in &topic.partitions {
+                if self.partitions.is_empty() || self.partitions.contains(&partition.index) {
+                    wanted.insert(topic_partition(&topic.name, partition.index)?);
+                }
+            }
         }
-        Ok(ends)
+        Ok(wanted)
     }
 }

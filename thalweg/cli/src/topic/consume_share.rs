@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use thalweg_admin::commands::Commands;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::gaps::Gaps;
 use thalweg_admin::group::progress::Progress;
 use thalweg_client::admin::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource, GroupKind};
+use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Acknowledge, Client, ShareConfig, ShareConsumer, ShareRecord, TopicInfo};
 use thalweg_common::text::{last_argument, shell_word};
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, TopicPartition};
 
+use super::absence::Absence;
 use super::record_output::RecordOutput;
 use super::start::StartPoint;
 use super::view::View;
@@ -97,7 +100,8 @@ impl Worker<'_> {
     async fn work(&mut self, consumer: &mut ShareConsumer) -> Result<u64, Failure> {
         let mut stop = Stop::listen()?;
         let mut output = RecordOutput::open(true)?;
-        let mut printed_count = 0;
+        let (mut printed_count, mut absence) = (0, Absence::default());
+        absence.update(Gaps::default(), &self.partitions()?, &self.client.metadata());
         while printed_count < self.count_max && !stop.was_asked() {
             let left_count = self.count_max - printed_count;
             consumer.set_record_count_max(left_count.min(FETCH_RECORDS_MAX) as i32);
@@ -106,12 +110,13 @@ impl Worker<'_> {
                 () = stop.asked() => break,
                 polled = consumer.poll(POLL_TIMEOUT) => polled?,
             };
-            if records.is_empty()
-                && self.exits_when_drained
-                && consumer.lock_duration().is_some()
-                && self.is_drained().await?
-            {
-                break;
+            if records.is_empty() {
+                let partitions = self.partitions()?;
+                absence.update(Gaps::default(), &partitions, &self.client.metadata());
+                let has_tried = consumer.lock_duration().is_some() || partitions.iter().all(|tp| absence.contains(tp));
+                if self.exits_when_drained && has_tried && self.is_drained(partitions, &absence).await? {
+                    break;
+                }
             }
             records.truncate(usize::try_from(left_count).unwrap_or(usize::MAX));
 
@@ -145,14 +150,26 @@ impl Worker<'_> {
         Ok(printed_count)
     }
 
-    /// Whether no record of the topics is waiting or in flight.
-    async fn is_drained(&self) -> Result<bool, Failure> {
-        let lags = Progress::stored(&self.client.admin(), self.group, GroupKind::Share).await?.lags;
+    fn partitions(&self) -> Result<Vec<TopicPartition>, Failure> {
         let metadata = self.client.metadata();
-        Ok(self.topics.iter().all(|topic| {
-            let drained = lags.iter().filter(|(tp, lag)| tp.topic.as_str() == topic.name && lag.records == Some(0));
-            drained.count() >= metadata.topic(&topic.name).unwrap_or(topic).partitions.len()
-        }))
+        let topics = self.topics.iter().map(|topic| metadata.topic(&topic.name).unwrap_or(topic));
+        let all = topics.flat_map(|topic| topic.partitions.iter().map(|one| topic_partition(&topic.name, one.index)));
+        Ok(all.collect::<Result<_, _>>()?)
+    }
+
+    /// Whether no record of `partitions` is waiting or in flight.
+    ///
+    /// # Errors
+    /// Only absent partitions are left, and their time is over.
+    async fn is_drained(&self, mut partitions: Vec<TopicPartition>, absence: &Absence) -> Result<bool, Failure> {
+        if partitions.iter().any(|tp| !absence.contains(tp)) {
+            let lags = Progress::stored(&self.client.admin(), self.group, GroupKind::Share).await?.lags;
+            partitions.retain(|tp| lags.get(tp).is_none_or(|lag| lag.records != Some(0)));
+        }
+        if !partitions.is_empty() && partitions.iter().all(|tp| absence.contains(tp)) {
+            absence.check(self.client.config().request_timeout)?;
+        }
+        Ok(partitions.is_empty())
     }
 }
 

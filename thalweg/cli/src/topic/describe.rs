@@ -2,6 +2,7 @@
 
 use clap::Args;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::gaps::{Gaps, NOT_READ};
 use thalweg_admin::topic::describe::TopicDetails;
 use thalweg_common::format::list;
 use thalweg_model::Offset;
@@ -26,10 +27,11 @@ pub struct Describe {
 
 impl Describe {
     pub async fn run(self) -> Result<(), Failure> {
-        let admin = self.connection.open().await?.admin();
-        let mut all = Vec::new();
+        let client = self.connection.open().await?;
+        let (mut all, mut gaps) = (Vec::new(), Gaps::patient());
         for (i, name) in self.topics.iter().enumerate() {
-            let described = with_notes(async |notes| TopicDetails::fetch(&admin, name, notes).await).await?;
+            let described =
+                with_notes(async |notes| TopicDetails::fetch(&client, name, &mut gaps, notes).await).await?;
             if self.output.format.is_data() {
                 all.push(described);
                 continue;
@@ -40,10 +42,9 @@ impl Describe {
             print(&described, self.output.format.is_wide(), self.all_configs)?;
         }
         if self.output.format.is_data() {
-            print_reports(self.output.format, all.iter().map(TopicDetails::view))
-        } else {
-            Ok(())
+            print_reports(self.output.format, all.iter().map(TopicDetails::view))?;
         }
+        gaps.check(NOT_READ)
     }
 }
 

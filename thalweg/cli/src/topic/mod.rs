@@ -1,7 +1,9 @@
 //! `thalweg topic`: the verbs on topics.
 
+mod absence;
 mod add_partitions;
 mod alter;
+mod bounds;
 mod compact;
 mod consume;
 mod consume_share;

@@ -1,13 +1,15 @@
 //! The loop of `thalweg topic consume`: polls, prints, and follows changes of its topics.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use thalweg_admin::failure::Failure;
+use thalweg_admin::gaps::Gaps;
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Client, ClientError, Consumer, ConsumerStats, OffsetSpec, Record, RecordSet, StartAt, TopicInfo};
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 
+use super::absence::Absence;
+use super::bounds::Bounds;
 use super::record_output::RecordOutput;
 use super::view::View;
 use crate::shared::output::note;
@@ -20,8 +22,10 @@ pub(super) struct Scope<'a> {
     pub(super) topics: Vec<TopicInfo>,
     /// Whether this command assigns added partitions to its consumer.
     pub(super) assigns_added: bool,
-    /// Where to stop, with `--exit` or `--to`.
-    pub(super) ends: Option<BTreeMap<TopicPartition, Offset>>,
+    /// Whether a group assigns the partitions.
+    pub(super) is_member: bool,
+    pub(super) bounds: Bounds,
+    pub(super) absence: Absence,
 }
 
 /// A consumption under way.
@@ -56,10 +60,12 @@ impl<'a> Reading<'a> {
     async fn read(&mut self, consumer: &mut Consumer, stats: &mut ConsumerStats) -> Result<(), Failure> {
         let mut stop = Stop::listen()?;
         let (mut timeout, mut checked_at) = (Duration::ZERO, Instant::now());
+        self.scope.follow_leaders(consumer)?;
         loop {
             let polling = async {
                 if checked_at.elapsed() >= CHECK_INTERVAL {
                     self.scope.follow_changes(consumer).await?;
+                    self.scope.follow_leaders(consumer)?;
                     self.scope.report_jumps(stats, consumer.stats())?;
                     checked_at = Instant::now();
                 }
@@ -91,8 +97,13 @@ impl<'a> Reading<'a> {
 
     /// Prints a set and waits until it is written. `Some` has the offset of the first record that was not handled.
     async fn print(&mut self, tp: &TopicPartition, mut set: RecordSet, stop: &mut Stop) -> Option<(Offset, Halt)> {
-        let end = self.scope.ends.as_ref().and_then(|ends| ends.get(tp).copied());
-        let mut next = set.first_offset();
+        let (bounds, mut next) = (&self.scope.bounds, set.first_offset());
+        // A member can fetch from a partition that has returned before its end is known.
+        if bounds.has_end() && bounds.pending.contains_key(tp) {
+            return Some((next, Halt::Partition));
+        }
+
+        let end = bounds.ends.get(tp).copied();
         let halted = loop {
             let record = match set.next() {
                 None => break None,
@@ -152,7 +163,7 @@ impl Scope<'_> {
         for known in &mut self.topics {
             let Some(topic) = metadata.topic(&known.name).filter(|topic| topic.error.is_none()) else {
                 // The end of a deleted topic is never reached. One answer may come from a broker that lags.
-                if self.ends.is_some()
+                if self.bounds.has_end()
                     && let Err(error @ ClientError::UnknownTopic { .. }) = self.client.topic(&known.name, false).await
                 {
                     return Err(error.into());
@@ -161,7 +172,7 @@ impl Scope<'_> {
             };
             if topic.id != known.id && !topic.id.is_zero() && !known.id.is_zero() {
                 let change = format!("topic {} was deleted and created again", topic.name);
-                if self.ends.is_some() {
+                if self.bounds.has_end() {
                     return Err(Failure::failed(format!("{change}; repeat the command to read the new one")));
                 }
                 note(&format!("warning: {change}"));
@@ -178,7 +189,35 @@ impl Scope<'_> {
                     starts.push((topic_partition(&topic.name, partition.index)?, StartAt::Spec(OffsetSpec::Earliest)));
                 }
             }
+            starts.retain(|(tp, _)| !self.bounds.pending.contains_key(tp));
             consumer.assign(starts)?;
+        }
+        Ok(())
+    }
+
+    /// Takes up the partitions whose leaders have answered, and names those that cannot be read.
+    ///
+    /// # Errors
+    /// Only such partitions keep the command from its end, and their time is over.
+    fn follow_leaders(&mut self, consumer: &mut Consumer) -> Result<(), Failure> {
+        let found = self.bounds.update()?;
+        if self.is_member {
+            // It fails for the partitions of other members.
+            found.iter().for_each(|tp| drop(consumer.resume(tp)));
+        } else if !found.is_empty() {
+            // Partitions that are assigned already keep their positions.
+            let kept = consumer.assignment().into_iter().map(|tp| (tp, StartAt::Spec(OffsetSpec::Earliest)));
+            consumer.assign(kept.chain(found.iter().map(|tp| (tp.clone(), self.bounds.starts[tp]))))?;
+        }
+
+        let (unread, mut gaps) = (Vec::from_iter(self.unread(consumer)), Gaps::default());
+        gaps.partitions
+            .extend(unread.iter().filter_map(|tp| Some((tp.clone(), self.bounds.pending.get(tp)?.clone()?))));
+        self.absence.update(gaps, &unread, &self.client.metadata());
+        // A group's offsets for the other partitions may wait for the absent ones.
+        let is_blocked = |tp| self.absence.contains(tp) || (self.is_member && consumer.position(tp).is_none());
+        if self.bounds.has_end() && unread.iter().all(is_blocked) {
+            self.absence.check(self.client.config().request_timeout)?;
         }
         Ok(())
     }
@@ -191,7 +230,7 @@ impl Scope<'_> {
         if now.truncation_count > seen.truncation_count {
             let change = "a log has lost records that were already read";
             // The former end may never be reached.
-            if self.ends.is_some() {
+            if self.bounds.has_end() {
                 return Err(Failure::failed(format!("{change}; repeat the command to read to its new end")));
             }
             note(&format!("warning: {change}; continuing where the loss begins"));
@@ -202,14 +241,17 @@ impl Scope<'_> {
 
     /// Whether each partition that is read has come to where it ended when we began.
     fn is_at_end(&self, consumer: &Consumer) -> bool {
-        let Some(ends) = &self.ends else { return false };
-        let assigned = consumer.assignment();
-        let is_done = |tp: &TopicPartition| {
-            let end = ends.get(tp).copied().unwrap_or(Offset::ZERO);
-            consumer.position(tp).is_some_and(|position| position >= end)
-        };
         // A group member may have nothing for a while: others are still reading.
-        !assigned.is_empty() && assigned.iter().all(is_done)
+        self.bounds.has_end() && self.unread(consumer).next().is_none() && !consumer.assignment().is_empty()
+    }
+
+    /// This command's partitions that have not come to their end.
+    fn unread(&self, consumer: &Consumer) -> impl Iterator<Item = TopicPartition> {
+        let unassigned = self.bounds.pending.keys().filter(|_| !self.is_member).cloned();
+        consumer.assignment().into_iter().chain(unassigned).filter(|tp| {
+            let end = self.bounds.ends.get(tp).copied().unwrap_or(Offset::ZERO);
+            !self.bounds.has_end() || self.bounds.pending.contains_key(tp) || consumer.position(tp) < Some(end)
+        })
     }
 }
 

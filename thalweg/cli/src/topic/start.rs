@@ -5,9 +5,11 @@ use std::ops::Range;
 use std::str::FromStr;
 
 use thalweg_admin::failure::Failure;
+use thalweg_admin::gaps::Gaps;
 use thalweg_admin::position::{Position, as_time};
-use thalweg_client::{Client, Isolation, OffsetSpec, StartAt};
+use thalweg_client::{Client, ClientError, Isolation, OffsetSpec, StartAt};
 use thalweg_common::time;
+use thalweg_model::collect::CollectTree;
 use thalweg_model::{Offset, Timestamp, TopicPartition};
 
 use crate::shared::output::note;
@@ -71,23 +73,25 @@ impl StartPoint {
         client: &Client,
         logs: &BTreeMap<TopicPartition, Range<Offset>>,
         isolation: Isolation,
-    ) -> Result<BTreeMap<TopicPartition, Offset>, Failure> {
-        self.check(logs, "--to")?;
-        let (mut offsets, mut specs) = (BTreeMap::new(), BTreeMap::new());
+        gaps: &mut Gaps,
+    ) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
+        let (mut offsets, mut asked) = (BTreeMap::new(), None);
         for (tp, log) in logs {
             let at = self.resolve(log.start, log.end);
             offsets.insert(tp.clone(), if let StartAt::Offset(offset) = at { offset } else { log.end });
             if let StartAt::Spec(spec) = at {
-                specs.insert(tp.clone(), spec);
+                asked = Some(spec);
             }
         }
-        // A negative offset says that no record is as late as the time.
-        for (tp, found) in client.list_offsets(&specs, isolation).await? {
-            if found.offset >= Offset::ZERO {
-                offsets.entry(tp).and_modify(|end| *end = found.offset.min(*end));
-            }
+        let Some(spec) = asked else { return Ok(offsets) };
+
+        let partitions = logs.keys().cloned().collect_tree();
+        let mut found = gaps.offsets(client, &partitions, spec, isolation).await?;
+        for (tp, offset) in &mut found {
+            // A negative offset says that no record is as late as the time.
+            *offset = if *offset < Offset::ZERO { offsets[tp] } else { offsets[tp].min(*offset) };
         }
-        Ok(offsets)
+        Ok(found)
     }
 
     /// Warns of an offset beyond the end of a log, and refuses one that looks like a date or a Unix time.

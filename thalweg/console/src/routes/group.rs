@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use thalweg_admin::gaps::{Gaps, NOT_COUNTED};
 use thalweg_admin::group::consumers::{self, TopicConsumer};
 use thalweg_admin::group::describe::GroupStatus;
 use thalweg_admin::group::explain::{DEFAULT_COUNT, rebalances};
-use thalweg_admin::group::lag::Leaderless;
 use thalweg_admin::group::seek::{self, Seek};
 use thalweg_admin::group::{self, Listed, problems};
 use thalweg_admin::position::Position;
@@ -22,11 +22,14 @@ pub async fn list(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let mut line = call.command("group/list", None);
     line.option("--topic", &topic);
+    let mut gaps = Gaps::default();
     let Some(topic) = &topic else {
-        let groups = group::list(&call.admin(), &call.commands(), &mut notes).await?;
+        let groups = group::list(&call.admin(), &call.commands(), &mut gaps, &mut notes).await?;
+        notes.extend(gaps.notes(NOT_COUNTED));
         return Ok(line.reply_list(groups.iter().map(Listed::view), notes));
     };
-    let found = consumers::of_topic(&call.link.client, topic, SEARCH_TIME_MAX, &mut notes).await?;
+    let found = consumers::of_topic(&call.link.client, topic, SEARCH_TIME_MAX, &mut gaps, &mut notes).await?;
+    notes.extend(gaps.notes(NOT_COUNTED));
     Ok(line.reply_list(found.iter().map(TopicConsumer::view), notes))
 }
 
@@ -51,10 +54,10 @@ pub async fn queue_problems(call: &mut Call) -> Result<Reply> {
 }
 
 pub async fn describe(call: &mut Call) -> Result<Reply> {
-    let (group, mut notes) = (call.parameters.required("group")?, Notes::new());
+    let (group, mut gaps) = (call.parameters.required("group")?, Gaps::default());
     call.parameters.finish()?;
-    let status = GroupStatus::fetch(&call.link.client, &group, &call.commands(), Leaderless::Skip(&mut notes)).await?;
-    Ok(call.command("group/describe", Some(&group)).reply(json!([status.view()]), notes))
+    let status = GroupStatus::fetch(&call.link.client, &group, &call.commands(), &mut gaps).await?;
+    Ok(call.command("group/describe", Some(&group)).reply(json!([status.view()]), gaps.notes(NOT_COUNTED)))
 }
 
 pub async fn explain(call: &mut Call) -> Result<Reply> {

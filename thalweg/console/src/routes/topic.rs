@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use thalweg_admin::configs::{ignored_warning, ignored_warnings, setting, unit_warning, untiered_warning_of};
 use thalweg_admin::failure::Failure;
+use thalweg_admin::gaps::{Gaps, NOT_READ};
 use thalweg_admin::position::Position;
 use thalweg_admin::selection::Selection;
 use thalweg_admin::topic::describe::TopicDetails;
@@ -39,7 +40,9 @@ pub async fn policies(call: &mut Call) -> Result<Reply> {
 pub async fn describe(call: &mut Call) -> Result<Reply> {
     let (topic, mut notes) = (call.parameters.required("topic")?, Notes::new());
     call.parameters.finish()?;
-    let details = TopicDetails::fetch(&call.admin(), &topic, &mut notes).await?;
+    let mut gaps = Gaps::default();
+    let details = TopicDetails::fetch(&call.link.client, &topic, &mut gaps, &mut notes).await?;
+    notes.extend(gaps.notes(NOT_READ));
     Ok(call.command("topic/describe", Some(&topic)).reply(json!([details.view()]), notes))
 }
 

@@ -104,7 +104,7 @@ function lag(group, feed, history) {
         State: state(data),
         Type: sentence(data.type ?? "classic"),
         Assignor: data.assignor || NONE,
-        "Lag in records": data.partitions.every((one) => one.lag === null) ? NONE : `${data.lag_from_log_start ? "Up to " : ""}${count(data.total_lag)}`,
+        "Lag in records": data.partitions.every((one) => one.lag === null) ? NONE : `${data.lag_from_log_start ? "Up to " : ""}${count(data.total_lag)}${data.lag_incomplete ? " (incomplete)" : ""}`,
         ...(data.type !== "share" && data.deleted_unread ? { "Deleted unread": count(data.deleted_unread) } : {}),
         ...(data.type === "share"
           ? { Waiting: count(data.waiting), "Delayed for a retry": count(data.delayed), "In flight": count(data.in_flight), "Dead-lettered": count(data.dead_lettered), "Deleted unprocessed": count(data.deleted) }
@@ -123,7 +123,8 @@ function lag(group, feed, history) {
 const clipped = (id) => (id ? h("div", { className: "clipped", title: id }, h("bdi", "", id)) : null);
 
 /** @param {Group} group */
-function caughtUp({ partitions: all, drained_in_ms: drained, keeping_up, read_rate }) {
+function caughtUp({ partitions: all, drained_in_ms: drained, keeping_up, read_rate, lag_incomplete }) {
+  if (lag_incomplete) return NONE;
   if (!all.length || all.some((partition) => partition.log_end_offset === null)) return NONE;
   if (drained === 0) return "Now";
   if (keeping_up) return "Keeping up";

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use serde_json::json;
 use thalweg_admin::Notes;
+use thalweg_admin::gaps::{Gaps, NOT_READ};
 use thalweg_admin::position::{LogOffsets, Position};
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Client, ClientError, Isolation, TopicPartition};
@@ -61,9 +62,11 @@ impl Search {
         }
         let wanted = info.partitions.iter().filter(|one| self.partition.is_none_or(|only| only == one.index));
         let (led, offline): (Vec<_>, Vec<_>) = wanted.partition(|partition| partition.leader.is_some());
-        if !offline.is_empty() {
-            notes.push(format!("{} partition(s) have no leader and were not read", offline.len()));
+        let mut gaps = Gaps::default();
+        for partition in offline {
+            gaps.add_leaderless(topic_partition(&self.topic, partition.index)?);
         }
+        notes.extend(gaps.notes(NOT_READ));
         led.iter().map(|partition| Ok(topic_partition(&self.topic, partition.index)?)).collect()
     }
 
