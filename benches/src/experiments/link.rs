@@ -135,7 +135,7 @@ impl Side<'_> {
     /// Waits until the destination has all that the source has of the topic, and returns the copy.
     fn await_copy(&self, name: &str, partition_count: i32) -> Result<Topic> {
         let on = |target: &Target| {
-            let mut topic = Topic { name: name.to_owned(), leaders: Vec::new(), login: None };
+            let mut topic = Topic { name: name.to_owned(), leaders: Vec::new() };
             topic.await_leaders(target, partition_count).map(|()| topic)
         };
         let copy = on(self.destination)?;
