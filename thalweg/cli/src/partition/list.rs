@@ -35,6 +35,16 @@ impl List {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let selected = if self.selections.is_empty() { None } else { Some(existing(&admin, &self.selections).await?) };
+
+        // This may wait for a failover, so the leaders are read after it.
+        let is_wide = self.output.format.is_wide();
+        let ask = || async {
+            let (brokers, mut notes) = (admin.cluster().await?.brokers, Vec::new());
+            Ok((Traffic::ask(&admin, brokers.into_keys(), &mut notes).await?, notes))
+        };
+        let (traffic, notes) = if is_wide { admin.retrying(ask).await? } else { Default::default() };
+        notes.iter().for_each(|line| note(line));
+
         let moves = admin.reassignments().await?;
         let cluster = admin.cluster().await?;
         let mut rows = Vec::new();
@@ -64,16 +74,9 @@ impl List {
             return print_value(self.output.format, &value.collect());
         }
         let mut headings = vec!["TOPIC", "PARTITION", "LEADER", "REPLICAS", "ISR", "ADDING", "REMOVING"];
-        let is_wide = self.output.format.is_wide();
         if is_wide {
             headings.extend(["IN", "OUT"]);
         }
-        let ask = || async {
-            let (brokers, mut notes) = (admin.cluster().await?.brokers, Vec::new());
-            Ok((Traffic::ask(&admin, brokers.into_keys(), &mut notes).await?, notes))
-        };
-        let (traffic, notes) = if is_wide { admin.retrying(ask).await? } else { Default::default() };
-        notes.iter().for_each(|line| note(line));
         let mut table = Table::new(&headings);
         for (tp, partition, found) in rows {
             let mut row = vec![
