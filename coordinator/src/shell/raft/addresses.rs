@@ -66,6 +66,7 @@ impl Own {
 pub(crate) struct Introduction {
     pub cluster_id: TopicId,
     pub id: u64,
+    pub recovery_index: u64,
     pub address: String,
     /// The address that it has called.
     pub called: String,
@@ -73,8 +74,8 @@ pub(crate) struct Introduction {
 
 impl Introduction {
     pub fn write(&self, headers: &mut MetadataMap) {
-        let Introduction { cluster_id, id, address, called } = self;
-        if let Ok(value) = format!("{} {id} {address} {called}", cluster_id.to_base64()).parse() {
+        let Introduction { cluster_id, id, recovery_index, address, called } = self;
+        if let Ok(value) = format!("{} {id} {recovery_index} {address} {called}", cluster_id.to_base64()).parse() {
             headers.insert(INTRODUCTION, value);
         }
     }
@@ -84,6 +85,7 @@ impl Introduction {
         Some(Introduction {
             cluster_id: TopicId::from_base64(words.next()?)?,
             id: words.next()?.parse().ok()?,
+            recovery_index: words.next()?.parse().ok()?,
             address: words.next()?.to_owned(),
             called: words.next()?.to_owned(),
         })
@@ -102,9 +104,13 @@ impl Addresses {
     }
 
     /// Another coordinator of this cluster has called. The response tells it whom this node has found.
-    pub fn introduced(&self, caller: Introduction, response: &mut MetadataMap) {
+    pub fn introduced(&self, caller: Introduction, recovery_index: u64, response: &mut MetadataMap) {
         self.own.lock().called_at(&caller.called);
-        self.note([(caller.id, caller.address)]);
+        // Else: 1. an operator rehearses a recovery on a copy of member 3; 2. the copy calls its old peers while member 3 is down;
+        // 3. they take it for member 3, and their own stores for outdated.
+        if caller.recovery_index == recovery_index {
+            self.note([(caller.id, caller.address)]);
+        }
 
         let found = Vec::from_iter(self.found().into_iter().map(|(id, address)| format!("{id}@{address}")));
         // The comma keeps the value from being empty.
@@ -214,6 +220,18 @@ mod tests {
         let mut restarted = guessed(Some(SECOND), true);
         assert!(!restarted.reached_peer_from(ip(FIRST)));
         assert_eq!(restarted.address, SECOND);
+    }
+
+    #[test]
+    fn a_recovered_copy_of_a_member_leaves_no_hint() {
+        let addresses = Addresses::default();
+        for (recovery_index, address) in [(0, FIRST), (7, SECOND)] {
+            let (cluster_id, mut headers) = (TopicId([1; 16]), MetadataMap::new());
+            Introduction { cluster_id, id: 3, recovery_index, address: address.into(), called: "a:1".into() }
+                .write(&mut headers);
+            addresses.introduced(Introduction::read(&headers).unwrap(), 0, &mut headers);
+        }
+        assert_eq!(addresses.take_hints(), BTreeSet::from([(3, FIRST.to_owned())]));
     }
 
     const FIRST: &str = "172.17.0.1:9093";

@@ -110,7 +110,9 @@ impl Network {
         let mut request = timed(v1::IdentifyRequest {}, self.timing.election_timeout() * 2);
         if let Some(cluster_id) = self.me.cluster_id() {
             let (id, own) = (self.me.node_id, self.me.addresses.own_or(""));
-            Introduction { cluster_id, id, address: own, called: address.to_owned() }.write(request.metadata_mut());
+            let recovery_index = self.me.positions.recovery_index();
+            Introduction { cluster_id, id, recovery_index, address: own, called: address.to_owned() }
+                .write(request.metadata_mut());
         }
 
         let response = client.identify(request).await.inspect_err(|status| self.note_refusal(address, status));

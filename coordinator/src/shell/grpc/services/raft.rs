@@ -118,7 +118,7 @@ impl RaftService for RaftPeers {
             && caller.id != self.me.node_id
             && require_coordinator(&request, caller.id).is_ok()
         {
-            self.me.addresses.introduced(caller, response.metadata_mut());
+            self.me.addresses.introduced(caller, self.me.positions.recovery_index(), response.metadata_mut());
         }
         if let Some(padding) = request.metadata().get(PADDING) {
             response.metadata_mut().insert(PADDING, padding.clone());
