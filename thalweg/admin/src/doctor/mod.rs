@@ -39,13 +39,13 @@ pub async fn diagnose_after(
 ) -> Result<Vec<Finding>, Failure> {
     let mut found = of_health(health);
     let mut refused = Vec::new();
-    let mut is_cut_known = false;
+    let mut is_explained = false;
     for broker in cluster.brokers.values().filter(|broker| !health.unavailable.contains(&broker.node)) {
         found.extend(examine_broker(admin, broker, commands).await?);
         match admin.obstacles(broker.node).await {
             Ok(report) => {
                 let report = report.unwrap_or_default();
-                is_cut_known |= !report.unreached.is_empty();
+                is_explained |= !report.unreached.is_empty() || !report.saturated.is_empty();
                 refused.extend(report.refusals);
             }
             Err(error) => found.push(Finding::unchecked("clients", &error.to_string())),
@@ -67,7 +67,7 @@ pub async fn diagnose_after(
     found.extend(groups::examine(admin, commands).await);
     found.extend(queues::examine(admin, commands).await);
     let available = cluster.brokers.keys().copied().filter(|node| !health.unavailable.contains(node)).collect();
-    found.extend(paths::examine(admin, &available, is_cut_known).await);
+    found.extend(paths::examine(admin, &available, is_explained).await);
     found.extend(access::examine(admin, &available, commands).await);
     found.extend(holds::examine(admin, available, commands).await);
     Ok(found)

@@ -10,8 +10,8 @@ use thalweg_wire::paths::TriedPath;
 
 use super::findings::Finding;
 
-/// `is_cut_known`: the cluster's health has judged a cut by its effect on writes, and so decides the exit code.
-pub(super) async fn examine(admin: &Admin, brokers: &BTreeSet<NodeId>, is_cut_known: bool) -> Vec<Finding> {
+/// `is_explained`: the cluster's health has found a cut or an overload, and so decides the exit code.
+pub(super) async fn examine(admin: &Admin, brokers: &BTreeSet<NodeId>, is_explained: bool) -> Vec<Finding> {
     if brokers.len() < 2 {
         return Vec::new();
     }
@@ -33,7 +33,7 @@ pub(super) async fn examine(admin: &Admin, brokers: &BTreeSet<NodeId>, is_cut_kn
             format!("{tried_count} of {pair_count} paths between brokers were tried, and work"),
         ));
     }
-    found.extend(cuts.into_values().map(|(path, from)| describe(path, &from, is_cut_known)));
+    found.extend(cuts.into_values().map(|(path, from)| describe(path, &from, is_explained)));
     found
 }
 
@@ -50,7 +50,7 @@ async fn try_from(admin: &Admin, from: NodeId, brokers: &BTreeSet<NodeId>) -> Re
     Ok(paths)
 }
 
-fn describe(path: TriedPath, from: &[NodeId], is_cut_known: bool) -> Finding {
+fn describe(path: TriedPath, from: &[NodeId], is_explained: bool) -> Finding {
     let TriedPath { node_id, addresses, error } = path;
     let place = if addresses.is_empty() { String::new() } else { format!(" at {}", addresses.join(" or ")) };
     let problem = format!(
@@ -62,7 +62,7 @@ fn describe(path: TriedPath, from: &[NodeId], is_cut_known: bool) -> Finding {
         "check the routes, firewalls and MTU between them, or give the first listener of broker {node_id} an address that \
          they reach in broker.advertised"
     );
-    if is_cut_known { Finding::warning(ABOUT, problem, remedy) } else { Finding::bad(ABOUT, problem, remedy) }
+    if is_explained { Finding::warning(ABOUT, problem, remedy) } else { Finding::bad(ABOUT, problem, remedy) }
 }
 
 const ABOUT: &str = "network";
