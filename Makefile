@@ -250,7 +250,7 @@ bench-overload: all-packages $(RELEASE_BUILD)
 # These need root, a JDK, Maven and Go.
 .PHONY: chaos-disruptions bench-disruptions
 chaos-disruptions: all-packages build
-	tests/chaos/disruptions --system thalweg --planned --warm-up 0 $(OR_SKIP)
+	tests/chaos/disruptions --system thalweg --checked --warm-up 0 $(OR_SKIP)
 
 bench-disruptions: all-packages $(RELEASE_BUILD)
 	THALWEG_BIN="$(RELEASE_BIN)" tests/chaos/disruptions --results $(TARGET)/disruptions.json --write docs/reference/benchmarks.md

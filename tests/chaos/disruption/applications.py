@@ -1,11 +1,12 @@
 """A producer and a consumer of each client, as processes. A client's program takes `BROKERS TOPIC ROLE`:
 
-  produce PARTITIONS RATE   sends RATE numbers a second, each as 100 digits to the partition NUMBER % PARTITIONS
-  consume                   reads in the group TOPIC
+  produce PARTITIONS RATE FIRST SETTING...   sends RATE numbers a second from FIRST on, each as 100 digits to the partition NUMBER % PARTITIONS
+  consume SETTING...                         reads in the group TOPIC
 
 It prints `EVENT NUMBER TIME_NS` when a record is `sent`, `acknowledged`, `failed` or `consumed`. Any other line is its log.
 """
 
+import math
 import os
 import re
 import subprocess
@@ -22,6 +23,7 @@ from .counting import PARTITION_COUNT, Event, History
 SOURCES = ROOT / "tests/clients"
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "thalweg/clients"
 JARS, CLASSES, GO_PROGRAM = CACHE / "java-4.4.0/*", CACHE / "java-steady", CACHE / "franz-go-steady"
+MANUAL = ROOT / "docs/develop/failover.md"
 RECORDS_PER_SECOND = 60
 EVENT = re.compile(rb"(sent|acknowledged|failed|consumed) (\d+) (\d+)\n")
 
@@ -31,17 +33,24 @@ class Client(NamedTuple):
     topic: str
     program: list[str | Path]
     is_idempotent: bool
+    # For a silent broker. franz-go has no bound, because it can pick that broker again for metadata.
+    default_timeout_s: float
     producer_settings: tuple[str, ...] = ()
+
+    def short_timeouts(self) -> list[str]:
+        """The settings that the manual recommends for this library."""
+        library = self.name.partition(",")[0]
+        return re.findall("`(.*?)`", re.search(rf"(?m)^\| {library} \|.*", MANUAL.read_text())[0])
 
 
 # The optimizing compiler would take the cores from the brokers.
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmn16m", "-cp", f"{CLASSES}:{JARS}", "Steady"]
 LIBRDKAFKA = [sys.executable, SOURCES / "confluent-kafka/steady.py"]
 CLIENTS = [
-    Client("Java", "java", JAVA, is_idempotent=True),
-    Client("librdkafka", "librdkafka", LIBRDKAFKA, is_idempotent=False),
-    Client("franz-go", "franz-go", [GO_PROGRAM], is_idempotent=True),
-    Client("librdkafka, acks=1", "acks-1", LIBRDKAFKA, is_idempotent=False, producer_settings=("acks=1",)),
+    Client("Java", "java", JAVA, is_idempotent=True, default_timeout_s=30),
+    Client("librdkafka", "librdkafka", LIBRDKAFKA, is_idempotent=False, default_timeout_s=60),
+    Client("franz-go", "franz-go", [GO_PROGRAM], is_idempotent=True, default_timeout_s=math.inf),
+    Client("librdkafka, acks=1", "acks-1", LIBRDKAFKA, is_idempotent=False, default_timeout_s=60, producer_settings=("acks=1",)),
 ]
 
 
@@ -62,11 +71,22 @@ class Application:
         # For each partition, the highest number.
         self.newest = {kind: [-1] * PARTITION_COUNT for kind in ("acknowledged", "consumed")}
         self.consumer = self.start("consume")
-        self.producer = self.start("produce", str(PARTITION_COUNT), str(RECORDS_PER_SECOND), *client.producer_settings)
+        self.producer = self.start_producer([])
+
+    def replace_producer(self, settings: list[str]) -> None:
+        """Call it between rows, because the records in flight get no outcome."""
+        self.update()
+        self.producer.kill()
+        self.note(self.producer.read_events())
+        self.unanswered.clear()
+        self.producer = self.start_producer(settings)
+
+    def start_producer(self, settings: list[str]) -> "Program":
+        return self.start("produce", *map(str, (PARTITION_COUNT, RECORDS_PER_SECOND, self.sent_count)), *self.client.producer_settings, *settings)
 
     def start(self, role: str, *arguments: str) -> "Program":
         command = [*self.client.program, self.cluster.brokers, self.client.topic, role, *arguments]
-        return Program(command, self.cluster.directory / f"{self.client.topic}-{role}.log")
+        return Program(command, self.cluster.directory / f"{self.client.topic}-{role}-{self.sent_count}.log")
 
     def next_number(self) -> int:
         self.update()
@@ -78,13 +98,16 @@ class Application:
         return min([*self.unanswered, *self.newest["acknowledged"], *self.newest["consumed"]]) >= number
 
     def update(self) -> None:
-        for kind, event in self.producer.new_events() + self.consumer.new_events():
+        self.note(self.producer.new_events() + self.consumer.new_events())
+
+    def note(self, events: list[tuple[str, Event]]) -> None:
+        for kind, event in events:
+            getattr(self.history, kind).append(event)
             if kind == "sent":
                 self.sent_count = event.number + 1
                 self.unanswered.add(event.number)
                 continue
 
-            getattr(self.history, kind).append(event)
             if kind != "consumed":
                 self.unanswered.remove(event.number)
             if newest := self.newest.get(kind):
@@ -126,6 +149,9 @@ class Program:
     def new_events(self) -> list[tuple[str, Event]]:
         if self.process.poll() is not None:
             raise Broken(f"{self.log.stem} ended with {self.process.returncode}:\n{self.log.read_text()[-2000:]}")
+        return self.read_events()
+
+    def read_events(self) -> list[tuple[str, Event]]:
         with self.log.open("rb") as file:
             file.seek(self.read_position)
             output = file.read()

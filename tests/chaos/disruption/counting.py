@@ -1,5 +1,6 @@
 """Turns an application's history into pauses and counts. A record is its number, which also gives its partition."""
 
+import math
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -7,6 +8,7 @@ from itertools import accumulate, pairwise
 from typing import NamedTuple
 
 PARTITION_COUNT = 3
+HARMS = ("lost", "doubled", "reordered", "failed", "reread")
 
 
 class Event(NamedTuple):
@@ -22,6 +24,7 @@ class History:
     acknowledged: list[Event] = field(default_factory=list)
     failed: list[Event] = field(default_factory=list)
     consumed: list[Event] = field(default_factory=list)
+    sent: list[Event] = field(default_factory=list)
 
 
 class Impact(NamedTuple):
@@ -32,6 +35,9 @@ class Impact(NamedTuple):
     reordered: int
     failed: int
     reread: int
+    # Of writes, in a row that slows a node.
+    usual_p99_s: float | None = None
+    slowed_p99_s: float | None = None
 
     def is_harmful(self, is_idempotent: bool) -> bool:
         """Without idempotence, any retry can be overtaken, whatever the broker does."""
@@ -53,6 +59,12 @@ def count(numbers: range, history: History, stored: list[int]) -> Impact:
         failed=len(tally(history.failed)),
         reread=sum(max(0, times - max(1, copies[number])) for number, times in reads.items()),
     )
+
+
+def write_p99_s(numbers: range, history: History) -> float:
+    """From the send to its outcome, which each of the records must have."""
+    sent, answered = dict(history.sent), dict(history.acknowledged + history.failed)
+    return sorted(answered[number] - sent[number] for number in numbers)[math.ceil(len(numbers) * 0.99) - 1]
 
 
 def longest_pause_s(events: list[Event], first_number: int) -> float:

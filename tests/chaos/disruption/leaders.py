@@ -50,6 +50,14 @@ class Leaders:
         self.until(lambda tp, now: tp not in moved or now.leader not in (-1, before[tp].leader), "leaders have not moved", others)
         self.moved_count += len(moved)
 
+    @contextlib.contextmanager
+    def counting(self) -> Iterator[None]:
+        """For a block in which leaders may move, but need not."""
+        before = self.until_in_sync()
+        yield
+        after = self.until(lambda _, now: now.leader != -1, "not every partition has a leader")
+        self.moved_count += sum(after[tp].leader != before[tp].leader for tp in before)
+
     def end_offsets(self, topic: str) -> list[int]:
         def ask() -> list[int] | None:
             with contextlib.suppress(OSError):

@@ -12,7 +12,7 @@ from cluster import Cluster, run
 from kafka_nodes import KafkaNodes
 
 from .applications import CLIENTS, RECORDS_PER_SECOND, SOURCES
-from .counting import PARTITION_COUNT, Impact
+from .counting import HARMS, PARTITION_COUNT, Impact
 from .rows import ROWS, Row
 from .trial import Outcome
 
@@ -58,8 +58,9 @@ def cell(impact: Impact, cut_off_s: float | None) -> str:
     def pause(seconds: float) -> str:
         return f"over {cut_off_s}" if cut_off_s and seconds > cut_off_s else f"{seconds:.{2 if seconds < 10 else 1}f}"
 
-    harms = [f"{number} {kind}" for kind in ("lost", "doubled", "reordered", "failed", "reread") if (number := getattr(impact, kind))]
-    return ", ".join([f"{pause(impact.producer_pause_s)} / {pause(impact.consumer_pause_s)} s", *harms])
+    harms = [f"{number} {kind}" for kind in HARMS if (number := getattr(impact, kind))]
+    latency = [f"p99 {impact.usual_p99_s * 1000:.0f} → {impact.slowed_p99_s * 1000:.0f} ms"] if impact.slowed_p99_s else []
+    return ", ".join([f"{pause(impact.producer_pause_s)} / {pause(impact.consumer_pause_s)} s", *latency, *harms])
 
 
 def describe(cluster: Cluster, build: str | None, warm_up_s: float) -> dict[str, str]:

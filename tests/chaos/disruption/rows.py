@@ -5,12 +5,17 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
+from accident.link import delayed
 from cluster import NODES, Broken
 
+from .applications import Client
+from .counting import Impact
+from .disks import SYNC_DELAY_MS
 from .trial import Trial
 
 Act = Callable[[Trial], None]
 ELECTION_COUNT, REASSIGNMENT_COUNT = 6, 3
+ROUND_TRIP_MS = 400
 
 
 class Row(NamedTuple):
@@ -19,14 +24,22 @@ class Row(NamedTuple):
     # Nothing fails, so Thalweg must harm no record.
     is_planned: bool
     act: Act
+    # The producers have the settings of the manual.
+    has_short_timeouts: bool
+
+    def accepts(self, client: Client, impact: Impact) -> bool:
+        if not self.has_short_timeouts:
+            return not (self.is_planned and impact.is_harmful(client.is_idempotent))
+        has_timed_out = max(impact.producer_pause_s, impact.consumer_pause_s) > client.default_timeout_s - 1
+        return not (has_timed_out or impact.failed or (client.is_idempotent and impact.is_harmful(is_idempotent=True)))
 
 
 ROWS: dict[str, Row] = {}
 
 
-def row(name: str, title: str, is_planned: bool) -> Callable[[Act], Act]:
+def row(name: str, title: str, is_planned: bool, has_short_timeouts: bool = False) -> Callable[[Act], Act]:
     def register(act: Act) -> Act:
-        ROWS[name] = Row(name, title, is_planned, act)
+        ROWS[name] = Row(name, title, is_planned, act, has_short_timeouts)
         return act
     return register
 
@@ -79,6 +92,27 @@ def kill_coordinator(trial: Trial) -> None:
 @row("freeze", "a frozen process", is_planned=False)
 def freeze(trial: Trial) -> None:
     lose(trial, trial.following_coordinator(), signal.SIGSTOP)
+
+
+@row("power-loss-timeouts", "a power loss, with short timeouts for producers", is_planned=False, has_short_timeouts=True)
+@row("power-loss", "a power loss", is_planned=False)
+def cut_power(trial: Trial) -> None:
+    node = trial.following_coordinator()
+    with trial.leaders.moving(away_from=node):
+        trial.cluster.network.inside(node, ["nft", "add rule inet chaos in drop; add rule inet chaos out drop"])
+        trial.cluster.kill(node)
+    trial.cluster.new_boot(node)
+    trial.endure()
+
+
+@row("slow-disk", f"a slow disk: {SYNC_DELAY_MS} ms for a sync", is_planned=False)
+def slow_disk(trial: Trial) -> None:
+    trial.compare_latency(trial.cluster.slow_disk(trial.following_coordinator()))
+
+
+@row("slow-link", f"a slow link: {ROUND_TRIP_MS} ms for a round trip", is_planned=False)
+def slow_link(trial: Trial) -> None:
+    trial.compare_latency(delayed(trial.cluster.network, [trial.following_coordinator()], ROUND_TRIP_MS / 2000))
 
 
 def lose(trial: Trial, node: int, how: signal.Signals) -> None:

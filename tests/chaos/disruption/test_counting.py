@@ -3,7 +3,7 @@
 import unittest
 from collections.abc import Iterable
 
-from counting import Event, History, Impact, count
+from counting import HARMS, Event, History, Impact, count, write_p99_s
 
 ALL = range(12)
 UNHARMED = Impact(3, 3, lost=0, doubled=0, reordered=0, failed=0, reread=0)
@@ -46,9 +46,13 @@ class Counting(unittest.TestCase):
         history = History([Event(0, -60), *events(ALL[2:])], events([1]), events(ALL))
         self.assertEqual(count(range(3, 10), history, [2, 2, *range(3, 10)]), UNHARMED)
 
+    def test_the_p99_leaves_out_the_slowest_hundredth_and_other_records(self) -> None:
+        history = History(acknowledged=[Event(number, 2 * number) for number in range(300)], sent=events(range(300)))
+        self.assertEqual(write_p99_s(range(1, 201), history), 198)
+
     def test_only_reordering_without_idempotence_is_tolerated(self) -> None:
         self.assertFalse(UNHARMED.is_harmful(is_idempotent=True))
-        for kind in Impact._fields[2:]:
+        for kind in HARMS:
             harmed = UNHARMED._replace(**{kind: 1})
             self.assertTrue(harmed.is_harmful(is_idempotent=True))
             self.assertEqual(harmed.is_harmful(is_idempotent=False), kind != "reordered")

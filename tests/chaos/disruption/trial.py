@@ -7,15 +7,18 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
 import protocol
-from cluster import DEADLINE_S, NODES, Broken, Cluster
+from cluster import DEADLINE_S, NODES, Broken
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from .applications import CLIENTS, Application
-from .counting import PARTITION_COUNT, Impact, count
+from .counting import PARTITION_COUNT, Impact, count, write_p99_s
+from .disks import Nodes
 from .leaders import Leaders
 
 # A failure lasts at most this long after the leaders have moved. librdkafka gives up on a request after 60 s.
 PATIENCE_S = 60
+# A cluster has ADAPTING_S to get around a slow node. The latency is sampled for SAMPLE_S before the fault, and again after that time.
+ADAPTING_S, SAMPLE_S = 15, 5
 
 
 class Outcome(NamedTuple):
@@ -26,11 +29,14 @@ class Outcome(NamedTuple):
 
 
 class Trial:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Nodes) -> None:
         self.cluster, self.leaders = cluster, Leaders(cluster, [client.topic for client in CLIENTS])
         self.applications: list[Application] = []
         self.began = time.monotonic()
         self.cut_off_s: float | None = None
+        self.has_short_timeouts = False
+        # By a field of `Impact`: the sampled records of each application.
+        self.samples: dict[str, list[range]] = {}
 
     def start(self, warm_up_s: float) -> None:
         self.cluster.found()
@@ -52,6 +58,12 @@ class Trial:
             return all(len(protocol.brokers(self.leaders.address(node))[1]) == len(NODES) for node in NODES)
         return False
 
+    def use_short_timeouts(self, is_wanted: bool) -> None:
+        if is_wanted != self.has_short_timeouts:
+            self.has_short_timeouts = is_wanted
+            for one in self.applications:
+                one.replace_producer(one.client.short_timeouts() if is_wanted else [])
+
     def measure(self, act: Callable[["Trial"], None]) -> Outcome:
         self.leaders.restore()
         self.settle()
@@ -62,6 +74,7 @@ class Trial:
         self.settle()
 
         self.began, self.cut_off_s, self.leaders.moved_count = time.monotonic(), None, 0
+        self.samples.clear()
         act(self)
         self.cluster.heal()
         self.leaders.until_in_sync()
@@ -72,7 +85,24 @@ class Trial:
             logs = list(pool.map(Application.read_log, self.applications, start_offsets))
         impacts = {one.client.name: count(range(first, end), one.history, log)
                    for one, first, end, log in zip(self.applications, firsts, ends, logs, strict=True)}
+        for index, one in enumerate(self.applications):
+            latencies = {field: write_p99_s(numbers[index], one.history) for field, numbers in self.samples.items()}
+            impacts[one.client.name] = impacts[one.client.name]._replace(**latencies)
         return Outcome(impacts, self.leaders.moved_count, self.cut_off_s)
+
+    def compare_latency(self, fault: contextlib.AbstractContextManager) -> None:
+        self.samples["usual_p99_s"] = self.sample()
+        with self.leaders.counting(), fault:
+            time.sleep(ADAPTING_S)
+            self.samples["slowed_p99_s"] = self.sample()
+
+    def sample(self) -> list[range]:
+        """The records of the next `SAMPLE_S`. Waits for their outcomes."""
+        firsts = self.next_numbers()
+        time.sleep(SAMPLE_S)
+        ends = self.next_numbers()
+        self.endure()
+        return list(map(range, firsts, ends))
 
     def settle(self) -> None:
         """Waits until every application has caught up."""

@@ -2,6 +2,7 @@
 //
 // While the file DISK_LEDGER exists, a sync takes DISK_SYNC_MS. With DISK_BYTES_PER_SECOND, the sync of a *.log file also takes the
 // time for its growth, and concurrent syncs share that rate. The ledger holds the synced sizes, so that they outlast a restart.
+// Built with -DREAL_SYNCS=1, it also syncs.
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <fnmatch.h>
@@ -10,8 +11,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
+
+#ifndef REAL_SYNCS
+#define REAL_SYNCS 0
+#endif
 
 static atomic_int transfer_count;
 
@@ -56,13 +62,19 @@ static int write_back(int fd, off_t end, int delay_ms) {
 }
 
 int sync_file_range(int fd, off_t position, off_t bytes, unsigned flags) {
+    if (REAL_SYNCS && syscall(SYS_sync_file_range, fd, position, bytes, flags) < 0) return -1;
     return flags & SYNC_FILE_RANGE_WAIT_AFTER ? write_back(fd, bytes > 0 ? position + bytes : LONG_MAX, 0) : 0;
 }
 
-int fsync(int fd) {
+static int sync_by(long call, int fd) {
+    if (REAL_SYNCS && syscall(call, fd) < 0) return -1;
     return write_back(fd, LONG_MAX, atoi(getenv("DISK_SYNC_MS")));
 }
 
+int fsync(int fd) {
+    return sync_by(SYS_fsync, fd);
+}
+
 int fdatasync(int fd) {
-    return fsync(fd);
+    return sync_by(SYS_fdatasync, fd);
 }

@@ -1,4 +1,4 @@
-"""librdkafka on its defaults, for tests/chaos/disruption/applications.py, which describes the roles."""
+"""librdkafka, for tests/chaos/disruption/applications.py, which describes the roles."""
 
 import itertools
 import os
@@ -34,20 +34,20 @@ class Partition:
             print(error, file=sys.stderr)
 
 
-def produce(brokers: str, topic: str, partition_count: str, rate: str, *settings: str) -> None:
+def produce(brokers: str, topic: str, partition_count: str, rate: str, first: str, *settings: str) -> None:
     producer = Producer({"bootstrap.servers": brokers} | dict(setting.split("=") for setting in settings))
     partitions = [Partition(producer, topic, index) for index in range(int(partition_count))]
     began = time.monotonic()
-    for number, partition in enumerate(itertools.cycle(partitions)):
-        partition.send(number)
+    for sent_count, number in enumerate(itertools.count(int(first)), 1):
+        partitions[number % len(partitions)].send(number)
         producer.poll(0)
-        while (rest_s := began + (number + 1) / int(rate) - time.monotonic()) > 0:
+        while (rest_s := began + sent_count / int(rate) - time.monotonic()) > 0:
             # A shorter timeout is rounded to zero, and would spin.
             producer.poll(max(rest_s, 0.001))
 
 
-def consume(brokers: str, topic: str) -> None:
-    consumer = Consumer({"bootstrap.servers": brokers, "group.id": topic})
+def consume(brokers: str, topic: str, *settings: str) -> None:
+    consumer = Consumer({"bootstrap.servers": brokers, "group.id": topic} | dict(setting.split("=") for setting in settings))
     consumer.subscribe([topic])
     while True:
         record = consumer.poll()

@@ -1,4 +1,4 @@
-// The Java client on its defaults, for tests/chaos/disruption/applications.py, which describes the roles.
+// The Java client, for tests/chaos/disruption/applications.py, which describes the roles.
 
 import java.time.Duration;
 import java.util.*;
@@ -9,20 +9,21 @@ import org.apache.kafka.common.serialization.*;
 
 public class Steady {
     public static void main(String[] arguments) throws InterruptedException {
+        Map<String, Object> config = new HashMap<>(Map.of("bootstrap.servers", arguments[0]));
+        Arrays.stream(arguments).map(word -> word.split("=")).filter(pair -> pair.length == 2).forEach(pair -> config.put(pair[0], pair[1]));
         if (arguments[2].equals("produce")) {
-            produce(arguments[0], arguments[1], Integer.parseInt(arguments[3]), Integer.parseInt(arguments[4]));
+            produce(config, arguments[1], Integer.parseInt(arguments[3]), Integer.parseInt(arguments[4]), Integer.parseInt(arguments[5]));
         } else {
-            consume(arguments[0], arguments[1]);
+            consume(config, arguments[1]);
         }
     }
 
-    static void produce(String brokers, String topic, int partitionCount, int rate) throws InterruptedException {
-        Map<String, Object> config = Map.of("bootstrap.servers", brokers);
+    static void produce(Map<String, Object> config, String topic, int partitionCount, int rate, int first) throws InterruptedException {
         var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer());
         long began = System.nanoTime();
         for (int next = 0; ; next++) {
-            int number = next;
-            TimeUnit.NANOSECONDS.sleep(began + number * 1_000_000_000L / rate - System.nanoTime());
+            int number = first + next;
+            TimeUnit.NANOSECONDS.sleep(began + next * 1_000_000_000L / rate - System.nanoTime());
             report("sent", number);
             var value = String.format(Locale.ROOT, "%0100d", number);
             producer.send(new ProducerRecord<>(topic, number % partitionCount, null, value), (stored, error) -> {
@@ -34,8 +35,8 @@ public class Steady {
         }
     }
 
-    static void consume(String brokers, String topic) {
-        Map<String, Object> config = Map.of("bootstrap.servers", brokers, "group.id", topic);
+    static void consume(Map<String, Object> config, String topic) {
+        config.put("group.id", topic);
         var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(List.of(topic));
         while (true) {

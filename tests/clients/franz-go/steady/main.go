@@ -1,4 +1,4 @@
-// franz-go on its defaults, for tests/chaos/disruption/applications.py, which describes the roles.
+// franz-go, for tests/chaos/disruption/applications.py, which describes the roles.
 package main
 
 import (
@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -15,18 +16,27 @@ import (
 
 var began = time.Now()
 
+// A setting is written as in Go.
+var setting = regexp.MustCompile(`^kgo\.(\w+)\((\d+)\*time\.Second\)$`)
+var timeouts = map[string]func(time.Duration) kgo.Opt{
+	"DialTimeout":            kgo.DialTimeout,
+	"MetadataMinAge":         kgo.MetadataMinAge,
+	"ProduceRequestTimeout":  func(limit time.Duration) kgo.Opt { return kgo.ProduceRequestTimeout(limit) },
+	"RequestTimeoutOverhead": kgo.RequestTimeoutOverhead,
+}
+
 func main() {
 	if os.Args[3] == "produce" {
-		produce(os.Args[2], must(strconv.Atoi(os.Args[4])), must(strconv.Atoi(os.Args[5])))
+		produce(os.Args[2], must(strconv.Atoi(os.Args[4])), must(strconv.Atoi(os.Args[5])), must(strconv.Atoi(os.Args[6])))
 	} else {
 		consume(os.Args[2])
 	}
 }
 
-func produce(topic string, partitionCount, rate int) {
-	client := connect(kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	for number := 0; ; number++ {
-		time.Sleep(time.Duration(number)*time.Second/time.Duration(rate) - time.Since(began))
+func produce(topic string, partitionCount, rate, first int) {
+	client := connect(os.Args[7:], kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	for number := first; ; number++ {
+		time.Sleep(time.Duration(number-first)*time.Second/time.Duration(rate) - time.Since(began))
 		report("sent", number)
 		record := &kgo.Record{Topic: topic, Partition: int32(number % partitionCount), Value: fmt.Appendf(nil, "%0100d", number)}
 		client.Produce(context.Background(), record, func(_ *kgo.Record, err error) {
@@ -41,7 +51,7 @@ func produce(topic string, partitionCount, rate int) {
 }
 
 func consume(topic string) {
-	client := connect(kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic))
+	client := connect(os.Args[4:], kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic))
 	for {
 		fetches := client.PollFetches(context.Background())
 		fetches.EachError(func(_ string, _ int32, err error) { log.Print(err) })
@@ -49,7 +59,11 @@ func consume(topic string) {
 	}
 }
 
-func connect(options ...kgo.Opt) *kgo.Client {
+func connect(settings []string, options ...kgo.Opt) *kgo.Client {
+	for _, text := range settings {
+		parts := setting.FindStringSubmatch(text)
+		options = append(options, timeouts[parts[1]](time.Duration(must(strconv.Atoi(parts[2])))*time.Second))
+	}
 	logger := kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, nil)
 	return must(kgo.NewClient(append(options, kgo.SeedBrokers(strings.Split(os.Args[1], ",")...), kgo.WithLogger(logger))...))
 }
