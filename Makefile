@@ -325,6 +325,7 @@ bench-tables: $(RELEASE_BUILD)
 .PHONY: test-manual
 test-manual: test-packages build
 	tests/manual/run $(PAGES) $(OR_SKIP)
+	$(if $(PAGES),,tests/manual/on-hosts $(OR_SKIP))
 
 # These need Chromium and chromedriver.
 .PHONY: test-console bench-console
