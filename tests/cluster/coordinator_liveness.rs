@@ -2,19 +2,19 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use tempfile::TempDir;
 use thalweg_tests::calls::{create_replicated_topic, create_topic};
 use thalweg_tests::group::Join;
 use thalweg_tests::node::{binary, free_addr};
+use thalweg_tests::relay::Relay;
 use thalweg_tests::{Cli, Conn, ErrorCode, Node, tethered, until};
 
 /// A node with full control over its addresses. Killed when dropped.
@@ -121,49 +121,80 @@ fn until_applied(nodes: &[Process], index: u64) {
     until("all nodes apply", || nodes.iter().all(|node| node.metric("last_applied_index") >= Some(index)));
 }
 
-/// The address of a proxy to `target` that adds 150 ms to each round trip.
-fn slow_link(target: &str) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, target) = (listener.local_addr().unwrap().to_string(), target.to_owned());
-    thread::spawn(move || {
-        for near in listener.incoming().flatten() {
-            let Ok(far) = TcpStream::connect(&target) else { continue };
-            forward_delayed(near.try_clone().unwrap(), far.try_clone().unwrap());
-            forward_delayed(far, near);
-        }
-    });
-    address
+/// Three nodes, and the relays through which their coordinators are called.
+fn relayed_cluster(round_trip_ms: u64) -> ([Process; 3], [Relay; 3]) {
+    let mut nodes = three();
+    let listeners = nodes.each_ref().map(|node| node.grpc.clone());
+    let relays = listeners.each_ref().map(|listener| Relay::to(listener));
+    relays.iter().for_each(|relay| relay.set_round_trip_ms(round_trip_ms));
+    let route = |to: &str| relays[listeners.iter().position(|listener| listener == to).unwrap()].addr().to_string();
+    start_cluster(&mut nodes, route, "--set group.initial.rebalance.delay.ms=0");
+    (nodes, relays)
 }
 
-fn forward_delayed(mut from: TcpStream, mut to: TcpStream) {
-    to.set_nodelay(true).unwrap();
-    let (sender, chunks) = mpsc::channel();
-    thread::spawn(move || {
-        let mut buffer = vec![0; 1 << 18];
-        while let Ok(count @ 1..) = from.read(&mut buffer) {
-            let _ = sender.send((Instant::now() + Duration::from_millis(75), buffer[..count].to_vec()));
-        }
-    });
-    thread::spawn(move || {
-        for (due, bytes) in chunks {
-            thread::sleep(due.saturating_duration_since(Instant::now()));
-            let _ = to.write_all(&bytes);
-        }
-        let _ = to.shutdown(Shutdown::Both);
-    });
+fn until_joined(node: &Process, group: &str, subscription_bytes: usize) {
+    let mut conn = Conn::open(&node.kafka);
+    let subscription: &[u8] = vec![0; subscription_bytes].leak();
+    let join = Join { instance_id: Some("one".into()), protocols: vec![("range", subscription)], ..Join::new(group) };
+    until("the generation is stored", || join.call(&mut conn).error_code == 0);
 }
 
 #[test]
 fn a_large_entry_commits_at_150_ms_round_trip_and_so_do_later_ones() {
+    let (nodes, _) = relayed_cluster(150);
+    until_joined(&nodes[0], "large", 8 << 20);
+    until_joined(&nodes[0], "small", 1);
+}
+
+#[test]
+fn coordinators_commit_and_fail_over_at_750_ms_round_trip() {
+    let (mut nodes, relays) = relayed_cluster(0);
+    relays.iter().for_each(|relay| relay.set_round_trip_ms(750));
+    let first = leader(&nodes);
+    until_joined(&nodes[first], "before", 1);
+    nodes[first].kill();
+    until_joined(&nodes[leader(&nodes)], "after", 1);
+}
+
+/// Method: a fenced broker starts the surveys, and only their padding is large enough to be lost.
+#[test]
+fn a_leader_behind_a_path_that_loses_large_packets_hands_over() {
+    let (nodes, relays) = relayed_cluster(0);
+    let mut broker = Process::new();
+    broker
+        .start(&format!("--roles broker --coordinators {}", nodes.each_ref().map(|node| node.grpc.clone()).join(",")));
+    broker.until_ready();
+    assert_eq!(broker.stop(), Some(0));
+
+    let first = leader(&nodes);
+    relays[first].lose_large_responses();
+    until("another coordinator leads", || leader(&nodes) != first);
+}
+
+/// Goal: a pause of the whole machine causes no election. Method: the followers wake first, so no heartbeat waits for them. A busy
+/// machine can add enough silence for an election, but not in every attempt.
+#[test]
+fn followers_do_not_take_their_own_pause_for_a_dead_leader() {
     let mut nodes = three();
-    start_cluster(&mut nodes, slow_link, "--set group.initial.rebalance.delay.ms=0");
-    let mut conn = Conn::open(&nodes[0].kafka);
-    for (group, bytes) in [("large", 8 << 20), ("small", 1)] {
-        let subscription: &[u8] = vec![0; bytes].leak();
-        let join =
-            Join { instance_id: Some("one".into()), protocols: vec![("range", subscription)], ..Join::new(group) };
-        until("the generation is stored", || join.call(&mut conn).error_code == 0);
-    }
+    start_cluster(&mut nodes, str::to_owned, "--roles coordinator --set coordinator.election.timeout.ms=2000");
+    until("the leader outlasts a pause", || {
+        let first = leader(&nodes);
+        nodes.swap(0, first);
+        until_applied(&nodes, nodes[0].metric("last_log_index").unwrap());
+        let term = nodes[0].metric("raft_term");
+        let (old, followers) = nodes.split_at(1);
+        let steps = [
+            (old, Signal::STOP, 100),
+            (followers, Signal::STOP, 2_600),
+            (followers, Signal::CONT, 400),
+            (old, Signal::CONT, 1_000),
+        ];
+        for (group, signal, pause_ms) in steps {
+            group.iter().for_each(|node| node.signal(signal));
+            thread::sleep(Duration::from_millis(pause_ms));
+        }
+        nodes.iter().all(|node| node.metric("raft_term") == term)
+    });
 }
 
 #[test]

@@ -14,15 +14,7 @@ use thalweg_tests::{Batch, Cli, Cluster, Conn, until};
 /// leader. Method: broker 1 advertises a relay, which then holds everything back.
 #[test]
 fn followers_that_cannot_reach_their_leader_leave_the_isr_or_take_over() {
-    let mut cluster = Cluster::start(2, &["broker.heartbeat.interval.ms = 300", "replica.lag.time.max.ms = 5000"]);
-    let addrs = Vec::from_iter(cluster.addrs().split(',').map(str::to_owned));
-    let relay = Relay::to(&addrs[0]);
-    let config = cluster.log_dir(0).parent().unwrap().with_extension("toml");
-    let advertised = format!("[broker]\nadvertised = ['{}']\n", relay.addr());
-    fs::write(&config, fs::read_to_string(&config).unwrap().replace("[broker]\n", &advertised)).unwrap();
-    cluster.stop(0);
-    cluster.restart(0);
-    cluster.until_applied();
+    let (cluster, addrs, relay) = first_behind_a_relay();
     let conn = |broker: usize| Conn::open(&addrs[broker]);
     let writes = |broker: usize, topic: &str, value: &str| {
         produce(&mut conn(broker), topic, Batch::values(&[value]).encode()).error_code == 0
@@ -53,6 +45,37 @@ fn followers_that_cannot_reach_their_leader_leave_the_isr_or_take_over() {
     Cli::at(&cluster.addrs()).ok("partition move lone --to 1");
     until("the replica is deleted", || !cluster.has_log(1, "lone"));
     until("the former follower sends consumers to the leader", || read_replica() == 1);
+}
+
+#[test]
+fn a_leader_whose_large_responses_are_lost_is_replaced() {
+    let (cluster, addrs, relay) = first_behind_a_relay();
+    let writes = |broker: usize, value: &str| {
+        produce(&mut Conn::open(&addrs[broker]), "pair", Batch::values(&[value]).encode()).error_code == 0
+    };
+    create_led_by_first(&mut Conn::open(&addrs[0]), "pair", "2");
+    until("broker 1 takes a record", || writes(0, "before"));
+    cluster.until_in_sync("pair", 2);
+
+    relay.lose_large_responses();
+    let large = "x".repeat(20_000);
+    assert!(!writes(0, &large));
+    until("broker 2 takes a record", || writes(1, &large));
+    assert_eq!(read_from(&mut Conn::open(&addrs[1]), "pair", 0)[0], "before");
+}
+
+/// Two brokers, their listeners, and the relay that the first advertises.
+fn first_behind_a_relay() -> (Cluster, Vec<String>, Relay) {
+    let mut cluster = Cluster::start(2, &["broker.heartbeat.interval.ms = 300", "replica.lag.time.max.ms = 5000"]);
+    let addrs = Vec::from_iter(cluster.addrs().split(',').map(str::to_owned));
+    let relay = Relay::to(&addrs[0]);
+    let config = cluster.log_dir(0).parent().unwrap().with_extension("toml");
+    let advertised = format!("[broker]\nadvertised = ['{}']\n", relay.addr());
+    fs::write(&config, fs::read_to_string(&config).unwrap().replace("[broker]\n", &advertised)).unwrap();
+    cluster.stop(0);
+    cluster.restart(0);
+    cluster.until_applied();
+    (cluster, addrs, relay)
 }
 
 pub fn create_led_by_first(conn: &mut Conn, name: &str, min_isr: &str) {
