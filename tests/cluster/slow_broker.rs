@@ -53,7 +53,7 @@ fn restart_first_on_modelled_disk(nodes: &mut Nodes) -> (Child, PathBuf) {
     nodes.stop(1);
     let mut command = nodes.command(1);
     command.env("LD_PRELOAD", &library).env("DISK_LEDGER", &switch);
-    command.env("DISK_SYNC_MS", "400").env("DISK_BYTES_PER_SECOND", "0");
+    command.env("DISK_SYNC_MS", "700").env("DISK_BYTES_PER_SECOND", "0");
     let log = File::create(nodes.path("1.log")).unwrap();
     let child = command.stdout(Stdio::null()).stderr(log).spawn().unwrap();
     nodes.await_isr("t", 3);

@@ -117,7 +117,9 @@ def slow_link(step: Step) -> None:
             step.cluster.note(f"round trips of {list(nodes)} to other nodes take {ROUND_TRIP_MS} ms")
         step.serve(HOLD_S)
         actions.alter_config(step)
-        step.checks.until_green()
+        # A single slow node may be excluded from the ISRs, which health reports.
+        if nodes == NODES:
+            step.checks.until_green()
         if not link.packet_count:
             raise Broken("setup: no packet was delayed")
     step.cluster.note("the links are fast again")

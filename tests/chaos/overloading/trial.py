@@ -168,6 +168,8 @@ class Trial:
         self.expect(not self.load.errors, f"clients got {', '.join(sorted(self.load.errors))}")
         # A fencing can be too short for `watch`.
         self.expect("this broker is fenced" not in system.log_file(self.leader).read_text(), "a broker was fenced")
+        for number in NODES:
+            self.expect("this broker is slow" not in system.log_file(number).read_text(), f"broker {number} was marked as slow")
         self.expect(self.is_benchmark or self.memory_mb <= MEMORY_MB_MAX, f"a node used {self.memory_mb:.0f} MB of memory")
         for topic in (BULK, QUIET):
             self.await_in_sync(topic)

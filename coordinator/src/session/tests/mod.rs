@@ -14,6 +14,7 @@ mod plans;
 mod reach;
 mod rebalance;
 mod shares;
+mod slow;
 mod statics;
 mod streams;
 mod transactions;

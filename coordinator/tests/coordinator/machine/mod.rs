@@ -902,8 +902,8 @@ fn a_smaller_minimum_takes_eligibility_from_those_who_may_now_be_left_behind() {
         cluster.alter(vec![ConfigResource { kind: 4, ..on_topic("1", min_isr(Some("2"))) }]).remove(0);
     assert_eq!((code, message.contains("not for one broker")), (40, true));
     assert_eq!(cluster.alter(vec![everywhere(None)])[0].0, 0);
-    let set = |cluster: &Cluster| cluster.state().config(config_record::Resource::Broker, "").unwrap().len();
-    assert_eq!(set(&cluster), 1, "there always is one");
+    let set = cluster.state().config(config_record::Resource::Broker, "").unwrap();
+    assert!(set.contains_key("min.insync.replicas"), "there always is one");
 }
 
 /// Goal: the cluster's minimum applies once the topic has the replicas for it; entries of level 7 replay as before.

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// The command at `step`, from 0 on. Each partition in turn gets a move, an election or a stop, and its leader's handover.
+/// The command at `step`, from 0 on. Each partition in turn gets a move, an election, a stop or a slow leader, and its leader's handover.
 pub fn command_at(state: &State, step: usize) -> Kind {
     let is_placed = |topic| state.topic_name(topic).is_some_and(|name| name.starts_with("racks-"));
     let mut usable = state.partitions().filter(|(topic, _, one)| is_placed(*topic) && one.isr.len() > 1);
@@ -20,6 +20,10 @@ pub fn command_at(state: &State, step: usize) -> Kind {
             Kind::AlterReassignments(AlterReassignmentsRequest { partitions, fixed_replication_factor: false })
         }
         1 if step % 60 == 55 => Kind::BeginShutdown(BeginShutdown { broker_id, broker_epoch }),
+        1 if step == 118 => {
+            let mark = Some(SlowMark { stage: SlowStage::Excluded.into(), ..SlowMark::default() });
+            Kind::MarkSlow(MarkSlow { broker_id, broker_epoch, mark })
+        }
         1 => Kind::ElectLeaders(ElectLeadersRequest { all: true, ..ElectLeadersRequest::default() }),
         _ => {
             let isr =

@@ -1,5 +1,7 @@
 //! The replication rules, one by one, and short histories of several replicas.
 
+mod slow_follower;
+
 use std::time::Duration;
 
 use thalweg_model::BrokerEpoch;

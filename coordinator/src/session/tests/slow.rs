@@ -1,0 +1,233 @@
+//! Brokers that replicate much more slowly than their peers.
+
+use SlowStage::{Excluded, Named, Recalled};
+use thalweg_model::{NodeId, TopicId};
+
+use super::*;
+use crate::registry::election::Partition;
+use crate::registry::slow::{self, EXCLUSION_KEY};
+
+#[test]
+fn a_slow_disk_or_link_is_excluded_and_hands_over_until_it_has_recovered() {
+    for fault in [slow_disk, slow_link] {
+        let mut cluster = Cluster::of_three();
+        assert_eq!(cluster.run(4, fault), None);
+        assert_eq!(cluster.run(4, fault), Some((3, Excluded)));
+        assert!(slow::is_coordinator_excluded(cluster.leader.machine.state(), 103));
+        assert_eq!(cluster.leaders(), [1, 2, 3], "only its handover replaces a leader");
+
+        for _ in 0..2 {
+            cluster.leader.hand_over();
+            assert_eq!(cluster.leaders(), [1, 2, 1]);
+            cluster.leader.fail_over();
+            assert_eq!(cluster.run(400, fault), Some((3, Excluded)));
+        }
+
+        assert_eq!(cluster.run(400, healthy), None);
+        cluster.leader.hand_over();
+        assert_eq!(cluster.leaders(), [1, 2, 3]);
+    }
+}
+
+#[test]
+fn the_wait_doubles_with_each_exclusion_until_a_quiet_hour() {
+    let mut cluster = Cluster::of_three();
+    for (quiet_seconds, wait_seconds) in [(0, 20), (0, 40), (0, 80), (3_600, 20)] {
+        cluster.run(quiet_seconds, healthy);
+        cluster.run(10, slow_disk);
+        assert_eq!(cluster.run(wait_seconds - 4, healthy), Some((3, Excluded)));
+        assert_eq!(cluster.run(8, healthy), None);
+    }
+}
+
+#[test]
+fn a_stop_or_a_fencing_recalls_it_at_once() {
+    for (position, want_shutdown, expected) in
+        [(0, true, Some((3, Recalled))), (0, false, Some((3, Recalled))), (2, true, None)]
+    {
+        let mut cluster = Cluster::of_three();
+        cluster.run(10, slow_disk);
+
+        let beat = &mut cluster.beats[position];
+        (beat.want_shutdown, beat.want_fence) = (want_shutdown, !want_shutdown);
+        cluster.leader.call(Call::BrokerHeartbeat(beat.clone()));
+
+        assert_eq!(cluster.mark(), expected);
+        assert_eq!(cluster.run(10, slow_disk), expected);
+    }
+}
+
+#[test]
+fn only_a_new_cluster_excludes_unless_it_is_told_otherwise() {
+    let mut cluster = Cluster::of_three();
+    let resource = config_record::Resource::Broker.into();
+    cluster.leader.plant([record::Kind::Config(ConfigRecord {
+        resource,
+        key: EXCLUSION_KEY.into(),
+        ..Default::default()
+    })]);
+    assert_eq!(cluster.run(60, slow_disk), Some((3, Named)));
+    cluster.leader.hand_over();
+    assert_eq!(cluster.leaders(), [1, 2, 3]);
+
+    let mut upgraded = Leader { machine: Machine::default(), index: 0, ..Leader::new() };
+    upgraded.apply(&command(features::founding_at([9; 16], slow::LEVEL - 1)));
+    upgraded.apply(&command(command::Kind::RaiseLevel(RaiseLevel { level: slow::LEVEL, brokers: Vec::new() })));
+    assert!(!slow::is_exclusion_enabled(upgraded.machine.state()));
+}
+
+#[test]
+fn a_leader_that_follows_nothing_is_judged_only_against_another_leader() {
+    let layouts: [(&[[i32; 3]], _); 2] = [(&[[3, 1, 2]], None), (&[[3, 1, 2], [4, 1, 2]], Some((3, Excluded)))];
+    for (layout, expected) in layouts {
+        let mut cluster = Cluster::new(layout);
+        cluster.run(2, healthy);
+        assert_eq!(cluster.run(20, slow_link), expected);
+    }
+}
+
+#[test]
+fn distance_is_excused_but_not_a_disk_that_was_always_slow() {
+    let mut distant = Cluster::new(&THREE);
+    distant.run(2, |leader, replica| slow_link(leader, replica).min(30));
+    assert_eq!(distant.run(60, slow_link), None);
+
+    let mut cluster = Cluster::new(&THREE);
+    cluster.run(10, slow_disk);
+    cluster.leader.hand_over();
+    assert_eq!(cluster.run(200, slow_disk), Some((3, Excluded)));
+}
+
+#[test]
+fn a_broker_that_copies_a_move_or_catches_up_is_not_slow() {
+    for is_move in [true, false] {
+        let mut cluster = Cluster::of_three();
+        let (TopicId(topic), _, first) = cluster.leader.machine.state().partitions().next().unwrap();
+        let adding = Vec::from_iter(is_move.then_some(3));
+        let behind = PartitionRecord { isr: vec![1, 2], adding, ..first.to_record(&topic, 0) };
+        cluster.leader.plant([record::Kind::Partition(behind)]);
+        cluster.leader.fail_over();
+
+        assert_eq!(cluster.run(60, slow_disk), None);
+    }
+}
+
+/// Goal: no false mark, and no missed one. Method: seeded noise, with healthy patterns that resemble a fault, and then a fault.
+#[test]
+fn among_noise_only_the_slow_broker_is_ever_marked() {
+    for seed in 0..100 {
+        let (mut cluster, mut random) = (Cluster::of_three(), Seed::new(seed, 1));
+        let mut below = |bound| random.below(bound) as u32;
+        let proposals = cluster.leader.proposals;
+        for _ in 0..8 {
+            let (one, level) = (1 + below(3) as i32, 100 + below(3_000));
+            match below(5) {
+                // Below the floor, a hiccup, all slow, two slow, and one bad path.
+                0 => cluster.run(12, |_, replica| if replica == one { 99 } else { 1 }),
+                1 => cluster.run(4, |_, replica| if replica == one { level } else { 3 }),
+                2 => cluster.run(12, |_, _| level + below(200)),
+                3 => cluster.run(12, |_, replica| if replica == one { 3 } else { level + below(200) }),
+                _ => cluster.run(12, |from, to| if from != to && from != one && to != one { level } else { 3 }),
+            };
+            cluster.run(2, healthy);
+        }
+        assert_eq!(cluster.leader.proposals, proposals, "seed {seed}");
+
+        let one = 1 + below(3) as i32;
+        let mark = cluster.run(8, |_, replica| below(50) + if replica == one { 200 } else { 0 });
+        assert_eq!(mark, Some((one, Excluded)), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_second_slow_broker_is_not_marked() {
+    let mut cluster = Cluster::new(&[[1, 2, 3], [1, 2, 4]]);
+    cluster.run(2, healthy);
+    assert_eq!(cluster.run(60, |_, replica| if replica < 3 { 3 } else { 100 * replica as u32 }), Some((4, Excluded)));
+
+    let late = MarkSlow { broker_id: 3, broker_epoch: cluster.beats[2].broker_epoch, mark: Some(SlowMark::default()) };
+    assert!(matches!(cluster.leader.apply(&command(command::Kind::MarkSlow(late))), Outcome::Refused(_)));
+}
+
+fn healthy(_leader: i32, _replica: i32) -> u32 {
+    3
+}
+
+fn slow_disk(_leader: i32, replica: i32) -> u32 {
+    if replica == 3 { 400 } else { 3 }
+}
+
+fn slow_link(leader: i32, replica: i32) -> u32 {
+    if (leader == 3) != (replica == 3) { 400 } else { 3 }
+}
+
+/// Four brokers, which report copy times for the partitions that they lead.
+struct Cluster {
+    leader: Leader,
+    beats: Vec<BrokerHeartbeatRequest>,
+    /// The best times of a replica and of its peers, by leader and replica.
+    best_ms: BTreeMap<(i32, i32), (u32, u32)>,
+}
+
+impl Cluster {
+    fn new(layout: &[[i32; 3]]) -> Cluster {
+        let mut leader = Leader::new();
+        let beats =
+            (1..=4).map(|id| BrokerHeartbeatRequest { coordinator_id: Some(100 + id as u64), ..leader.live(id) });
+        let beats = beats.collect();
+        leader.create(layout.len() as i32, 3);
+
+        let TopicId(topic) = leader.machine.state().partitions().next().unwrap().0;
+        let placed =
+            (0..).zip(layout).map(|(index, ids)| Partition::new(ids.map(NodeId).to_vec()).to_record(&topic, index));
+        leader.plant(placed.map(record::Kind::Partition));
+        Cluster { leader, beats, best_ms: BTreeMap::new() }
+    }
+
+    fn of_three() -> Cluster {
+        let mut cluster = Cluster::new(&THREE);
+        cluster.run(2, healthy);
+        cluster
+    }
+
+    /// `time_ms` takes a leader and a replica. Returns the mark at the end.
+    fn run(&mut self, seconds: usize, mut time_ms: impl FnMut(i32, i32) -> u32) -> Option<(i32, SlowStage)> {
+        for mut beat in self.beats.clone().into_iter().cycle().take(2 * seconds) {
+            beat.copy_times = self.copy_times(beat.broker_id, &mut time_ms);
+            self.leader.now = self.leader.now.plus_ms(500);
+            self.leader.call(Call::BrokerHeartbeat(beat));
+        }
+        self.mark()
+    }
+
+    fn copy_times(&mut self, leader: i32, time_ms: &mut impl FnMut(i32, i32) -> u32) -> Vec<CopyTime> {
+        let mut report = BTreeMap::new();
+        for (_, _, led) in
+            self.leader.machine.state().partitions().filter(|(_, _, one)| one.leader == Some(NodeId(leader)))
+        {
+            let sample = Vec::from_iter(led.replicas.iter().map(|id| (id.0, time_ms(leader, id.0))));
+            for &(broker_id, median_ms) in &sample {
+                let peers_median_ms =
+                    sample.iter().filter(|(id, _)| *id != broker_id).map(|(_, ms)| *ms).max().unwrap();
+                let best = self.best_ms.entry((leader, broker_id)).or_insert((u32::MAX, u32::MAX));
+                *best = (best.0.min(median_ms), best.1.min(peers_median_ms));
+                let (best_ms, peers_best_ms) = *best;
+                report.insert(
+                    broker_id,
+                    CopyTime { broker_id, sample_count: 4, median_ms, best_ms, peers_median_ms, peers_best_ms },
+                );
+            }
+        }
+        report.into_values().collect()
+    }
+
+    fn mark(&self) -> Option<(i32, SlowStage)> {
+        slow::marked(self.leader.machine.state()).map(|(id, mark)| (id.0, mark.stage()))
+    }
+
+    fn leaders(&self) -> Vec<i32> {
+        self.leader.partitions().into_iter().map(|(leader, ..)| leader).collect()
+    }
+}
+
+const THREE: [[i32; 3]; 3] = [[1, 2, 3], [2, 3, 1], [3, 1, 2]];
