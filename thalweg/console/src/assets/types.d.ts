@@ -53,7 +53,7 @@ type GroupPartition = Queue & {
 };
 type Diagnosis = { condition: string; is_problem: boolean; summary: string; remedy: string | null; lag: Int64 | null };
 type Group = Queue & {
-  diagnosis: Diagnosis | null; lag_from_log_start: boolean; deleted_unread: Int64;
+  diagnosis: Diagnosis | null; lag_from_log_start: boolean; lag_incomplete?: true; deleted_unread: Int64;
   type?: string; state: string; assignor: string; total_lag: Int64; time_lag_ms: number | null; drained_in_ms: number | null;
   keeping_up: boolean; read_rate: number | null; problem?: string | null; partitions: GroupPartition[]; members: Member[];
 };
