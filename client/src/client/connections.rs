@@ -51,7 +51,10 @@ impl Client {
             if !self.metadata().brokers.contains_key(&node) && !self.inner.broker_addresses.lock().contains_key(&node) {
                 return unlisted(node);
             }
-            self.request_refresh_avoiding(node);
+            // With no other broker to ask, the question would only queue behind the silent request.
+            if self.metadata().brokers.len() > 1 {
+                self.request_refresh_avoiding(node);
+            }
         }
     }
 
