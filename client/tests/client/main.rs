@@ -1,6 +1,7 @@
 //! The client against a broker of a few lines, which errs on purpose. Always on: nothing here needs a cluster.
 
 mod consumer;
+mod outage;
 mod producer;
 
 use std::collections::BTreeMap;

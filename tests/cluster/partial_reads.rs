@@ -1,0 +1,94 @@
+//! Commands that read give what is available while a machine is gone. Changes do not.
+
+use std::io::{self, ErrorKind};
+use std::net::TcpListener;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use thalweg_tests::{Cli, Cluster, until, until_some};
+
+/// Topic `t` has the records `kept` on broker 1 and `late` on broker 2, which is down. Group `g` has read neither.
+/// Also returns the partition without a leader.
+fn half_offline() -> (Cluster, Cli, usize) {
+    let mut cluster = Cluster::start(2, &[]);
+    let cli = cluster.cli();
+    cli.ok("topic create t -p 2 -r 1");
+    let leader = |index: usize| cli.json("topic describe t")[0]["partitions"][index]["leader"].take();
+    let offline = usize::from(leader(1) == 2);
+    cli.ok_with(&format!("topic produce t -p {offline}"), b"late\n");
+    cli.ok_with(&format!("topic produce t -p {}", 1 - offline), b"kept\n");
+    cli.ok("group seek g --topic t --to earliest");
+
+    cluster.kill(1);
+    until("the fencing", || cli.run("cluster info --format json").out.matches("port").count() == 1);
+    (cluster, cli, offline)
+}
+
+#[test]
+fn reads_name_a_partition_without_a_leader_and_a_seek_changes_nothing() {
+    let (_cluster, cli, offline) = half_offline();
+    let lines = [
+        "group seek g --topic t --to latest",
+        "topic consume t -e",
+        "topic consume t --to 2100-01-01",
+        "topic consume t -e -G readers",
+        "topic consume t -e -G workers --share -o beginning",
+        "group list --topic t",
+        "top --once",
+    ];
+    let [_, read @ .., listed, top] =
+        lines.map(|line| (line, cli.start(&format!("{line} --timeout 5s")))).map(|(line, running)| {
+            let ran = running.end();
+            assert!(ran.code == 1 && ran.err.contains(&format!("t-{offline}")), "{line}: {ran:?}");
+            ran.out
+        });
+    assert_eq!(read, ["kept\n"; 4]);
+    assert!(listed.contains("1 (incomplete)") && top.contains("LAG"), "{listed}{top}");
+    assert_eq!(cli.ok("topic consume t -n 1").out, "kept\n");
+
+    let ran = cli.run("group describe g --format json");
+    assert!(ran.code == 1 && ran.err.contains(&format!("t-{offline}")), "{ran:?}");
+    let group = serde_json::from_str::<Value>(&ran.out).unwrap()[0].take();
+    assert_eq!(json!([group["total_lag"], group["lag_incomplete"], group["drained_in_ms"]]), json!([1, true, null]));
+    let missing = &group["partitions"][offline];
+    assert_eq!(json!([missing["committed_offset"], missing["lag"], missing["unavailable"]]), json!([0, null, true]));
+}
+
+#[test]
+fn consume_takes_up_a_partition_that_returns() {
+    let (mut cluster, cli, _) = half_offline();
+    let mut readers =
+        ["-e", "-n 2", "-e -o -1", "-e -G g"].map(|flags| cli.start(&format!("topic consume t {flags} --timeout 60s")));
+    readers.iter_mut().for_each(|reader| assert_eq!(reader.line(), "kept"));
+
+    cluster.restart(1);
+    for ran in readers.map(|reader| reader.end()) {
+        assert_eq!((ran.code, ran.out.as_str()), (0, "late\n"), "{ran:?}");
+    }
+    assert_eq!(cli.json("group describe g")[0]["total_lag"], 0);
+}
+
+/// Method: of two silent addresses, the second gets its connection while the first still has its own.
+#[test]
+fn commands_race_the_addresses_of_brokers_and_of_coordinators() {
+    let cluster = Cluster::start(1, &[]);
+    let cli = Cli::nowhere();
+    for (line, living) in
+        [("topic list -b", cluster.addrs()), ("cluster upgrade status --coordinators", cluster.coordinator_addrs())]
+    {
+        until(&format!("a race in {line}"), || {
+            let silent = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+            let [a, b] = silent.each_ref().map(|listener| listener.local_addr().unwrap());
+            let _waiting = cli.start(&format!("{line} {a},{b}"));
+            let [mut first, _second] = silent.each_ref().map(|listener| {
+                listener.set_nonblocking(true).unwrap();
+                until_some("a connection", || listener.accept().ok()).0
+            });
+            first.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+            io::copy(&mut first, &mut io::sink()).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+        });
+
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        cli.ok(&format!("{line} {},{living}", silent.local_addr().unwrap()));
+    }
+}
