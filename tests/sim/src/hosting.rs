@@ -284,7 +284,12 @@ impl World {
         let Some(process) = &mut this.process else { return };
         let Some(hosted) = &mut process.hosted[partition] else { return };
         hosted.replica.set_silent(|follower| process.detectors.contacts.is_silent(now, follower));
+        hosted.replica.set_slow_broker(process.image.slow_broker());
+        let awaited_rejoin = hosted.replica.awaits_rejoin();
         let Some(proposal) = handover.or_else(|| hosted.replica.proposal(now, epoch, &process.image.brokers)) else {
+            if awaited_rejoin && !hosted.replica.awaits_rejoin() {
+                self.settle(broker, partition);
+            }
             return;
         };
         hosted.asked = Some(proposal.clone());

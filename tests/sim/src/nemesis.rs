@@ -60,6 +60,8 @@ pub enum Fault {
     Untimely,
     /// An operator sets durability.
     Durability,
+    /// As `SlowDisk`, and the coordinators exclude that broker (REPLICATION D3).
+    SlowBroker,
 }
 
 /// The end of a fault.
@@ -204,6 +206,7 @@ impl World {
             }
             Fault::Untimely => self.fence_early(broker),
             Fault::Durability => self.change_durability(),
+            Fault::SlowBroker => self.strike(Fault::SlowDisk, broker) && self.exclude(broker),
         }
     }
 

@@ -1,6 +1,8 @@
 //! Aims a fault at a step of a handover.
 
 use thalweg_broker::machine::replication::handover::ELECTION_HOLD;
+use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::{MarkSlow, SlowMark, SlowStage};
 
 use super::{Situation, Step, Strike};
 use crate::message::Event;
@@ -14,6 +16,15 @@ impl World {
         if per_mille > 0 && self.rng.chance(per_mille) {
             self.after(0, Event::HandoverFault { step, leader, partition });
         }
+    }
+
+    /// Sets the mark directly, because no simulated fault lasts long enough to be judged. The coordinators' session lifts it.
+    pub fn exclude(&mut self, broker: usize) -> bool {
+        let Some(stored) = self.coordinator.machine.state().broker(self.brokers[broker].id) else { return false };
+        let mark = Some(SlowMark { stage: SlowStage::Excluded.into(), ..SlowMark::default() });
+        let command = MarkSlow { broker_id: stored.id, broker_epoch: stored.epoch, mark };
+        self.tell(|_| format!("FAULT broker {} is excluded as slow", broker + 1));
+        self.ask_coordinator(Kind::MarkSlow(command))
     }
 
     pub fn handover_fault(&mut self, step: Step, leader: usize, partition: usize) {

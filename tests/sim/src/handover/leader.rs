@@ -65,6 +65,8 @@ impl World {
         let is_forced = process.forces_handovers_at.is_some_and(|at| self.now >= at);
         let replica = &mut process.hosted[partition].as_mut()?.replica;
 
+        self.handovers.reached.extend(replica.awaits_rejoin().then_some(Situation::AwaitedRejoin));
+
         let before = replica.handover();
         let proposal = replica.handover_proposal(now, epoch, &process.image.brokers, is_forced);
         let after = replica.handover();

@@ -24,7 +24,10 @@ use crate::world::World;
 /// The first invariant that was violated.
 pub fn run(seed: u64, trace: Option<&mut Vec<String>>) -> Result<Reached, Violation> {
     let mut rng = Rng::new(seed).fork().fork().fork();
-    let plan = draw_plan(&mut rng);
+    let mut plan = draw_plan(&mut rng);
+    if seed % 5 == 4 && plan.level >= LEVEL_OF_HANDOVER {
+        plan.faults.insert(Fault::SlowBroker);
+    }
     let mut world = World::with_plan(plan, rng, trace.is_some());
     world.handovers.fault_per_mille = world.rng.between(50, 400) as u32;
 
@@ -62,6 +65,7 @@ pub enum Situation {
     SecondAttempt,
     UnknownOutcome,
     ForcedStop,
+    AwaitedRejoin,
     Fault(Step, Strike),
 }
 
