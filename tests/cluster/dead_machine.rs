@@ -37,9 +37,13 @@ fn a_survivor_prompts_each_reader_of_an_affected_topic_once() {
         let prompt = &response.responses[0].partitions[0];
         assert_eq!((prompt.error_code, prompt.current_leader.leader_id.0), (6, -1));
         assert_eq!(metadata(&mut conn, 9, Some(&[]), false).brokers.len(), 1);
-        assert!(is_served(&mut conn));
+
+        // This wait is cut short too, so that the consumer can add the partition that has moved.
+        for mut conn in [conn, open()] {
+            let next = Fetch { max_wait_ms: 600_000, ..Fetch::default() }.call(&mut conn, "affected", &partitions);
+            assert_eq!(next.responses[0].partitions[0].error_code, 0);
+        }
     }
     assert_eq!(Fetch::default().one(&mut bystander, "spared", 0).error_code, 0);
-    assert!(is_served(&mut open()));
     cluster.resume(1 - survivor);
 }

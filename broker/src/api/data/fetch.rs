@@ -139,6 +139,10 @@ struct Deadline {
 }
 
 impl Deadline {
+    fn limited_by(self, prompts: &Prompts) -> Deadline {
+        Deadline { wait: prompts.limit_wait(self.wait), ..self }
+    }
+
     /// Extends the wait while a download is pending. An empty response to a client that does not wait would look like the
     /// end of the log, or make the client spin.
     fn after(self, reader: &Reader<'_>, reads: &[PartitionRead]) -> Instant {
@@ -163,6 +167,7 @@ async fn read_all(
     let _reading = offsets_topic::admit_fetch(services, &mut reader).await;
     services.advance_prompts(prompter.prompts);
     prompter.apply(&plan.wanted, &mut reader);
+    let deadline = deadline.limited_by(prompter.prompts);
 
     let mut reads = reader.read_all().await;
     // The second round is the longer wait for the bucket.

@@ -53,10 +53,10 @@ impl Failover {
 /// The prompts of one consumer's connection or share session.
 ///
 /// A failover after the consumer's first fetch waits for the consumer's turn. Then each of its topics is prompted at most once,
-/// until it is no longer recent. Earlier failovers are ignored, or a client that reconnects after an error would never read.
+/// until it is no longer recent. Earlier failovers give no prompt, or a client that reconnects after an error would never read.
 #[derive(Debug, Default)]
 pub(crate) struct Prompts {
-    /// Failovers up to this time are in `open`, or ignored. `None` before the first fetch.
+    /// Failovers up to this time have been added to `open`. `None` before the first fetch.
     known_until: Option<MonoTime>,
     open: Vec<Open>,
 }
@@ -66,18 +66,23 @@ struct Open {
     failover: Arc<Failover>,
     /// `None` once the turn has come.
     turn_at: Option<MonoTime>,
-    settled_topics: BTreeSet<TopicId>,
+    may_prompt: bool,
+    /// The affected topics that the consumer has fetched since its turn.
+    seen: BTreeSet<TopicId>,
+    /// Those of them for which it has asked this broker for a partition that has moved.
+    found: BTreeSet<TopicId>,
 }
 
 impl Prompts {
     /// Learns of new `failovers`, which are in the order of time. `next_turn` counts the consumers that have learned of one.
     /// Returns whether a turn has come.
     pub fn advance(&mut self, now: MonoTime, failovers: &[Arc<Failover>], next_turn: impl Fn() -> u32) -> bool {
-        let known_until = *self.known_until.get_or_insert(now);
-        for failover in failovers.iter().filter(|failover| failover.at > known_until) {
-            let turn_at = Some(failover.at.plus(FIRST_TURN + TURN_INTERVAL * (next_turn() % TURN_COUNT)));
-            self.open.push(Open { failover: Arc::clone(failover), turn_at, settled_topics: BTreeSet::new() });
-            self.known_until = Some(failover.at);
+        let (known_until, may_prompt) = (self.known_until, self.known_until.is_some());
+        self.known_until.get_or_insert(now);
+        for failover in failovers.iter().filter(|failover| Some(failover.at) > known_until).cloned() {
+            let turn_at = may_prompt.then(|| failover.at.plus(FIRST_TURN + TURN_INTERVAL * (next_turn() % TURN_COUNT)));
+            self.known_until = self.known_until.max(Some(failover.at));
+            self.open.push(Open { failover, turn_at, may_prompt, seen: BTreeSet::new(), found: BTreeSet::new() });
         }
 
         self.open.retain(|open| open.failover.is_recent(now));
@@ -88,16 +93,22 @@ impl Prompts {
         self.open.iter().filter_map(|open| open.turn_at).min()
     }
 
+    /// Shortens the wait of a fetch by an affected consumer. It can ask for a partition that has moved here only in its next
+    /// fetch. franz-go reconnects after new metadata, and would first wait 5 s for its other partitions.
+    pub fn limit_wait(&self, wait: Duration) -> Duration {
+        let is_affected = self.open.iter().any(|open| open.seen.len() > open.found.len());
+        if is_affected { wait.min(AFFECTED_WAIT_MAX) } else { wait }
+    }
+
     /// Chooses the partitions of a fetch that get a prompt.
     pub fn take(&mut self, fetched: impl Iterator<Item = PartitionId> + Clone) -> BTreeSet<PartitionId> {
         let mut prompted = BTreeSet::new();
-        for Open { failover, settled_topics, .. } in self.open.iter_mut().filter(|open| open.turn_at.is_none()) {
-            // A consumer that asks this broker for a partition that has moved needs no prompt.
+        for Open { failover, may_prompt, seen, found, .. } in self.open.iter_mut().filter(|open| open.turn_at.is_none())
+        {
             let affected = fetched.clone().filter(|(topic, _)| failover.partitions.contains_key(topic));
-            let found = affected.clone().filter(|(topic, index)| failover.partitions[topic].contains(index));
-            settled_topics.extend(found.map(|(topic, _)| topic));
-
-            prompted.extend(affected.filter(|(topic, _)| settled_topics.insert(*topic)));
+            let moved = affected.clone().filter(|(topic, index)| failover.partitions[topic].contains(index));
+            found.extend(moved.map(|(topic, _)| topic));
+            prompted.extend(affected.filter(|(topic, _)| seen.insert(*topic) && *may_prompt && !found.contains(topic)));
         }
         prompted
     }
@@ -110,6 +121,8 @@ const FIRST_TURN: Duration = Duration::from_millis(250);
 const TURN_INTERVAL: Duration = Duration::from_micros(500);
 /// Further consumers share turns, so that the last turn comes after 10 s.
 const TURN_COUNT: u32 = 20_000;
+/// The default of Java and librdkafka.
+const AFFECTED_WAIT_MAX: Duration = Duration::from_millis(500);
 /// librdkafka's `socket.timeout.ms`. By then, stock clients have given up on the dead machine by themselves.
 const CLIENT_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 

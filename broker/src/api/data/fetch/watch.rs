@@ -39,7 +39,7 @@ pub(super) async fn read(
         // Before the read, so that no change is missed.
         watch.park(&reader);
         let reads = reader.read_all().await;
-        let deadline = deadline.after(&reader, &reads);
+        let deadline = deadline.limited_by(prompter.prompts).after(&reader, &reads);
         if plan.incremental && (reads.is_empty() || !super::is_enough(&reads, 1)) && Instant::now() < deadline {
             tokio::select! {
                 biased;
