@@ -258,7 +258,7 @@ fn a_cluster_grows_and_shrinks_by_plans_that_end_by_themselves() {
     cli.ok("broker undrain 3");
     assert!(cli.run("broker remove 5").err.contains("stop it first"));
     assert_eq!(cluster.stop(4), Some(0));
-    until("the stopped broker is removed", || cli.run("broker remove 5").code == 0);
+    cli.ok("broker remove 5");
     assert_eq!(cli.run("broker drain 5").code, 3, "it is forgotten");
     numbers.finish();
 }

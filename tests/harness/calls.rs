@@ -270,12 +270,8 @@ pub fn init_producer_id(conn: &mut Conn) -> (i64, i16) {
         .with_producer_id(ProducerId(-1))
         .with_producer_epoch(-1);
     // Kafka fetches a block of ids at first and asks to come again.
-    let answer = until_value("a producer id", || conn.call(4, &request), |answer| has_coordinator(answer.error_code));
+    let is_loaded = |code| code != ErrorCode::CoordinatorLoadInProgress.code();
+    let answer = until_value("a producer id", || conn.call(4, &request), |answer| is_loaded(answer.error_code));
     assert_eq!(answer.error_code, 0);
     (answer.producer_id.0, answer.producer_epoch)
-}
-
-/// False for the codes that a client retries while the coordinator loads or is elected.
-fn has_coordinator(code: i16) -> bool {
-    code != ErrorCode::CoordinatorLoadInProgress.code() && code != ErrorCode::CoordinatorNotAvailable.code()
 }

@@ -11,10 +11,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 use thalweg_tests::calls::init_producer_id;
-use thalweg_tests::group::Join;
+use thalweg_tests::group::stable_group_on;
 use thalweg_tests::node::{binary, free_addr};
 use thalweg_tests::page::Deployment;
-use thalweg_tests::{Cli, Conn, tethered, until, until_some, until_value};
+use thalweg_tests::{Cli, Conn, tethered, until, until_some};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
@@ -65,7 +65,7 @@ impl Nodes {
         nodes.await_voters();
         nodes.until("the order of replicas", |_| cli.run(&format!("partition move {topic}:0 --to 1,2,3")).code == 0);
         cli.ok_with(&format!("topic produce {topic}"), b"a\nb\n");
-        assert_eq!(nodes.read(&format!("{topic} -G g -c 1")), "a\n");
+        assert_eq!(cli.ok(&format!("topic consume {topic} -G g -c 1")).out, "a\n");
         nodes
     }
 
@@ -186,17 +186,14 @@ impl Nodes {
 
     /// A node that can take the lead is a voter and has every entry.
     pub fn start_and_await_rebuild(&mut self, ids: &[usize]) {
-        // A transfer before the membership changes would only disturb the leader. The promotion itself is not always logged:
-        // after an election or a timeout, Raft finishes it without a line.
-        let lines = ["it has no vote", "has become a voter", "who coordinates", "leading the coordinators no more"];
-        let changes = |nodes: &Nodes| {
+        // A node with fixed peers asks for its vote; one that joined by token is given it.
+        let promotions = |nodes: &Nodes| {
             let logs: String = (1..=3).map(|id| nodes.log(id)).collect();
-            lines.iter().map(|line| logs.matches(line).count()).sum::<usize>()
+            logs.matches("has become a voter").count() + logs.matches("changed who coordinates").count()
         };
-        let before = changes(self);
+        let before = promotions(self);
         ids.iter().for_each(|id| self.start(*id));
-        self.until("a change of the membership", |nodes| changes(nodes) > before);
-
+        self.until("a promotion", |nodes| promotions(nodes) > before);
         for id in ids {
             let leads = format!("coordinator {id} leads");
             self.until(&leads, |nodes| nodes.cli().run(&format!("coordinator transfer {id}")).err.contains(&leads));
@@ -229,19 +226,15 @@ impl Nodes {
         self.json(&format!("topic describe {topic}"))[0]["partitions"][0].clone()
     }
 
-    /// On a busy machine, elections can outlast the default timeout of the commit.
     pub fn read(&self, words: &str) -> String {
-        self.cli().ok(&format!("topic consume {words} -e --timeout 5m")).out
+        self.cli().ok(&format!("topic consume {words} -e")).out
     }
 
     /// A new producer id, a new generation of a group that no backup has, and the leader epoch of a partition that has moved.
     pub fn counters(&self) -> [i64; 3] {
         let mut conn = Conn::open(&self.kafka[&4]);
         let producer_id = init_producer_id(&mut conn).0;
-
-        // A static member needs one request, which can be repeated after an election.
-        let join = Join { instance_id: Some(producer_id.to_string()), ..Join::new("newer") };
-        let generation = until_value("a join", || join.call(&mut conn), |answer| answer.error_code == 0).generation_id;
+        let generation = stable_group_on(conn, "newer").generation;
         [producer_id, generation.into(), self.partition("moved")["leader_epoch"].as_i64().unwrap()]
     }
 }

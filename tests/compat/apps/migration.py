@@ -19,7 +19,7 @@ from mirror import committed
 from peers import ROOT
 from scenario import Scenario
 from streams import IDLE_ACCOUNTS, PARTITION_COUNT
-from topics import TIMEOUT_S, Client, Topic, check_delivery, check_equal, checked, commit, last_values
+from topics import TIMEOUT_S, Client, Topic, check_delivery, check_equal, checked, last_values
 
 # Neither cluster compacts or trims these, so their files can be compared.
 WHOLE_TOPICS = {"payments": PARTITION_COUNT, "balances": PARTITION_COUNT, "events": 1}
@@ -157,7 +157,7 @@ class Test(streams.Test):
         for name, record in starts.items():
             with closing(self.source.consumer({"group.id": name})) as consumer:
                 offset = TopicPartition("events", 0, record.offset(), leader_epoch=record.leader_epoch())
-                commit(consumer, offsets=[offset])
+                consumer.commit(offsets=[offset], asynchronous=False)
         return {name: record.offset() for name, record in starts.items()}
 
     def cut_over(self, instance):
@@ -309,7 +309,7 @@ class Readers:
             self.last = record
 
     def commit(self):
-        commit(self.consumer, message=self.last)
+        self.consumer.commit(self.last, asynchronous=False)
         return self.last.offset() + 1
 
     def leave(self):

@@ -9,7 +9,7 @@ from connect import WORKER
 from jvm import jars
 from peers import Kafka
 from scenario import Scenario
-from topics import Client, Topic, check_equal, commit, fields, last_values
+from topics import Client, Topic, check_equal, fields, last_values
 
 PARTITION_COUNT = 3
 CONFIGS = {
@@ -137,7 +137,7 @@ class Flow:
         self.test.drain()
         ends = self.until("the source has leaders", self.events.end_offsets)
         with closing(self.source.consumer({"group.id": group})) as consumer:
-            commit(consumer, offsets=[TopicPartition("events", *end) for end in ends.items()])
+            consumer.commit(offsets=[TopicPartition("events", *end) for end in ends.items()], asynchronous=False)
         # Markers and aborted records make these differ from the source's offsets.
         translated = {partition: offset + 1 for partition, offset, _, _ in self.output.received}
         self.until(f"{group} gets the offsets {translated}", lambda: committed(self.target, group, self.output.name) == translated)

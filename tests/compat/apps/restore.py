@@ -16,7 +16,7 @@ import streams
 from cluster import NODES, Broken, say
 from confluent_kafka import OFFSET_BEGINNING, ConsumerGroupTopicPartitions, KafkaException
 from streams import PARTITION_COUNT
-from topics import Topic, check_equal, checked, commit, fields, last_values
+from topics import Topic, check_equal, checked, fields, last_values
 
 PAYMENTS, REPARTITION, CHANGELOG, BALANCES = TOPICS = "payments", "bank-store-repartition", "bank-store-changelog", "balances"
 GROUPS = STREAMS_GROUP, PLAIN_GROUP = "bank", "audit"
@@ -71,7 +71,7 @@ class PlainGroup:
                 raise Broken(f"the group {PLAIN_GROUP} got offset {record.offset()} of {place(record)}, not {expected}")
             self.positions[place(record)] = expected + 1
         if records:
-            commit(self.consumer)
+            self.consumer.commit(asynchronous=False)
 
 
 class Test(streams.Test):

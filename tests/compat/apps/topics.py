@@ -5,13 +5,11 @@ from collections import defaultdict, deque
 from contextlib import closing
 
 from cluster import Broken
-from confluent_kafka import OFFSET_BEGINNING, Consumer, IsolationLevel, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, IsolationLevel, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
 # Only ends a run that hangs.
 TIMEOUT_S = 300
-NO_COORDINATOR = {KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
-                  KafkaError._WAIT_COORD, KafkaError.REQUEST_TIMED_OUT, KafkaError._TIMED_OUT}
 
 
 class Client:
@@ -139,18 +137,6 @@ def check_equal(subject, found, expected):
     if found != expected:
         extra, missing = list(set(found) - set(expected)), list(set(expected) - set(found))
         raise Broken(f"{subject}: {len(found)} entries, expected {len(expected)}; unexpected {extra[:5]}, missing {missing[:5]}")
-
-
-def commit(consumer, **options):
-    """Commits offsets, also during an election of the coordinators, which can outlast librdkafka's own retries."""
-    deadline = time.monotonic() + TIMEOUT_S
-    while True:
-        try:
-            return consumer.commit(asynchronous=False, **options)
-        except KafkaException as error:
-            if error.args[0].code() not in NO_COORDINATOR or time.monotonic() > deadline:
-                raise
-        time.sleep(0.1)
 
 
 def checked(record):
