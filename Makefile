@@ -325,7 +325,11 @@ bench-tables: $(RELEASE_BUILD)
 .PHONY: test-manual
 test-manual: test-packages build
 	tests/manual/run $(PAGES) $(OR_SKIP)
-	$(if $(PAGES),,tests/manual/on-hosts $(OR_SKIP))
+
+# Follows the guides for clusters on hosts with their own names and interfaces.
+.PHONY: test-hosts
+test-hosts: all-packages build
+	tests/manual/on-hosts $(OR_SKIP)
 
 # These need Chromium and chromedriver.
 .PHONY: test-console bench-console
