@@ -154,7 +154,7 @@ impl Consumer {
 
     /// Partitions that are read now.
     pub fn assignment(&self) -> BTreeSet<TopicPartition> {
-        self.positions.partitions().keys().cloned().collect_tree()
+        self.positions.partitions().keys().cloned().collect()
     }
 
     /// Goes on elsewhere; takes effect with the next poll.
@@ -176,7 +176,7 @@ impl Consumer {
 
     /// All known positions, as a commit stores them.
     pub fn positions(&self) -> BTreeMap<TopicPartition, Offset> {
-        self.positions.partitions().keys().filter_map(|tp| Some((tp.clone(), self.position(tp)?))).collect_tree()
+        self.positions.partitions().keys().filter_map(|tp| Some((tp.clone(), self.position(tp)?))).collect()
     }
 
     /// The log's end as of the last fetch; exclusive.

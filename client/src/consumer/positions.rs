@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use thalweg_model::collect::CollectTree;
 use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset, TopicId, TopicName, TopicPartition};
 
 use super::added::AddedPartitions;
@@ -140,7 +139,7 @@ impl Positions {
             let polled = self.polled.as_ref().filter(|polled| polled.tp == *tp);
             Some((tp.clone(), partition.position_at(polled.map_or(offset, |polled| polled.offset().min(offset)))))
         };
-        self.partitions.iter().filter_map(processed).collect_tree()
+        self.partitions.iter().filter_map(processed).collect()
     }
 
     /// Keeps a later automatic commit from falling below `offsets`. Those beyond the position are left out.
