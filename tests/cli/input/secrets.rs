@@ -71,6 +71,14 @@ fn security_init_suggests_a_token_file() {
 }
 
 #[test]
+fn a_token_does_not_replace_a_pipe_or_standard_output() {
+    for prepare in ["mkfifo out", "ln -s /proc/self/fd/1 out"] {
+        let ran = shell(&Cli::nowhere(), &format!("{prepare} && thalweg cluster token create --out out >printed"));
+        assert!(ran.err.contains("out is not a regular file"), "{}", ran.err);
+    }
+}
+
+#[test]
 fn security_init_does_not_guess_the_grpc_port() {
     let cli = Cli::nowhere();
     let init = |flags: &str| shell(&cli, &format!("thalweg security init --host 127.0.0.1 --no-profile {flags}")).out;

@@ -1,7 +1,7 @@
 //! `thalweg cluster token create`.
 
 use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
@@ -33,6 +33,14 @@ pub struct Create {
 
 impl Create {
     pub async fn run(self) -> Result<(), Failure> {
+        let file = self.out.as_ref().filter(|path| !is_dash(path));
+        if let Some(path) = file.filter(|path| is_special(path)) {
+            return Err(Failure::usage(format!(
+                "{} is not a regular file; name the file to write, or - for standard output",
+                path.display()
+            )));
+        }
+
         let create = |channel| {
             let request = CreateTokenRequest { ttl_ms: self.expires };
             async move { NodesClient::new(channel).create_token(with_timeout(request)).await }
@@ -40,7 +48,6 @@ impl Create {
         let coordinators = self.connect.find().await?;
         let answer = coordinators.call(create).await?;
         check_error(answer.error)?;
-        let file = self.out.as_ref().filter(|path| !is_dash(path));
         if let Some(path) = file {
             whole_file::replace(path, format!("{}\n", answer.token).as_bytes(), Access::Owner)
                 .map_err(|cause| Failure::failed(format!("{}: {cause}", path.display())))?;
@@ -94,6 +101,12 @@ fn join_line(address: &str, token_file: &str, is_secured: bool) -> String {
     // Not --token: every user of a machine can read its command lines.
     let (address, token_file) = (shell_word(address), shell_word(token_file));
     format!("thalweg start --data-dir {dir} --listen {listen} --join {address} --token-file {token_file}")
+}
+
+/// Whether a new file at `path` would replace a device, a pipe or a link such as `/dev/stdout`.
+fn is_special(path: &Path) -> bool {
+    path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir())
+        || path.read_link().is_ok_and(|target| target.starts_with("/proc"))
 }
 
 /// Where other machines reach the coordinator that leads.
