@@ -133,7 +133,8 @@ impl Profiles {
     pub fn write(&self, path: &Path) -> Result<(), Failure> {
         let text = toml::to_string(self).map_err(|error| Failure::failed(error.to_string()))?;
         let replace = || {
-            if let Some(folder) = path.parent() {
+            // The parent of an existing folder may be on a file system that cannot sync.
+            if let Some(folder) = path.parent().filter(|folder| !folder.is_dir()) {
                 create_dir_durable(folder)?;
             }
             whole_file::replace(path, text.as_bytes(), Access::Owner)
