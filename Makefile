@@ -14,8 +14,10 @@
 # docs/internals/testing.md lists the other targets.
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
-# Cargo and the tests use every core. With -j, two targets would ask for the system packages at once.
+# At a terminal and with -j, two targets would ask for the system packages at once.
+ifdef MAKE_TERMERR
 .NOTPARALLEL:
+endif
 .PHONY: help packages test-packages all-packages build release run install dist test-install test-upgrade test-alerts accidents
 .PHONY: test test-slow test-jobs test-kafka chaos compat compat-full apps lint verify fix docs sim fuzz bench bench-full count
 
