@@ -16,6 +16,8 @@ pub(crate) struct Sampler {
     /// The log end that the replicas must count. `None` between samples.
     goal: Option<(PartitionEpoch, Offset)>,
     times_ms: Vec<(NodeId, Option<u32>)>,
+    /// When each follower had the records, synced or not.
+    receipts_ms: BTreeMap<NodeId, u32>,
 }
 
 impl Sampler {
@@ -32,6 +34,7 @@ impl Sampler {
         }
 
         self.began = now;
+        self.receipts_ms.clear();
         self.times_ms.clear();
         self.times_ms.extend(replicas.map(|id| (id, None)));
         self.goal = (self.times_ms.len() > 1).then_some((epoch, log_end_offset));
@@ -39,6 +42,26 @@ impl Sampler {
 
     pub fn is_running(&self) -> bool {
         self.goal.is_some()
+    }
+
+    pub fn note_receipts(&mut self, now: MonoTime, log_end_of: impl Fn(NodeId) -> Option<Offset>) {
+        let Some((_, offset)) = self.goal else { return };
+        let elapsed_ms = self.elapsed_ms(now);
+        for (id, _) in self.times_ms.iter().filter(|(id, _)| log_end_of(*id) >= Some(offset)) {
+            self.receipts_ms.entry(*id).or_insert(elapsed_ms);
+        }
+    }
+
+    pub fn receipts_ms(&self) -> &BTreeMap<NodeId, u32> {
+        &self.receipts_ms
+    }
+
+    /// Stops waiting for the `marked` broker if it is far behind. Without samples, it would pass for recovered.
+    pub fn limit_wait(&mut self, now: MonoTime, marked: Option<NodeId>) {
+        let is_overdue = self.elapsed_ms(now) >= MARKED_TIME_MS_MAX;
+        for (_, time_ms) in self.times_ms.iter_mut().filter(|(id, _)| is_overdue && Some(*id) == marked) {
+            time_ms.get_or_insert(MARKED_TIME_MS_MAX);
+        }
     }
 
     /// Returns each replica's time in ms when the last one has counted the records. A change of the partition drops the sample.
@@ -50,13 +73,17 @@ impl Sampler {
     ) -> Option<Vec<(NodeId, u32)>> {
         self.goal.take_if(|(began_in, _)| *began_in != epoch);
         let (_, offset) = self.goal?;
-        let elapsed_ms = u32::try_from(now.since(self.began).as_millis()).unwrap_or(u32::MAX);
+        let elapsed_ms = self.elapsed_ms(now);
         for (_, time_ms) in self.times_ms.iter_mut().filter(|(id, _)| counted(*id) >= Some(offset)) {
             time_ms.get_or_insert(elapsed_ms);
         }
 
         self.goal.take_if(|_| self.times_ms.iter().all(|(_, time_ms)| time_ms.is_some()))?;
         self.times_ms.iter().map(|(id, time_ms)| Some((*id, (*time_ms)?))).collect()
+    }
+
+    fn elapsed_ms(&self, now: MonoTime) -> u32 {
+        u32::try_from(now.since(self.began).as_millis()).unwrap_or(u32::MAX)
     }
 }
 
@@ -80,18 +107,28 @@ struct Times {
 struct Distribution {
     /// Since the last report.
     counts_by_ms: BTreeMap<u32, u32>,
-    /// Of all reports.
+    /// The quickest receipt in all reports. It leaves out the sync, or a disk that was slow from the start would pass for distance.
     best_ms: Option<u32>,
 }
 
 impl CopyTimes {
     /// The time of a lone follower is left out unless it is `marked` already, because the leader's own link may be the cause.
-    pub fn record(&mut self, leader: NodeId, marked: Option<NodeId>, sample: &[(NodeId, u32)]) {
+    pub fn record(
+        &mut self,
+        leader: NodeId,
+        marked: Option<NodeId>,
+        sample: &[(NodeId, u32)],
+        receipts_ms: &BTreeMap<NodeId, u32>,
+    ) {
+        let receipt_ms =
+            |id: NodeId, time_ms: u32| if id == leader { 0 } else { receipts_ms.get(&id).copied().unwrap_or(time_ms) };
         for (id, time_ms) in sample.iter().filter(|(id, _)| sample.len() > 2 || *id == leader || Some(*id) == marked) {
             let others = sample.iter().filter(|(other, _)| other != id);
+            let peers_receipt_ms = others.clone().map(|(other, time_ms)| receipt_ms(*other, *time_ms)).max();
+
             let times = self.by_broker.entry(*id).or_default();
-            times.own.add(*time_ms);
-            times.peers.add(others.map(|(_, time_ms)| *time_ms).max().unwrap_or(0));
+            times.own.add(*time_ms, receipt_ms(*id, *time_ms));
+            times.peers.add(others.map(|(_, time_ms)| *time_ms).max().unwrap_or(0), peers_receipt_ms.unwrap_or(0));
         }
     }
 
@@ -119,9 +156,9 @@ impl CopyTimes {
 }
 
 impl Distribution {
-    fn add(&mut self, time_ms: u32) {
+    fn add(&mut self, time_ms: u32, receipt_ms: u32) {
         *self.counts_by_ms.entry(time_ms).or_default() += 1;
-        self.best_ms = Some(self.best_ms.map_or(time_ms, |best_ms| best_ms.min(time_ms)));
+        self.best_ms = Some(self.best_ms.map_or(receipt_ms, |best_ms| best_ms.min(receipt_ms)));
     }
 
     fn count(&self) -> u32 {
@@ -139,6 +176,8 @@ impl Distribution {
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Short enough for the next report to reach the coordinators before the last one expires.
+const MARKED_TIME_MS_MAX: u32 = 5_000;
 /// The coordinators count reports, so frequent heartbeats must not hasten their verdict.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_millis(1_500);
 
@@ -170,10 +209,24 @@ mod tests {
     }
 
     #[test]
+    fn a_replica_that_is_far_behind_gets_a_time_only_while_it_is_marked() {
+        for (marked, last) in [(None, None), (Some(IDS[2]), Some(sample(&[5, 5, 5_000])))] {
+            let mut sampler = Sampler::default();
+            sampler.appended(at(0), PartitionEpoch(0), Offset(7), IDS.into_iter());
+
+            let samples = [5, 4_900, 5_100].map(|ms| {
+                sampler.limit_wait(at(ms), marked);
+                sampler.progressed(at(ms), PartitionEpoch(0), |id| Some(Offset(9 - i64::from(id.0))))
+            });
+            assert_eq!(samples, [None, None, last]);
+        }
+    }
+
+    #[test]
     fn a_report_has_the_medians_of_its_period_and_the_best_times_of_the_registration() {
         let mut times = CopyTimes::default();
         let mut third = |ms, epoch, samples: &[&[u32]]| {
-            samples.iter().for_each(|times_ms| times.record(IDS[0], None, &sample(times_ms)));
+            samples.iter().for_each(|times_ms| times.record(IDS[0], None, &sample(times_ms), &BTreeMap::new()));
             let report = times.report(at(ms), |_| Some(BrokerEpoch(epoch)));
             report.get(2).map(|time| [time.median_ms, time.best_ms, time.peers_median_ms, time.peers_best_ms])
         };
@@ -186,10 +239,22 @@ mod tests {
     }
 
     #[test]
+    fn the_best_time_leaves_out_the_sync() {
+        let (mut sampler, mut times) = (Sampler::default(), CopyTimes::default());
+        sampler.appended(at(0), PartitionEpoch(0), Offset(7), IDS.into_iter());
+        sampler.note_receipts(at(2), |id| Some(Offset(9 - i64::from(id.0))));
+        sampler.note_receipts(at(6), |_| Some(Offset(7)));
+        times.record(IDS[0], None, &sample(&[20, 20, 400]), sampler.receipts_ms());
+
+        let third = times.report(at(400), |_| Some(BrokerEpoch(1)))[2];
+        assert_eq!([third.median_ms, third.best_ms, third.peers_best_ms], [400, 6, 2]);
+    }
+
+    #[test]
     fn a_lone_follower_is_reported_only_while_it_is_marked() {
         for (marked, count) in [(None, 1), (Some(IDS[1]), 2)] {
             let mut times = CopyTimes::default();
-            times.record(IDS[0], marked, &sample(&[1, 400]));
+            times.record(IDS[0], marked, &sample(&[1, 400]), &BTreeMap::new());
             assert_eq!(times.report(at(0), |_| Some(BrokerEpoch(1))).len(), count);
         }
     }

@@ -25,6 +25,9 @@ pub struct Leader {
     /// Log end offset when the epoch was taken (LESO).
     epoch_start_offset: Offset,
     replicas: Vec<NodeId>,
+    /// The replicas that a move adds, and those that it removes.
+    adding: Vec<NodeId>,
+    removing: Vec<NodeId>,
     /// See [`PartitionImage::factor`].
     factor: usize,
     isr: Isr,
@@ -116,6 +119,8 @@ impl Leader {
             epoch: registration.leader_epoch,
             epoch_start_offset: log_end_offset,
             replicas: Vec::new(),
+            adding: Vec::new(),
+            removing: Vec::new(),
             factor: 1,
             isr: Isr::new(registration.isr.iter().copied(), registration.partition_epoch),
             elr: Vec::new(),
@@ -296,6 +301,11 @@ impl Leader {
         if id == self.node { Some(own) } else { self.followers.get(&id)?.fetched.map(|fetched| fetched.counted) }
     }
 
+    /// A follower's log end offset; `None` if it has not fetched in this epoch.
+    pub(crate) fn log_end_of(&self, id: NodeId) -> Option<Offset> {
+        Some(self.followers.get(&id)?.fetched?.log_end_offset)
+    }
+
     /// Whether every follower in the maximal ISR has reported a log start of at least `offset`.
     pub(crate) fn followers_start_at(&self, offset: Offset) -> bool {
         let start_of = |id: NodeId| Some(self.followers.get(&id)?.fetched?.log_start_offset);
@@ -305,8 +315,7 @@ impl Leader {
     /// The largest lag of a follower, in records. A follower that has not fetched yet lacks the whole log.
     pub fn replica_lag(&self, log: LogEnds) -> i64 {
         let others = self.replicas.iter().filter(|id| **id != self.node);
-        let end_of = |id: &NodeId| Some(self.followers.get(id)?.fetched?.log_end_offset);
-        let lag = others.map(|id| log.log_end_offset.since(end_of(id).unwrap_or(log.log_start_offset)));
+        let lag = others.map(|id| log.log_end_offset.since(self.log_end_of(*id).unwrap_or(log.log_start_offset)));
         lag.max().unwrap_or(0).max(0)
     }
 
@@ -412,6 +421,8 @@ impl Leader {
         now: MonoTime,
     ) {
         self.replicas.clone_from(&registration.replicas);
+        self.adding.clone_from(&registration.adding);
+        self.removing.clone_from(&registration.removing);
         self.factor = registration.factor();
         self.elr.clone_from(&registration.elr);
 

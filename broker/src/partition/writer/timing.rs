@@ -15,9 +15,13 @@ impl PartitionWriter {
     pub(super) fn time_progress(&mut self) {
         let Some(leader) = self.replica.leader().filter(|_| self.sampler.is_running()) else { return };
         let (epoch, own) = (leader.isr().partition_epoch(), self.replica.counted());
-        if let Some(sample) = self.sampler.progressed(self.env.clock.mono(), epoch, |id| leader.counted_by(id, own)) {
-            let marked = self.env.image.load().slow_mark.map(|(id, _)| id);
-            self.partition.connectivity().copy_times().record(self.replica.node(), marked, &sample);
+        let (now, marked) = (self.env.clock.mono(), self.env.image.load().slow_mark.map(|(id, _)| id));
+
+        self.sampler.note_receipts(now, |id| leader.log_end_of(id));
+        self.sampler.limit_wait(now, marked);
+        if let Some(sample) = self.sampler.progressed(now, epoch, |id| leader.counted_by(id, own)) {
+            let receipts_ms = self.sampler.receipts_ms();
+            self.partition.connectivity().copy_times().record(self.replica.node(), marked, &sample, receipts_ms);
         }
     }
 }

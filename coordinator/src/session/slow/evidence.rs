@@ -56,9 +56,12 @@ impl Evidence {
         let elsewhere = findings.filter(|(witness, _)| matches!(witness, Witness::Leader(other) if *other != leader));
         let current = elsewhere.filter(|(_, finding)| now.since(finding.reported_at) <= COMPARED_AGE_MAX);
         let worst = current.map(|(_, finding)| finding.time).max_by_key(|time| time.median_ms)?;
+
+        // If its own syncs take as long, its topics may be the only ones that wait for disks which are all slow.
+        let own_ms = times.iter().find(|time| time.broker_id == leader.0).map_or(0, |time| time.median_ms);
         Some(CopyTime {
             broker_id: leader.0,
-            peers_median_ms: worst.median_ms,
+            peers_median_ms: worst.median_ms.max(own_ms),
             peers_best_ms: worst.best_ms,
             ..*quickest
         })
@@ -105,7 +108,7 @@ fn is_slow(time: &CopyTime) -> bool {
     time.median_ms >= FLOOR_MS.max(time.peers_median_ms.saturating_mul(PEER_FACTOR))
 }
 
-/// Whether it has never been about as quick as its peers.
+/// Whether records have never reached it about as quickly as its peers.
 fn is_distant(time: &CopyTime) -> bool {
     time.best_ms > time.peers_best_ms.saturating_mul(2).saturating_add(NEAR_MS)
 }

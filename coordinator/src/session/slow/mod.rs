@@ -30,8 +30,8 @@ use crate::registry::{features, resources, slow};
 pub(super) struct SlowWatch {
     evidence: Evidence,
     reporters: BTreeMap<NodeId, Reporter>,
-    /// Brokers that are fenced or stopping, or have not rejoined all ISRs since.
-    absent: BTreeSet<NodeId>,
+    /// Brokers that are fenced or stopping, or have not rejoined all ISRs since, with the time when they could begin to.
+    absent: BTreeMap<NodeId, MonoTime>,
     /// When a broker was last found slow, or this leadership began.
     slow_at: MonoTime,
     /// Of all brokers together, so that a load that follows the leaders does not chase them around the cluster.
@@ -58,7 +58,7 @@ impl SlowWatch {
     pub fn restore(state: &State, now: MonoTime) -> SlowWatch {
         let marked = slow::marked(state);
         // Which brokers are catching up is unknown, until the first round finds the others in sync.
-        let absent = state.brokers().map(|(id, _)| id).filter(|_| marked.is_none()).collect_tree();
+        let absent = state.brokers().map(|(id, _)| (id, now)).filter(|_| marked.is_none()).collect_tree();
         let exclusion_count = marked.map_or(0, |(_, mark)| mark.exclusion_count);
         SlowWatch { absent, slow_at: now, exclusion_count, ..SlowWatch::default() }
     }
@@ -93,7 +93,7 @@ impl SlowWatch {
     pub fn walks_replicas(&self, now: MonoTime, state: &State) -> bool {
         let is_walked = |id: &NodeId| state.is_eligible(*id) && state.replica_count(*id) > QUICK_REPLICAS_MAX;
         now >= self.next_round
-            && self.absent.iter().chain(slow::marked(state).as_ref().map(|(id, _)| id)).any(is_walked)
+            && self.absent.keys().chain(slow::marked(state).as_ref().map(|(id, _)| id)).any(is_walked)
     }
 
     fn round(&mut self, now: MonoTime, state: &State) -> Option<MarkSlow> {
@@ -116,12 +116,14 @@ impl SlowWatch {
     }
 
     fn drop_outdated(&mut self, now: MonoTime, state: &State) {
-        self.absent.retain(|id| state.is_eligible(*id) && !is_in_sync(state, *id));
-        self.absent.extend(state.brokers().map(|(id, _)| id).filter(|id| !state.is_eligible(*id)));
+        self.absent.retain(|id, _| state.is_eligible(*id) && !is_in_sync(state, *id));
+        self.absent.extend(state.brokers().map(|(id, _)| (id, now)).filter(|(id, _)| !state.is_eligible(*id)));
         self.reporters.retain(|id, _| state.is_eligible(*id));
 
         self.evidence.expire(now);
-        self.absent.iter().for_each(|id| self.evidence.forget(*id));
+        for (id, _) in self.absent.iter().filter(|(_, since)| now.since(**since) < CATCH_UP_TIME) {
+            self.evidence.forget(*id);
+        }
         if now.since(self.slow_at) >= EXCLUSIONS_REMEMBERED {
             self.exclusion_count = 0;
         }
@@ -184,7 +186,7 @@ impl SlowWatch {
         let others = self.reporters.iter().filter(|(other, _)| **other != id);
         let unreached = others.flat_map(|(_, reporter)| &reporter.unreached);
         let short = state.brokers().map(|(other, _)| other).filter(|other| resources::has_shortage(state, *other));
-        let mut faulty: BTreeSet<NodeId> = self.absent.iter().chain(unreached).copied().chain(short).collect_tree();
+        let mut faulty: BTreeSet<NodeId> = self.absent.keys().chain(unreached).copied().chain(short).collect_tree();
         faulty.remove(&id);
 
         let is_needed =
@@ -206,5 +208,7 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 const FIRST_WAIT: Duration = Duration::from_secs(20);
 const WAIT_DOUBLINGS_MAX: u32 = 5;
 const REJOIN_TIME: Duration = Duration::from_secs(60);
+/// How long catching up excuses a broker. A slow one may never rejoin its busy partitions, while it delays the quiet ones.
+const CATCH_UP_TIME: Duration = Duration::from_secs(60);
 const EXCLUSIONS_REMEMBERED: Duration = Duration::from_secs(3_600);
 const QUICK_REPLICAS_MAX: usize = 1_000;

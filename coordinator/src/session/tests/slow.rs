@@ -82,6 +82,7 @@ fn a_leader_that_follows_nothing_is_judged_only_against_another_leader() {
     for (layout, expected) in layouts {
         let mut cluster = Cluster::new(layout);
         cluster.run(2, healthy);
+        assert_eq!(cluster.run(20, |leader, _| if leader == 3 { 400 } else { 3 }), None, "only its topics are synced");
         assert_eq!(cluster.run(20, slow_link), expected);
     }
 }
@@ -99,7 +100,7 @@ fn distance_is_excused_but_not_a_disk_that_was_always_slow() {
 }
 
 #[test]
-fn a_broker_that_copies_a_move_or_catches_up_is_not_slow() {
+fn a_move_excuses_a_broker_and_catching_up_does_for_a_minute() {
     for is_move in [true, false] {
         let mut cluster = Cluster::of_three();
         let (TopicId(topic), _, first) = cluster.leader.machine.state().partitions().next().unwrap();
@@ -109,6 +110,7 @@ fn a_broker_that_copies_a_move_or_catches_up_is_not_slow() {
         cluster.leader.fail_over();
 
         assert_eq!(cluster.run(60, slow_disk), None);
+        assert_eq!(cluster.run(10, slow_disk), (!is_move).then_some((3, Excluded)));
     }
 }
 

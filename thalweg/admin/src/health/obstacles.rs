@@ -141,7 +141,11 @@ fn describe_disk(id: NodeId, disk: &DiskDelay) -> Fault {
 fn describe_slowness(id: NodeId, slowness: Slowness, commands: &Commands) -> Fault {
     let Slowness { median_ms, peers_median_ms, is_excluded } = slowness;
     let outlook = if is_excluded {
-        "it is excluded from leading and from the ISRs that can spare it, and returns when it is quick again".to_owned()
+        let recall = commands.line("cluster config set slow.broker.exclusion.enable false");
+        format!(
+            "it is excluded from leading and from the ISRs that can spare it, and returns when it is quick again; \
+             to restart another broker before then, bring it back with {recall}"
+        )
     } else {
         let setting = commands.line("cluster config get slow.broker.exclusion.enable");
         format!("acks=all waits for it while another broker has a fault, or if this is false: {setting}")

@@ -22,7 +22,8 @@ impl Leader {
 
     /// The replicas whose copy times say something about their brokers. The others are catching up, or opening their logs.
     pub(crate) fn timed_replicas(&self) -> impl Iterator<Item = NodeId> {
-        let is_timed = |id: NodeId| self.isr.agreed().contains(&id) || self.slow.is_some_and(|slow| slow.id == id);
+        let slow = self.slow.map(|slow| slow.id).filter(|id| !self.adding.contains(id));
+        let is_timed = move |id: NodeId| self.isr.agreed().contains(&id) || slow == Some(id);
         let followers =
             self.followers.iter().filter(move |(id, progress)| progress.fetched.is_some() && is_timed(**id));
         followers.map(|(id, _)| *id).chain([self.node])
@@ -30,10 +31,11 @@ impl Leader {
 
     /// The slow follower, if the ISR is to do without it.
     pub(super) fn spared_follower(&self, log_end_offset: Offset, by: Judgement<'_>) -> Option<NodeId> {
-        // A move may need it in the ISR to end.
-        let slow = self.slow.filter(|slow| slow.is_excluded && self.replicas.len() == self.factor)?;
+        // A move ends only when its new replicas are in sync, and enough members remain.
+        let slow = self.slow.filter(|slow| slow.is_excluded && !self.adding.contains(&slow.id))?;
         let stays = |id: NodeId| {
             by.brokers.get(&id).is_some_and(|broker| !broker.fenced && !broker.shutting_down)
+                && !self.removing.contains(&id)
                 && (id == self.node || !self.lags(id, log_end_offset, by))
         };
         let rest_count = self.isr.agreed().iter().filter(|id| **id != slow.id && stays(**id)).count();

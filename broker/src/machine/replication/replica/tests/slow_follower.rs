@@ -26,6 +26,17 @@ fn it_is_out_of_the_isr_only_while_two_members_and_min_isr_remain() {
 }
 
 #[test]
+fn a_move_brings_it_back_only_if_the_move_needs_it() {
+    for (added, removed, is_needed) in [(4, 3, false), (3, 4, true), (4, 2, true)] {
+        let mut leader = leader_with(&[1, 2], 2, 5, true);
+        let (replicas, adding, removing) = (nodes(&[1, 2, 3, 4]), nodes(&[added]), nodes(&[removed]));
+        leader.registered(&PartitionImage { replicas, adding, removing, ..registration(1, 1, 2, &[1, 2]) });
+
+        assert_eq!(leader.proposal(2).map(|proposal| proposal.isr), is_needed.then(|| members(&[1, 2, 3])));
+    }
+}
+
+#[test]
 fn after_its_recall_the_high_watermark_waits_until_it_joins_or_has_stalled() {
     for has_stalled in [false, true] {
         let mut leader = leader_with(&[1, 2], 2, 4, false);
