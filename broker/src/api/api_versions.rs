@@ -26,6 +26,13 @@ use super::services::Services;
 pub use crate::compat::api::api_versions::handle;
 use crate::machine::image::VERSION_FEATURE;
 
+/// The client library that sent this request. Empty if it does not say.
+pub(crate) fn software_name(cx: &RequestContext, body: &Bytes) -> String {
+    cx.decode::<ApiVersionsRequest>(body)
+        .map(|request| String::from(&*request.client_software_name))
+        .unwrap_or_default()
+}
+
 pub(crate) async fn respond(
     services: &Services,
     cx: &RequestContext,

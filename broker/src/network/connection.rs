@@ -127,7 +127,8 @@ impl Connection {
         renewal: Option<Renewal<'_>>,
         stop: &CancellationToken,
     ) -> bool {
-        let login = Login::new(authenticator, &mut self.stream, &mut self.input, &self.services, &self.info);
+        let login =
+            Login::new(authenticator, &mut self.stream, &mut self.input, &mut self.prompts, &self.services, &self.info);
         // Boxed here and by the callers, so that an established connection does not carry a login's state.
         self.session = stop.run_until_cancelled(Box::pin(login.run(renewal))).await.flatten().map(Box::new);
         self.last_active = Instant::now();

@@ -59,6 +59,7 @@ pub(crate) struct Prompts {
     /// Failovers up to this time have been added to `open`. `None` before the first fetch.
     known_until: Option<MonoTime>,
     open: Vec<Open>,
+    is_exempt: bool,
 }
 
 #[derive(Debug)]
@@ -74,9 +75,18 @@ struct Open {
 }
 
 impl Prompts {
+    /// Exempts sarama. It cannot fetch metadata while any request is unanswered, so a prompt would only stop a healthy partition.
+    pub fn note_software(&mut self, name: &str) {
+        self.is_exempt |= name == "sarama";
+    }
+
     /// Learns of new `failovers`, which are in the order of time. `next_turn` counts the consumers that have learned of one.
     /// Returns whether a turn has come.
     pub fn advance(&mut self, now: MonoTime, failovers: &[Arc<Failover>], next_turn: impl Fn() -> u32) -> bool {
+        if self.is_exempt {
+            return false;
+        }
+
         let (known_until, may_prompt) = (self.known_until, self.known_until.is_some());
         self.known_until.get_or_insert(now);
         for failover in failovers.iter().filter(|failover| Some(failover.at) > known_until).cloned() {
@@ -164,6 +174,16 @@ mod tests {
 
         assert!(prompts.advance(at(5_000), &[failover(1_000), failover(4_000)], || 0));
         assert_eq!(take(&mut prompts, &[(1, 2)]), [partition(1, 2)]);
+    }
+
+    #[test]
+    fn sarama_is_not_prompted() {
+        for (software, count) in [("sarama", 0), ("librdkafka", 1)] {
+            let mut prompts = reading();
+            prompts.note_software(software);
+            prompts.advance(at(2_000), &[failover(1_000)], || 0);
+            assert_eq!(take(&mut prompts, &[(1, 1)]).len(), count);
+        }
     }
 
     #[test]

@@ -51,6 +51,9 @@ impl Connection {
         let key = header.api;
         let cx = self.context(header);
         self.services.metrics.count_api(key);
+        if key == Api::ApiVersions {
+            self.prompts.note_software(&api::api_versions::software_name(&cx, &body));
+        }
         if key == Api::Metadata && api::state::staleness::sends_away(&self.services, &cx, &mut self.stale) {
             return Err(Ended::Withdrawn);
         }
