@@ -5,13 +5,16 @@ use std::io::{self, ErrorKind};
 use std::iter::successors;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
 use thalweg_security::subject::Role;
 use thalweg_world::names;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -28,16 +31,14 @@ pub fn channel(endpoint: Endpoint, tls: Option<&Arc<NodeTls>>) -> Channel {
 
 /// As [`channel`]. With `id`, the server must prove that it is that coordinator.
 pub fn channel_to(endpoint: Endpoint, tls: Option<&Arc<NodeTls>>, id: Option<u64>) -> Channel {
-    let Some(tls) = tls.cloned() else {
-        return endpoint.connect_with_connector_lazy(service_fn(|uri| async { tcp(uri).await.map(TokioIo::new) }));
-    };
-    endpoint.connect_with_connector_lazy(service_fn(move |uri| connect(uri, Arc::clone(&tls), id)))
+    let Some(tls) = tls.cloned() else { return lazy(endpoint, tcp) };
+    lazy(endpoint, move |uri| connect(uri, Arc::clone(&tls), id))
 }
 
 /// A channel without a client certificate, to a coordinator of the CA with this fingerprint.
 pub fn pinned_channel(endpoint: Endpoint, pin: [u8; 32]) -> Channel {
     let config = Arc::new(ServerVerifier::Pinned(pin).into_builder().with_no_client_auth());
-    endpoint.connect_with_connector_lazy(service_fn(move |uri| connect_pinned(uri, Arc::clone(&config))))
+    lazy(endpoint, move |uri| connect_pinned(uri, Arc::clone(&config)))
 }
 
 /// Whether the server is running, and one side did not accept the other's identity.
@@ -55,22 +56,39 @@ pub fn server_name() -> ServerName<'static> {
     Ipv4Addr::UNSPECIFIED.into()
 }
 
-async fn connect(uri: Uri, tls: Arc<NodeTls>, id: Option<u64>) -> io::Result<TokioIo<Limited<()>>> {
+/// Applies the endpoint's connect timeout before tonic does. Only the connector's own errors tell a caller that nothing was sent.
+fn lazy<S, F>(endpoint: Endpoint, dial: impl Fn(Uri) -> F + Send + 'static) -> Channel
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    F: Future<Output = io::Result<S>> + Send + 'static,
+{
+    let limit = endpoint.get_connect_timeout().unwrap_or(Duration::MAX);
+    let connector = service_fn(move |uri: Uri| {
+        let dialing = dial(uri);
+        async move {
+            let late = |_| Err(io::Error::new(ErrorKind::TimedOut, "connection timed out"));
+            timeout(limit, dialing).await.unwrap_or_else(late).map(TokioIo::new)
+        }
+    });
+    endpoint.connect_timeout(Duration::MAX).connect_with_connector_lazy(connector)
+}
+
+async fn connect(uri: Uri, tls: Arc<NodeTls>, id: Option<u64>) -> io::Result<Limited<()>> {
     let stream = match handshake(uri.clone(), Arc::clone(&tls.keys().client)).await {
         Err(error) if error.kind() == ErrorKind::Unsupported && tls.mode() == Mode::Optional => {
-            return Ok(TokioIo::new(Limited::new(Box::new(tcp(uri).await?), ())));
+            return Ok(Limited::new(Box::new(tcp(uri).await?), ()));
         }
         other => other?,
     };
     let is_wanted = |role: &Role| matches!(role, Role::Coordinator(found) if id.is_none_or(|id| id == *found));
     let subject = tls.authenticate(certificate(&stream), is_wanted)?;
-    Ok(TokioIo::new(Limited::new(Box::new(stream), ()).until(tls.revoked(subject))))
+    Ok(Limited::new(Box::new(stream), ()).until(tls.revoked(subject)))
 }
 
-async fn connect_pinned(uri: Uri, config: Arc<ClientConfig>) -> io::Result<TokioIo<Limited<()>>> {
+async fn connect_pinned(uri: Uri, config: Arc<ClientConfig>) -> io::Result<Limited<()>> {
     let stream = handshake(uri, config).await?;
     with_role(certificate(&stream), |role| matches!(role, Role::Coordinator(_)))?;
-    Ok(TokioIo::new(Limited::new(Box::new(stream), ())))
+    Ok(Limited::new(Box::new(stream), ()))
 }
 
 /// `Unsupported` if the server responds in plain text.
@@ -85,7 +103,6 @@ async fn handshake(uri: Uri, config: Arc<ClientConfig>) -> io::Result<TlsStream<
     })
 }
 
-/// The channel applies the endpoint's connect timeout.
 async fn tcp(uri: Uri) -> io::Result<TcpStream> {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     let stream = names::connect(host, uri.port_u16().unwrap_or(HTTP_PORT)).await?;
@@ -105,8 +122,22 @@ const HTTP_PORT: u16 = 80;
 mod tests {
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpListener;
+    use tonic::body::Body;
+    use tonic::codegen::http::Request;
+    use tower::ServiceExt;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_connect_timeout_says_that_nothing_was_sent() {
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = Endpoint::from_shared(format!("http://{}", silent.local_addr().unwrap())).unwrap();
+        let channel = pinned_channel(endpoint.connect_timeout(Duration::from_millis(10)), [0; 32]);
+
+        let status = Status::from_error(channel.oneshot(Request::new(Body::empty())).await.unwrap_err().into());
+        assert_eq!(status.code(), Code::Unavailable);
+        assert!(successors(status.source(), |cause| (*cause).source()).any(|cause| cause.is::<tonic::ConnectError>()));
+    }
 
     #[tokio::test]
     async fn a_closed_connection_does_not_deliver_its_unsent_bytes() {
