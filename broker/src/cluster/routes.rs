@@ -124,7 +124,11 @@ async fn race<T>(
         Err(_) => tokio::select! {
             biased;
             outcome = &mut best => outcome,
-            other = &mut others => return if let Ok((found, _)) = other { Ok(found) } else { best.await },
+            other = &mut others => {
+                let Ok((found, _)) = other else { return best.await };
+                // A broker that has paused answers at all its addresses at once. Chance must not move replication to another network.
+                return Ok(timeout(head_start, best).await.ok().and_then(Result::ok).unwrap_or(found));
+            }
         },
     };
     match outcome {
@@ -214,6 +218,14 @@ mod tests {
         assert_eq!(race(vec![late(works(1)), refused()], Duration::ZERO, false).await.unwrap(), 1);
         assert_eq!(race(vec![pending().boxed(), refused(), works(2)], Duration::ZERO, true).await.unwrap(), 2);
         assert_eq!(race(vec![refused(), pending().boxed(), works(2)], Duration::MAX, false).await.unwrap(), 2);
+    }
+
+    #[tokio::test]
+    async fn the_best_candidate_wins_if_it_answers_just_after_another() {
+        let (resume, paused) = tokio::sync::oneshot::channel();
+        let best = paused.then(|_| works(1)).boxed();
+        let other = works(2).inspect(move |_| resume.send(()).unwrap()).boxed();
+        assert_eq!(race(vec![best, other], Duration::from_millis(1), true).await.unwrap(), 1);
     }
 
     #[tokio::test]
