@@ -77,6 +77,14 @@ enum Lane {
     Snapshot,
     /// A padded probe blocks its connection if the path loses large packets.
     Probe,
+    /// TCP pauses ever longer within one attempt to connect, and an empty founder listens only briefly (REPLICATION R9).
+    Recall,
+}
+
+impl Lane {
+    fn connect_timeout(self, timing: RaftTiming) -> Duration {
+        if self == Lane::Recall { timing.election_timeout() } else { timing.connect_timeout() }
+    }
 }
 
 /// One lane to one node.
@@ -147,7 +155,8 @@ impl Network {
 
     /// Sends `recall` to the node at an address, and returns whether that is a coordinator of this cluster.
     pub(crate) async fn recall(&self, address: &str, recall: &Recall) -> bool {
-        let (Ok(channel), Ok(header)) = (self.connection(address), recall.to_string().parse()) else { return false };
+        let channel = self.channel(address, Lane::Recall, None);
+        let (Ok(channel), Ok(header)) = (channel, recall.to_string().parse()) else { return false };
         let mut request = timed(v1::IdentifyRequest {}, self.timing.election_timeout() * 2);
         request.metadata_mut().insert(RECALL, header);
         let response = RaftClient::new(channel).identify(request).await;
@@ -180,9 +189,9 @@ impl Network {
             .map_err(|cause| Status::invalid_argument(format!("'{address}' is no host:port: {cause}")))?;
         let timeout = self.timing.election_timeout();
         // A ping queues behind the data in the socket's buffer.
-        let ping_timeout = if lane == Lane::Heartbeat { timeout * 2 } else { timeout * 5 };
+        let ping_timeout = if matches!(lane, Lane::Heartbeat | Lane::Recall) { timeout * 2 } else { timeout * 5 };
         let endpoint = endpoint
-            .connect_timeout(self.timing.connect_timeout())
+            .connect_timeout(lane.connect_timeout(self.timing))
             .tcp_nodelay(true)
             .http2_keep_alive_interval(timeout * 2)
             .keep_alive_timeout(ping_timeout)
@@ -339,7 +348,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     {
         match self.lane {
             Lane::Log => stream_append_sequential(self, Appends::new(requests), option),
-            Lane::Heartbeat | Lane::Snapshot | Lane::Probe => stream_append_sequential(self, requests, option),
+            Lane::Heartbeat | Lane::Snapshot | Lane::Probe | Lane::Recall => {
+                stream_append_sequential(self, requests, option)
+            }
         }
     }
 
@@ -498,3 +509,14 @@ const PADDING_BYTES: usize = 10_000;
 pub const PART_BYTES: usize = 1 << 20;
 const PARTS_QUEUED: usize = 4;
 const ANSWER_BYTES_MAX: usize = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recall_connects_anew_while_an_empty_founder_listens() {
+        let timing = RaftTiming::default();
+        assert!(Lane::Recall.connect_timeout(timing) < timing.founding_wait());
+    }
+}
