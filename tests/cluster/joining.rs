@@ -80,25 +80,28 @@ fn in_sync(cli: &Cli, topic: &str) -> usize {
     listed[0]["isr"].as_array().map_or(0, Vec::len)
 }
 
-/// Goal: `--join` finds a cluster whose stored addresses are all outdated. Method: three voters and a broker restart on other ports,
-/// one of them on another's.
+/// Goal: `--join` finds a cluster whose stored addresses are all outdated. Method: three voters, a spare and a broker that knows only
+/// the spare restart on other ports, one of them on another's.
 #[test]
 fn a_joined_cluster_serves_again_after_every_address_has_changed() {
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let machines = || ["1", "2", "3", "4"].map(|name| Machine::new(folder.path(), name));
-    let start_others = |nodes: &mut [Machine; 4], token: &str| {
-        let join = format!("--join {} --token {}", nodes[0].coordinator, token.trim());
-        nodes[1].begin(&join);
-        nodes[2].begin(&join);
-        nodes[3].begin(&format!("{join} --roles broker"));
-    };
+    let machines = || ["1", "2", "3", "4", "5"].map(|name| Machine::new(folder.path(), name));
     let mut before = machines();
     before[0].start("");
     let cli = Cli::at(&before[0].kafka);
     let token = cli.ok("cluster token create").out;
-    start_others(&mut before, &token);
-    before[1..].iter_mut().for_each(Machine::until_ready);
-    until("three coordinators vote", || voters(&cli) == 3);
+    let join = |nodes: &mut [Machine; 5], index: usize| {
+        let (seed, roles) = [(0, ""), (0, ""), (4, "--roles broker"), (0, "--roles coordinator")][index - 1];
+        let flags = format!("--join {} --token {} {roles}", nodes[seed].coordinator, token.trim());
+        nodes[index].begin(&flags);
+    };
+    for pair in [[1, 2], [4, 3]] {
+        for index in pair {
+            join(&mut before, index);
+            before[index].until_ready();
+        }
+        until("three coordinators vote", || voters(&cli) == 3);
+    }
     for node in &mut before {
         node.signal(Signal::KILL);
     }
@@ -106,7 +109,7 @@ fn a_joined_cluster_serves_again_after_every_address_has_changed() {
     let mut after = machines();
     after[1].coordinator.clone_from(&before[2].coordinator);
     after[0].begin("");
-    start_others(&mut after, &token);
+    (1..5).for_each(|index| join(&mut after, index));
 
     let cli = Cli::at(&after[3].kafka);
     cli.run_until("coordinator list", |ran| after[..3].iter().all(|node| ran.out.contains(&node.coordinator)));

@@ -17,6 +17,7 @@ use thalweg_proto::v1::{
 use thalweg_security::authority::NewKey;
 use tokio::time::{Instant, sleep};
 use tonic::metadata::AsciiMetadataValue;
+use tonic::metadata::MetadataMap;
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 use tracing::warn;
@@ -144,10 +145,7 @@ async fn ask_once(address: &str, application: &Application) -> Result<Result<Enr
                  raise the cluster's level: thalweg cluster upgrade status"
             );
         }
-        let leader = status.metadata().get(LEADER).and_then(|leader| leader.to_str().ok());
-        if let Some((_, leader)) = leader.and_then(|leader| leader.split_once('@')) {
-            left.push_back(leader.to_owned());
-        }
+        left.extend(named_leader(status.metadata()));
         cause = format!("{address}: {}", told(&status));
     }
     Ok(Err(cause))
@@ -172,6 +170,11 @@ async fn call(endpoint: Endpoint, application: &Application) -> Result<EnrollRes
 fn told(status: &Status) -> String {
     let innermost = successors(status.source(), |cause: &&(dyn Error + 'static)| (*cause).source()).last();
     innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
+}
+
+/// The address to which a coordinator refers its caller.
+pub(super) fn named_leader(headers: &MetadataMap) -> Option<String> {
+    Some(headers.get(LEADER)?.to_str().ok()?.split_once('@')?.1.to_owned())
 }
 
 const LEADER: &str = "thalweg-leader";

@@ -12,9 +12,11 @@ use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::{DescribeCoordinatorsRequest, DescribeCoordinatorsResponse};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
+use tonic::Response;
 use tonic::transport::Endpoint;
 use tracing::warn;
 
+use super::ask::named_leader;
 use crate::node::config::membership::Membership;
 use crate::node::data_dir::coordinator::CoordinatorDir;
 
@@ -75,33 +77,42 @@ struct Listing {
 ///
 /// The calls start one after another and may overlap, so that silent addresses do not hold up the rest.
 async fn best_listing(cluster_id: &str, addresses: &[String], tls: Option<&Arc<NodeTls>>) -> Option<Listing> {
+    let call = |address: String, delay: Duration| async move {
+        sleep(delay).await;
+        let response = describe(&address, tls).await;
+        (address, response)
+    };
     let (mut calls, mut delay) = (FuturesUnordered::new(), Duration::ZERO);
     for (index, address) in addresses.iter().enumerate() {
         if !addresses[..index].contains(address) {
-            calls.push(async move {
-                sleep(delay).await;
-                (address, describe(address, tls).await)
-            });
+            calls.push(call(address.clone(), delay));
             delay += CALL_STAGGER;
         }
     }
 
     let mut best = None;
-    while let Some((address, answer)) = calls.next().await {
-        let Some(answer) = answer.filter(|answer| answer.cluster_id == cluster_id) else { continue };
-        // A spare coordinator lists no members.
+    while let Some((source, response)) = calls.next().await {
+        let Some(response) = response else { continue };
+        // A spare coordinator lists no members, but names their leader. A second referral is ignored, so that a circle ends.
+        if let Some(leader) = named_leader(response.metadata())
+            && addresses.contains(&source)
+            && !addresses.contains(&leader)
+        {
+            calls.push(call(leader, Duration::ZERO));
+        }
+
+        let answer = response.into_inner();
         let coordinators: Vec<String> = answer
             .nodes
             .iter()
             .filter(|node| !node.spare)
             .map(|node| CoordinatorPeer { id: node.id, address: node.address.clone() }.to_string())
             .collect();
-        if coordinators.is_empty() {
+        if answer.cluster_id != cluster_id || coordinators.is_empty() {
             continue;
         }
         let is_leaders = answer.nodes.iter().any(|node| node.leader && node.id == answer.responder_id);
-        let (last_applied, source) = (answer.last_applied, address.clone());
-        best = best.max(Some(Listing { is_leaders, last_applied, coordinators, source }));
+        best = best.max(Some(Listing { is_leaders, last_applied: answer.last_applied, coordinators, source }));
         if is_leaders {
             break;
         }
@@ -109,12 +120,12 @@ async fn best_listing(cluster_id: &str, addresses: &[String], tls: Option<&Arc<N
     best
 }
 
-async fn describe(address: &str, tls: Option<&Arc<NodeTls>>) -> Option<DescribeCoordinatorsResponse> {
+async fn describe(address: &str, tls: Option<&Arc<NodeTls>>) -> Option<Response<DescribeCoordinatorsResponse>> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
     let mut client = AdminClient::new(thalweg_node_tls::channel(endpoint.connect_timeout(CONNECT_TIMEOUT), tls));
     let mut call = tonic::Request::new(DescribeCoordinatorsRequest {});
     call.set_timeout(CALL_TIMEOUT);
-    Some(client.describe_coordinators(call).await.ok()?.into_inner())
+    client.describe_coordinators(call).await.ok()
 }
 
 const CALL_STAGGER: Duration = Duration::from_millis(200);

@@ -17,7 +17,7 @@ use thalweg_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Services, mismatch, refusal};
+use super::{LEADER, Services, mismatch, refusal};
 use crate::planner::drains::check_drain;
 use crate::registry::context::{Context, Seed};
 use crate::registry::outcome::Outcome;
@@ -185,7 +185,7 @@ impl Admin for Services {
             let spares: Vec<_> = offered.map(spare).collect();
             (machine.state().cluster_id().unwrap_or_default().to_owned(), spares)
         };
-        let contact = Contact::read(&self.raft);
+        let (contact, referral) = (Contact::read(&self.raft), self.referral());
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
         let membership = now.membership_config.membership();
@@ -206,7 +206,8 @@ impl Admin for Services {
         let mut nodes: Vec<CoordinatorNode> = nodes.collect();
         let offered = spares.into_iter().filter(|spare| membership.get_node(&spare.id).is_none());
         nodes.extend(offered);
-        Ok(Response::new(DescribeCoordinatorsResponse {
+
+        let mut response = Response::new(DescribeCoordinatorsResponse {
             nodes,
             cluster_id,
             term: now.current_term,
@@ -214,7 +215,12 @@ impl Admin for Services {
             silent_ms: contact.silent_ms,
             responder_id: self.node_id,
             responder_rack: self.members.me.rack.get().cloned(),
-        }))
+        });
+        // A spare's own list is empty or outdated.
+        if let Some(Ok(leader)) = referral.map(|leader| leader.parse()) {
+            response.metadata_mut().insert(LEADER, leader);
+        }
+        Ok(response)
     }
 
     async fn add_coordinator(
