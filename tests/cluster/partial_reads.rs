@@ -29,6 +29,7 @@ fn reads_name_a_partition_without_a_leader_and_a_seek_changes_nothing() {
     let (_cluster, cli, offline) = half_offline();
     let lines = [
         "group seek g --topic t --to latest",
+        &format!("topic consume t -n 1 -p {offline}"),
         "topic consume t -e",
         "topic consume t --to 2100-01-01",
         "topic consume t -e -G readers",
@@ -36,7 +37,7 @@ fn reads_name_a_partition_without_a_leader_and_a_seek_changes_nothing() {
         "group list --topic t",
         "top --once",
     ];
-    let [_, read @ .., listed, top] =
+    let [_, _, read @ .., listed, top] =
         lines.map(|line| (line, cli.start(&format!("{line} --timeout 5s")))).map(|(line, running)| {
             let ran = running.end();
             assert!(ran.code == 1 && ran.err.contains(&format!("t-{offline}")), "{line}: {ran:?}");

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use thalweg_admin::failure::Failure;
-use thalweg_admin::gaps::Gaps;
+use thalweg_admin::gaps::{Gaps, NOT_READ};
 use thalweg_client::{Client, ClientError, Isolation, StartAt};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{Offset, TopicPartition};
@@ -27,6 +27,7 @@ pub(super) struct Span {
 pub(super) struct Bounds {
     client: Client,
     span: Span,
+    began: Instant,
     lookups: JoinSet<Result<Answer, ClientError>>,
     /// With the error of the last lookup, if one has ended.
     pub(super) pending: BTreeMap<TopicPartition, Option<ClientError>>,
@@ -50,6 +51,7 @@ impl Bounds {
         let mut bounds = Bounds {
             client: client.clone(),
             span,
+            began: Instant::now(),
             lookups: JoinSet::new(),
             pending: partitions.iter().map(|tp| (tp.clone(), None)).collect_tree(),
             starts: BTreeMap::new(),
@@ -57,7 +59,7 @@ impl Bounds {
         };
         bounds.start_lookups(partitions, Duration::ZERO);
 
-        let (deadline, mut answers) = (Instant::now() + FIRST_WAIT, Vec::new());
+        let (deadline, mut answers) = (bounds.began + FIRST_WAIT, Vec::new());
         while let Ok(Some(ended)) = timeout_at(deadline, bounds.lookups.join_next()).await {
             answers.push(ended.map_err(std::io::Error::from)??);
         }
@@ -94,7 +96,18 @@ impl Bounds {
         }
         self.start_lookups(missing.keys().cloned().collect_tree(), RETRY_PAUSE);
         self.pending.extend(missing.into_iter().map(|(tp, error)| (tp, Some(error))));
+        self.check_any_found()?;
         Ok(logs.into_keys().collect())
+    }
+
+    /// A command that reaches no partition at all, as with a wrong advertised address, fails after `--timeout`.
+    fn check_any_found(&self) -> Result<(), Failure> {
+        if !self.starts.is_empty() || self.began.elapsed() < self.client.config().request_timeout {
+            return Ok(());
+        }
+        let mut gaps = Gaps::default();
+        gaps.partitions.extend(self.pending.iter().filter_map(|(tp, error)| Some((tp.clone(), error.clone()?))));
+        gaps.check(NOT_READ)
     }
 
     fn start_lookups(&mut self, partitions: BTreeSet<TopicPartition>, pause: Duration) {
