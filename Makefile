@@ -62,6 +62,8 @@ RELEASE_BIN := $(or $(GIVEN_BIN),$(abspath $(BUILT)/release/thalweg))
 DIST_BIN := $(or $(GIVEN_BIN),$(BUILT)/$(patsubst dev,debug,$(DIST_PROFILE))/thalweg)
 RELEASE_BUILD := $(if $(GIVEN_BIN),,release)
 export THALWEG_BIN ?= $(abspath $(TARGET)/debug/thalweg)
+# One code generation unit costs the least CPU time, but uses one core. With more than three, the largest crates get four units.
+UNIT_FLAGS = $(if $(filter-out 1 2 3,$(shell nproc 2>/dev/null)),$(patsubst %,--config profile.release.package.thalweg-%.codegen-units=4,broker coordinator cli))
 # Starts on RocksDB at once, with the CPU time that Cargo leaves. Cargo waits for it, and reports its errors.
 rocksdb_beside = $(if $(ROCKSDB_LIB_DIR)$(ROCKSDB_COMPILE),,nice -n 19 deploy/rocksdb/build $(1) >/dev/null &)
 # A script exits with 77 if it lacks a prerequisite. tests/tier reports the step as skipped when it reads this line.
@@ -90,7 +92,7 @@ build: packages
 
 release: packages
 	@$(call rocksdb_beside)
-	cargo build --release -p thalweg $(CROSS_FLAGS)
+	cargo build --release $(UNIT_FLAGS) -p thalweg $(CROSS_FLAGS)
 	deploy/notices "$(BUILT)/release/thalweg" "$(BUILT)/release/thalweg.notices"
 
 run: build
@@ -369,7 +371,7 @@ fuzz:
 
 # Peers that cannot be had (no JDK, no Debian) are reported as not run.
 bench bench-full: release
-	cargo build --release -p thalweg-benches --bin thalweg-bench
+	cargo build --release $(UNIT_FLAGS) -p thalweg-benches --bin thalweg-bench
 	$(TARGET)/release/thalweg-bench --binary $(RELEASE_BIN) --peers benches/peers \
 	    --write docs/reference/benchmarks.md --write docs/internals/measurements.md $(if $(filter bench-full,$@),--all)
 
