@@ -214,6 +214,8 @@ impl Coordinator {
 
 fn start_session(machine: &Machine, now_ms: u64) -> Session {
     let settings = CoordinatorSettings {
+        // These brokers send no heartbeats. A late one would hold the members' timers (REPLICATION Q9).
+        broker_heartbeat_interval_ms: 1_200_000,
         broker_lease_ms: 3_600_000,
         group_initial_rebalance_delay_ms: 0,
         group_min_session_timeout_ms: 1,
