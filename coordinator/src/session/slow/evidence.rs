@@ -87,12 +87,15 @@ impl Evidence {
     ///
     /// `marked_ms` is the time for which it has a mark. Leaders that have never seen it quick then count while half of that remains.
     pub fn verdict(&self, id: NodeId, marked_ms: Option<u32>) -> Option<CopyTime> {
-        let (mut accusing, mut clearing_count) = (Vec::new(), 0);
+        let (mut accusing, mut clearing_count, mut is_conclusive) = (Vec::new(), 0, marked_ms.is_some());
         for (witness, finding) in self.0.get(&id)? {
             let is_as_marked = marked_ms.is_some_and(|marked_ms| finding.time.median_ms >= marked_ms / 2);
             let is_excused = *witness != Witness::OwnDisk && is_distant(&finding.time) && !is_as_marked;
             if finding.report_count >= REPORTS_MIN && !is_excused {
                 accusing.push(finding);
+                // Followers share a leader's full link unevenly, so such a leader needs a second witness.
+                is_conclusive |=
+                    !matches!(witness, Witness::Leader(_)) || !are_peers_queued(&finding.time) || accusing.len() > 1;
             } else if finding.report_count == 0 && matches!(witness, Witness::Leader(_)) {
                 clearing_count += 1;
             }
@@ -100,7 +103,7 @@ impl Evidence {
 
         let sample_count: u64 = accusing.iter().map(|finding| u64::from(finding.sample_count)).sum();
         let worst = accusing.iter().map(|finding| finding.time).max_by_key(|time| time.median_ms);
-        worst.filter(|_| accusing.len() > clearing_count && sample_count >= SAMPLES_MIN)
+        worst.filter(|_| is_conclusive && accusing.len() > clearing_count && sample_count >= SAMPLES_MIN)
     }
 }
 
@@ -113,7 +116,13 @@ fn is_distant(time: &CopyTime) -> bool {
     time.best_ms > time.peers_best_ms.saturating_mul(2).saturating_add(NEAR_MS)
 }
 
+fn are_peers_queued(time: &CopyTime) -> bool {
+    time.peers_median_ms > time.peers_best_ms.saturating_add(QUEUED_MS)
+}
+
 const FLOOR_MS: u32 = 100;
+/// With less than this beyond their best time, the peers wait only for their syncs.
+const QUEUED_MS: u32 = 25;
 const PEER_FACTOR: u32 = 4;
 /// Above the round trip between the zones of one region.
 const NEAR_MS: u32 = 10;

@@ -88,6 +88,15 @@ fn a_leader_that_follows_nothing_is_judged_only_against_another_leader() {
 }
 
 #[test]
+fn a_follower_is_not_blamed_for_its_share_of_a_leaders_full_link() {
+    let mut cluster = Cluster::new(&[[1, 2, 3]]);
+    cluster.run(2, healthy);
+
+    assert_eq!(cluster.run(60, |_, replica| [3, 135, 636][replica as usize - 1]), None);
+    assert_eq!(cluster.run(10, slow_link), Some((3, Excluded)));
+}
+
+#[test]
 fn distance_is_excused_but_not_a_disk_that_was_always_slow() {
     let mut distant = Cluster::new(&THREE);
     distant.run(2, |leader, replica| slow_link(leader, replica).min(30));
