@@ -51,6 +51,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "DiagnoseGroupsRequest",
         "DiagnoseGroupsResponse",
         "GroupDiagnosis",
+        "GroupMemberLoad",
         "GroupTopicCounts",
         "ProbeVotersRequest",
         "ProbeVotersResponse",

@@ -30,7 +30,7 @@ macro_rules! conditions {
 conditions! {
     /// A rebalance has waited for the member for the duration.
     WaitingForMember = "waiting_for_member",
-    /// The member has left and returned `count` times within the duration.
+    /// Members have left and joined `count` times within the duration, the named one last. The offset is overdue.
     RebalancingRepeatedly = "rebalancing_repeatedly",
     /// The offset lies `count` beyond the partition's end.
     BeyondEnd = "beyond_end",
@@ -40,7 +40,7 @@ conditions! {
     NoMembers = "no_members",
     /// The member has left the offset unchanged for the duration, while `count` records wait.
     Stuck = "stuck",
-    /// The member has no offset in the partition, although records began to arrive the duration ago.
+    /// The member has committed nothing in the partition, although records began to arrive the duration ago.
     NotCommitting = "not_committing",
     /// The duration ago, the group moved back from the offset. It has `count` records to read again.
     Rewound = "rewound",

@@ -1,5 +1,7 @@
 //! The Inspect documents with the diagnoses and timelines of groups. `diagnosis.proto` explains their fields.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -8,6 +10,8 @@ pub struct Diagnoses {
     pub groups: Vec<Diagnosis>,
     /// Only if one group was named. Newest first.
     pub timeline: Vec<TimelineEvent>,
+    /// Only if one group was named. By member id, the bytes per second that are written to its partitions.
+    pub loads: BTreeMap<String, u64>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -31,6 +35,13 @@ pub struct Diagnosis {
     /// `None` if a leader has not reported.
     pub lag: Option<i64>,
     pub deleted_count: i64,
+    /// `None` from release 0.5.0, which also lacks the fields below.
+    pub member_count: Option<u32>,
+    pub partition_count: u32,
+    pub member_partition_count: u32,
+    pub silent_ms: Option<i64>,
+    pub load_relief_percent: u32,
+    pub assignor: String,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]

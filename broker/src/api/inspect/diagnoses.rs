@@ -1,5 +1,7 @@
 //! Inspect: the coordinator's diagnoses of groups, without what the caller may not describe.
 
+use std::collections::BTreeMap;
+
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
 use thalweg_proto::v1;
@@ -31,9 +33,15 @@ pub async fn report(
     let shows_topic = |topic: &str| topic.is_empty() || allows(ResourceType::Topic, topic);
     let groups = response.groups.into_iter().filter(|one| allows(ResourceType::Group, &one.group_id));
     let events = response.events.into_iter().filter(|event| shows_topic(&event.topic));
+    let mut loads = BTreeMap::<String, u64>::new();
+    for one in response.loads {
+        let total = loads.entry(one.member_id).or_default();
+        *total = total.saturating_add(if shows_topic(&one.topic) { one.bytes_per_second } else { 0 });
+    }
     Ok(Diagnoses {
         groups: groups.map(|one| diagnosis(one, shows_topic)).collect(),
         timeline: events.map(event).collect(),
+        loads,
     })
 }
 
@@ -45,6 +53,7 @@ fn diagnosis(found: v1::GroupDiagnosis, shows_topic: impl Fn(&str) -> bool) -> D
         group: found.group_id,
         condition: found.condition,
         is_problem: found.is_problem,
+        member_count: found.member_count,
         ..Diagnosis::default()
     };
     if !shows_topic(&found.topic) {
@@ -60,6 +69,11 @@ fn diagnosis(found: v1::GroupDiagnosis, shows_topic: impl Fn(&str) -> bool) -> D
         other_count: found.other_count,
         overtaken_in_ms: found.overtaken_in_ms,
         cause: found.cause,
+        partition_count: found.partition_count,
+        member_partition_count: found.member_partition_count,
+        silent_ms: found.silent_ms,
+        load_relief_percent: found.load_relief_percent,
+        assignor: found.assignor,
         ..outline
     }
 }
