@@ -1,7 +1,7 @@
 """A producer and a consumer of each client, as processes. A client's program takes `BROKERS TOPIC ROLE`:
 
   produce PARTITIONS RATE FIRST SETTING...   sends RATE numbers a second from FIRST on, each as 100 digits to the partition NUMBER % PARTITIONS
-  consume SETTING...                         reads in the group TOPIC
+  consume SETTING...                         reads in the group `group.id`, by default TOPIC. Its handler waits while the file $BUSY_FILE exists.
 
 It prints `EVENT NUMBER TIME_NS` when a record is `sent`, `acknowledged`, `failed` or `consumed`. Any other line is its log.
 """
@@ -81,6 +81,13 @@ class Application:
         self.unanswered.clear()
         self.producer = self.start_producer(settings)
 
+    def restart_consumer(self) -> None:
+        """With SIGKILL, so the consumer neither commits nor leaves its group."""
+        self.update()
+        self.consumer.kill()
+        self.note(self.consumer.read_events())
+        self.consumer = self.start("consume")
+
     def start_producer(self, settings: list[str]) -> "Program":
         return self.start("produce", *map(str, (PARTITION_COUNT, RECORDS_PER_SECOND, self.sent_count)), *self.client.producer_settings, *settings)
 
@@ -143,8 +150,8 @@ class Application:
 class Program:
     """It prints to a file, so it never waits for this script."""
 
-    def __init__(self, command: list[str | Path], log: Path) -> None:
-        self.process, self.log, self.read_position = spawn(command, log), log, 0
+    def __init__(self, command: list[str | Path], log: Path, **options: object) -> None:
+        self.process, self.log, self.read_position = spawn(command, log, **options), log, 0
 
     def new_events(self) -> list[tuple[str, Event]]:
         if self.process.poll() is not None:

@@ -13,7 +13,7 @@ HARMS = ("lost", "doubled", "reordered", "failed", "reread")
 
 class Event(NamedTuple):
     number: int
-    # By the monotonic clock of the process that reports it.
+    # By a clock that all processes of one client share.
     time_s: float
 
 

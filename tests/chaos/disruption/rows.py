@@ -115,6 +115,13 @@ def slow_link(trial: Trial) -> None:
     trial.compare_latency(delayed(trial.cluster.network, [trial.following_coordinator()], ROUND_TRIP_MS / 2000))
 
 
+@row("kill-member", "a killed group member, restarted at once", is_planned=False)
+def kill_member(trial: Trial) -> None:
+    for application in trial.applications:
+        application.restart_consumer()
+    trial.endure()
+
+
 def lose(trial: Trial, node: int, how: signal.Signals) -> None:
     with trial.leaders.moving(away_from=node):
         trial.cluster.signal(node, how)

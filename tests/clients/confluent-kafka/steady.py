@@ -53,7 +53,11 @@ def consume(brokers: str, topic: str, *settings: str) -> None:
         record = consumer.poll()
         if record.error():
             print(record.error(), file=sys.stderr)
+            if record.error().code() == KafkaError._FATAL:
+                sys.exit(1)
         else:
+            while os.path.exists(os.environ.get("BUSY_FILE", "")):
+                time.sleep(0.1)
             report("consumed", int(record.value()))
 
 

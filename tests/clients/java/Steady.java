@@ -1,5 +1,6 @@
 // The Java client, for tests/chaos/disruption/applications.py, which describes the roles.
 
+import java.io.File;
 import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.TimeUnit;
@@ -35,12 +36,16 @@ public class Steady {
         }
     }
 
-    static void consume(Map<String, Object> config, String topic) {
-        config.put("group.id", topic);
+    static void consume(Map<String, Object> config, String topic) throws InterruptedException {
+        var busyFile = new File(System.getenv().getOrDefault("BUSY_FILE", ""));
+        config.putIfAbsent("group.id", topic);
         var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(List.of(topic));
         while (true) {
             for (var record : consumer.poll(Duration.ofMillis(100))) {
+                while (busyFile.exists()) {
+                    Thread.sleep(100);
+                }
                 report("consumed", Integer.parseInt(record.value()));
             }
         }

@@ -11,12 +11,14 @@ import (
 	"strings"
 	"time"
 
+	"thalweg/clients/record/steady"
+
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 var began = time.Now()
 
-// A setting is written as in Go.
+// A timeout is written as in Go.
 var setting = regexp.MustCompile(`^kgo\.(\w+)\((\d+)\*time\.Second\)$`)
 var timeouts = map[string]func(time.Duration) kgo.Opt{
 	"DialTimeout":            kgo.DialTimeout,
@@ -37,25 +39,32 @@ func produce(topic string, partitionCount, rate, first int) {
 	client := connect(os.Args[7:], kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	for number := first; ; number++ {
 		time.Sleep(time.Duration(number-first)*time.Second/time.Duration(rate) - time.Since(began))
-		report("sent", number)
+		steady.Report("sent", number)
 		record := &kgo.Record{Topic: topic, Partition: int32(number % partitionCount), Value: fmt.Appendf(nil, "%0100d", number)}
 		client.Produce(context.Background(), record, func(_ *kgo.Record, err error) {
 			if err != nil {
-				report("failed", number)
+				steady.Report("failed", number)
 				log.Print(err)
 			} else {
-				report("acknowledged", number)
+				steady.Report("acknowledged", number)
 			}
 		})
 	}
 }
 
 func consume(topic string) {
-	client := connect(os.Args[4:], kgo.ConsumerGroup(topic), kgo.ConsumeTopics(topic))
+	options := []kgo.Opt{kgo.ConsumerGroup(steady.Group()), kgo.ConsumeTopics(topic)}
+	if steady.Setting("group.protocol") == "consumer" {
+		options = append(options, kgo.ServerSideBalancer())
+	}
+	if id := steady.Setting("group.instance.id"); id != "" {
+		options = append(options, kgo.InstanceID(id))
+	}
+	client := connect(nil, options...)
 	for {
 		fetches := client.PollFetches(context.Background())
 		fetches.EachError(func(_ string, _ int32, err error) { log.Print(err) })
-		fetches.EachRecord(func(record *kgo.Record) { report("consumed", must(strconv.Atoi(string(record.Value)))) })
+		fetches.EachRecord(func(record *kgo.Record) { steady.Handle(record.Value) })
 	}
 }
 
@@ -66,10 +75,6 @@ func connect(settings []string, options ...kgo.Opt) *kgo.Client {
 	}
 	logger := kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, nil)
 	return must(kgo.NewClient(append(options, kgo.SeedBrokers(strings.Split(os.Args[1], ",")...), kgo.WithLogger(logger))...))
-}
-
-func report(event string, number int) {
-	fmt.Println(event, number, time.Since(began).Nanoseconds())
 }
 
 func must[T any](value T, err error) T {
