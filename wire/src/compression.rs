@@ -3,14 +3,18 @@
 //! Nothing is allocated from a size that compressed bytes claim: blocks are bounded by what their codec can make of
 //! their length, streams by the caller's maximum.
 
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, Read, Write};
 
 use bytes::Bytes;
 use thiserror::Error;
 
-use self::blocks::{Lz4Frames, SnappyBlocks};
+use self::blocks::{Block, Lz4Frames, SnappyBlocks};
+use self::spares::Lent;
+use self::zstd_frames::ZstdFrames;
 
 mod blocks;
+mod spares;
+mod zstd_frames;
 
 /// How a batch's records are packed; the ids are those of the attributes' bits 0-2.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -46,7 +50,7 @@ impl Compression {
         }
     }
 
-    /// What an error of a [`Decompressor`] of this codec means.
+    /// What an error of an [`Unpacked`] stream of this codec means.
     pub(crate) fn explain(self, error: &io::Error) -> CompressionError {
         match error.get_ref().and_then(|inner| inner.downcast_ref::<CompressionError>()) {
             Some(known) => known.clone(),
@@ -76,12 +80,7 @@ pub fn decompress(codec: Compression, bytes: &Bytes, out_max: usize) -> Result<B
             Err(CompressionError::TooLarge { max: out_max })
         };
     }
-    let mut stream = Decompressor::new(codec, bytes, out_max)?;
-    let mut out = Vec::new();
-    match stream.read_to_end(&mut out) {
-        Ok(_) => Ok(out.into()),
-        Err(error) => Err(codec.explain(&error)),
-    }
+    Ok(Unpacked::new(codec, bytes, out_max)?.into_vec().map_err(|error| codec.explain(&error))?.into())
 }
 
 /// Packs `bytes` the way Kafka's own clients do.
@@ -102,20 +101,8 @@ pub fn compress(codec: Compression, bytes: &[u8]) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Unpacks as a stream: validation reads records through it without holding them.
-pub struct Decompressor<'a> {
-    inner: Inner<'a>,
-    left: usize,
-    max: usize,
-}
-
-enum Inner<'a> {
-    Plain(&'a [u8]),
-    Gzip(Box<flate2::bufread::MultiGzDecoder<&'a [u8]>>),
-    Snappy(SnappyBlocks<'a>),
-    Lz4(Lz4Frames<'a>),
-    Zstd(zstd::stream::read::Decoder<'a, &'a [u8]>),
-}
+/// Unpacks as a stream.
+pub struct Decompressor<'a>(Unpacked<'a>);
 
 impl<'a> Decompressor<'a> {
     /// A stream that fails after `out_max` bytes.
@@ -123,51 +110,105 @@ impl<'a> Decompressor<'a> {
     /// # Errors
     /// The data does not begin as the codec's does.
     pub fn new(codec: Compression, bytes: &'a [u8], out_max: usize) -> Result<Decompressor<'a>, CompressionError> {
-        let inner = match codec {
-            Compression::None => Inner::Plain(bytes),
-            Compression::Gzip => Inner::Gzip(Box::new(flate2::bufread::MultiGzDecoder::new(bytes))),
-            Compression::Snappy => Inner::Snappy(SnappyBlocks::new(bytes, out_max)),
-            Compression::Lz4 => Inner::Lz4(Lz4Frames::new(bytes, out_max)),
-            Compression::Zstd => Inner::Zstd(zstd_decoder(bytes).map_err(|error| codec.explain(&error))?),
-        };
-        Ok(Decompressor { inner, left: out_max, max: out_max })
+        Unpacked::new(codec, bytes, out_max).map(Decompressor)
     }
 }
 
 impl Read for Decompressor<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if out.is_empty() {
-            return Ok(0);
+        self.0.read(out)
+    }
+}
+
+/// The unpacked bytes, one block at a time. Validation reads records in the block, without a copy.
+pub(crate) struct Unpacked<'a> {
+    source: Source<'a>,
+    block: Lent<Block>,
+    /// How many more bytes may be delivered, those in the block included.
+    left: usize,
+    max: usize,
+}
+
+enum Source<'a> {
+    Plain(&'a [u8]),
+    Gzip(Box<flate2::bufread::MultiGzDecoder<&'a [u8]>>),
+    Snappy(SnappyBlocks<'a>),
+    Lz4(Lz4Frames<'a>),
+    Zstd(ZstdFrames<'a>),
+}
+
+impl<'a> Unpacked<'a> {
+    /// As [`Decompressor::new`].
+    pub(crate) fn new(codec: Compression, bytes: &'a [u8], out_max: usize) -> Result<Unpacked<'a>, CompressionError> {
+        let source = match codec {
+            Compression::None => Source::Plain(bytes),
+            Compression::Gzip => Source::Gzip(Box::new(flate2::bufread::MultiGzDecoder::new(bytes))),
+            Compression::Snappy => Source::Snappy(SnappyBlocks::new(bytes, out_max)),
+            Compression::Lz4 => Source::Lz4(Lz4Frames::new(bytes, out_max)),
+            Compression::Zstd => Source::Zstd(ZstdFrames::new(bytes).map_err(|error| codec.explain(&error))?),
+        };
+        let mut block = Lent::<Block>::take();
+        block.clear();
+        Ok(Unpacked { source, block, left: out_max, max: out_max })
+    }
+
+    pub(crate) fn into_vec(mut self) -> io::Result<Vec<u8>> {
+        let mut out = Vec::new();
+        while let unpacked @ [_, ..] = self.fill_buf()? {
+            out.extend_from_slice(unpacked);
+            let count = unpacked.len();
+            self.consume(count);
         }
-        // One byte more than allowed may be asked for, to tell the end from an excess.
-        let room = out.len().min(self.left.saturating_add(1));
-        let out = &mut out[..room];
-        let read = match &mut self.inner {
-            Inner::Plain(bytes) => bytes.read(out),
-            Inner::Gzip(decoder) => decoder.read(out),
-            Inner::Snappy(blocks) => blocks.read(out),
-            Inner::Lz4(frames) => frames.read(out),
-            Inner::Zstd(decoder) => decoder.read(out),
-        }?;
-        match self.left.checked_sub(read) {
-            Some(left) => {
-                self.left = left;
-                Ok(read)
-            }
-            None => Err(io::Error::other(CompressionError::TooLarge { max: self.max })),
+        Ok(out)
+    }
+
+    /// Leaves the block empty at the end of the data.
+    fn next_block(&mut self) -> io::Result<()> {
+        // One byte more than allowed tells the end from an excess.
+        let (block, room) = (&mut *self.block, STREAM_BLOCK_BYTES.min(self.left.saturating_add(1)));
+        match &mut self.source {
+            Source::Plain(bytes) => block.fill(room, |out| bytes.read(out)),
+            Source::Gzip(decoder) => block.fill(room, |out| decoder.read(out)),
+            Source::Zstd(frames) => block.fill(room, |out| frames.read(out)),
+            Source::Snappy(blocks) => blocks.fill(block),
+            Source::Lz4(frames) => frames.fill(block),
         }
     }
 }
 
-fn zstd_decoder(bytes: &[u8]) -> io::Result<zstd::stream::read::Decoder<'_, &[u8]>> {
-    // The bytes are in memory already: the buffer of 128 KiB that the decoder would make is for files.
-    let mut decoder = zstd::stream::read::Decoder::with_buffer(bytes)?;
-    // What any zstd level writes; the window is reserved, but touched only as far as output goes.
-    decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
-    Ok(decoder)
+impl BufRead for Unpacked<'_> {
+    #[inline]
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        if self.block.unread().is_empty() {
+            self.next_block()?;
+        }
+        let unread = self.block.unread();
+        if self.left == 0 && !unread.is_empty() {
+            return Err(io::Error::other(CompressionError::TooLarge { max: self.max }));
+        }
+        Ok(&unread[..unread.len().min(self.left)])
+    }
+
+    #[inline]
+    fn consume(&mut self, count: usize) {
+        self.block.consume(count);
+        self.left = self.left.saturating_sub(count);
+    }
 }
 
-const ZSTD_WINDOW_LOG_MAX: u32 = 27;
+impl Read for Unpacked<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if out.is_empty() {
+            return Ok(0);
+        }
+        let count = self.fill_buf()?.read(out)?;
+        self.consume(count);
+        Ok(count)
+    }
+}
+
+/// For the codecs that decode into any room. It fits the CPU's second cache.
+const STREAM_BLOCK_BYTES: usize = 128 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -226,6 +267,42 @@ mod tests {
                 let result = decompress(codec, &packed.slice(..cut), 1 << 20);
                 // A cut between two snappy blocks cannot be seen, but these are one block each.
                 assert!(matches!(result, Err(CompressionError::Corrupt { .. })), "{codec:?} cut at {cut}");
+            }
+        }
+    }
+
+    #[test]
+    fn frames_may_follow_each_other() {
+        for codec in [Compression::Gzip, Compression::Lz4, Compression::Zstd] {
+            let parts = [text(200_000), Vec::new(), text(10)];
+            let packed: Vec<u8> = parts.iter().flat_map(|part| compress(codec, part).unwrap()).collect();
+            assert_eq!(decompress(codec, &packed.into(), 1 << 20).unwrap(), parts.concat(), "{codec:?}");
+            assert!(decompress(codec, &Bytes::new(), 1 << 20).is_err(), "{codec:?}");
+        }
+    }
+
+    /// Goal: a reused decoder or buffer shows nothing of the batch before, even if that one failed or was abandoned.
+    #[test]
+    fn a_batch_is_unaffected_by_the_one_before() {
+        for (before, codec) in CODECS.into_iter().flat_map(|before| CODECS.map(|codec| (before, codec))) {
+            let earlier = Bytes::from(compress(before, &text(300_000)).unwrap());
+            let packed = Bytes::from(compress(codec, b"short").unwrap());
+            Decompressor::new(before, &earlier, 1 << 20).unwrap().read_exact(&mut [0; 10]).unwrap();
+            assert_eq!(decompress(codec, &packed, 100).unwrap(), &b"short"[..]);
+            decompress(before, &earlier.slice(..earlier.len() - 1), 1 << 20).unwrap_err();
+            assert_eq!(decompress(codec, &packed, 100).unwrap(), &b"short"[..]);
+        }
+    }
+
+    /// A copy from distance 0 would leave the buffer's earlier bytes in the output.
+    #[test]
+    fn a_block_cannot_copy_bytes_that_it_has_not_written() {
+        let header = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82, 10, 0, 0, 0];
+        let lz4 = |distance| [&header[..], &[0x1e, b'a', distance, 0, 0x50], b"bbbbb", &[0; 4]].concat();
+        let snappy = |distance| vec![20, 0, b'a', 18 << 2 | 2, distance, 0];
+        for (distance, is_valid) in [(1, true), (0, false), (2, false)] {
+            for (codec, packed) in [(Compression::Lz4, lz4(distance)), (Compression::Snappy, snappy(distance))] {
+                assert_eq!(decompress(codec, &packed.into(), 100).is_ok(), is_valid, "{codec:?} {distance}");
             }
         }
     }

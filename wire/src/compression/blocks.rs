@@ -1,24 +1,27 @@
 //! Snappy and LZ4 as Kafka frames them, read block by block.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
+use std::ops::Range;
+
+use lz4_flex::block::DecompressError;
 
 use super::CompressionError;
+use super::spares::{Reusable, Spares};
 
 /// Reads raw snappy, or the framing of Java's snappy library: a 16-byte header, then blocks with a 4-byte length.
 pub(super) struct SnappyBlocks<'a> {
     rest: &'a [u8],
     framed: bool,
-    block: Block,
     out_max: usize,
 }
 
 impl<'a> SnappyBlocks<'a> {
     pub(super) fn new(bytes: &'a [u8], out_max: usize) -> SnappyBlocks<'a> {
         let framed = bytes.strip_prefix(XERIAL_MAGIC).and_then(|rest| rest.get(XERIAL_VERSIONS_BYTES..));
-        SnappyBlocks { rest: framed.unwrap_or(bytes), framed: framed.is_some(), block: Block::default(), out_max }
+        SnappyBlocks { rest: framed.unwrap_or(bytes), framed: framed.is_some(), out_max }
     }
 
-    fn next_block(&mut self) -> io::Result<()> {
+    fn next_block(&mut self, block: &mut Block) -> io::Result<()> {
         let packed = if self.framed {
             let (length, rest) = split_chunk(self.rest)?;
             let length = u32::from_be_bytes(length) as usize;
@@ -36,19 +39,15 @@ impl<'a> SnappyBlocks<'a> {
         if length > self.out_max {
             return Err(too_large(self.out_max));
         }
-        self.block.data.resize(length, 0);
-        self.block.position = 0;
-        snap::raw::Decoder::new().decompress(packed, &mut self.block.data)?;
-        Ok(())
+        block.fill(length, |out| Ok(snap::raw::Decoder::new().decompress(packed, out)?))
     }
-}
 
-impl Read for SnappyBlocks<'_> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.block.is_used_up() && !self.rest.is_empty() {
-            self.next_block()?;
+    /// Leaves the block empty at the end of the data.
+    pub(super) fn fill(&mut self, block: &mut Block) -> io::Result<()> {
+        while block.unread().is_empty() && !self.rest.is_empty() {
+            self.next_block(block)?;
         }
-        Ok(self.block.take(out))
+        Ok(())
     }
 }
 
@@ -59,7 +58,6 @@ pub(super) struct Lz4Frames<'a> {
     rest: &'a [u8],
     /// Of the frame being read; `None` between frames.
     frame: Option<Lz4Frame>,
-    block: Block,
     seen_frame: bool,
     out_max: usize,
 }
@@ -73,10 +71,10 @@ struct Lz4Frame {
 
 impl<'a> Lz4Frames<'a> {
     pub(super) fn new(bytes: &'a [u8], out_max: usize) -> Lz4Frames<'a> {
-        Lz4Frames { rest: bytes, frame: None, block: Block::default(), seen_frame: false, out_max }
+        Lz4Frames { rest: bytes, frame: None, seen_frame: false, out_max }
     }
 
-    fn next_block(&mut self) -> io::Result<()> {
+    fn next_block(&mut self, block: &mut Block) -> io::Result<()> {
         let frame = match self.frame {
             Some(frame) => frame,
             None => self.frame_header()?,
@@ -99,22 +97,18 @@ impl<'a> Lz4Frames<'a> {
         if header & LZ4_STORED_BIT == 0 {
             // A byte of LZ4 stands for at most 255 bytes.
             let possible = frame.block_bytes_max.min(length.saturating_mul(LZ4_RATIO_MAX));
-            self.block.data.resize(possible.min(self.out_max.saturating_add(1)), 0);
-            match lz4_flex::block::decompress_into(packed, &mut self.block.data) {
-                Ok(written) => self.block.data.truncate(written),
-                Err(lz4_flex::block::DecompressError::OutputTooSmall { .. }) if possible > self.out_max => {
-                    return Err(too_large(self.out_max));
-                }
-                Err(error) => return Err(invalid(error)),
-            }
+            let room = possible.min(self.out_max.saturating_add(1));
+            block.fill(room, |out| {
+                lz4_flex::block::decompress_into(packed, out).map_err(|error| match error {
+                    DecompressError::OutputTooSmall { .. } if possible > self.out_max => too_large(self.out_max),
+                    error => invalid(error),
+                })
+            })
         } else if length <= frame.block_bytes_max {
-            self.block.data.clear();
-            self.block.data.extend_from_slice(packed);
+            block.fill(length, |mut out| out.write(packed))
         } else {
-            return Err(invalid("a block is larger than its frame allows"));
+            Err(invalid("a block is larger than its frame allows"))
         }
-        self.block.position = 0;
-        Ok(())
     }
 
     fn frame_header(&mut self) -> io::Result<Lz4Frame> {
@@ -152,14 +146,13 @@ impl<'a> Lz4Frames<'a> {
     fn is_done(&self) -> bool {
         self.rest.is_empty() && self.frame.is_none() && self.seen_frame
     }
-}
 
-impl Read for Lz4Frames<'_> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.block.is_used_up() && !self.is_done() {
-            self.next_block()?;
+    /// Leaves the block empty at the end of the data.
+    pub(super) fn fill(&mut self, block: &mut Block) -> io::Result<()> {
+        while block.unread().is_empty() && !self.is_done() {
+            self.next_block(block)?;
         }
-        Ok(self.block.take(out))
+        Ok(())
     }
 }
 
@@ -188,24 +181,51 @@ pub(super) fn lz4_frame(bytes: &[u8]) -> io::Result<Vec<u8>> {
     encoder.finish().map_err(io::Error::other)
 }
 
-/// An unpacked block and how much of it is used.
+/// An unpacked block, in a buffer that only grows. LZ4 states no block's size, and zeroing room for the largest one would cost as
+/// much as decoding it.
 #[derive(Default)]
-struct Block {
-    data: Vec<u8>,
-    position: usize,
+pub(super) struct Block {
+    buffer: Vec<u8>,
+    /// The bytes outside it may be those of another batch.
+    unread: Range<usize>,
 }
 
 impl Block {
-    fn is_used_up(&self) -> bool {
-        self.position == self.data.len()
+    #[inline]
+    pub(super) fn unread(&self) -> &[u8] {
+        &self.buffer[self.unread.clone()]
     }
 
-    fn take(&mut self, out: &mut [u8]) -> usize {
-        let rest = &self.data[self.position..];
-        let taken = rest.len().min(out.len());
-        out[..taken].copy_from_slice(&rest[..taken]);
-        self.position += taken;
-        taken
+    #[inline]
+    pub(super) fn consume(&mut self, count: usize) {
+        self.unread.start = self.unread.end.min(self.unread.start.saturating_add(count));
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.unread = 0..0;
+    }
+
+    /// Replaces the block. `decode` gets `room` bytes, and returns how many it has written at their start.
+    pub(super) fn fill(&mut self, room: usize, decode: impl FnOnce(&mut [u8]) -> io::Result<usize>) -> io::Result<()> {
+        self.clear();
+        if self.buffer.len() < room {
+            // Freed first, so that the two buffers never add up.
+            self.buffer = Vec::new();
+            self.buffer = vec![0; room];
+        }
+        self.unread = 0..decode(&mut self.buffer[..room])?;
+        Ok(())
+    }
+}
+
+impl Reusable for Block {
+    fn spares() -> &'static Spares<Block> {
+        static SPARES: Spares<Block> = Spares::new();
+        &SPARES
+    }
+
+    fn allocated_bytes(&self) -> usize {
+        self.buffer.capacity()
     }
 }
 

@@ -1,12 +1,12 @@
 //! The checks on a batch that a client wants appended.
 
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead};
 
 use thalweg_model::Timestamp;
 
 use super::{RecordError, VARINT_BYTES_MAX, codec_of, read_varint};
 use crate::batch::{BATCH_HEADER_BYTES, BatchError, BatchHeader, verify_crc};
-use crate::compression::{Compression, Decompressor};
+use crate::compression::{Compression, Unpacked};
 
 /// What a topic and a request's version ask of a batch.
 #[derive(Clone, Copy, Debug)]
@@ -91,8 +91,8 @@ pub fn first_record_above(batch: &[u8], bytes_max: u32) -> Result<Option<(i32, u
     let header = BatchHeader::read(batch)?;
     let codec = codec_of(&header)?;
     let packed = &batch[BATCH_HEADER_BYTES..header.size_bytes()];
-    let unpacked = Decompressor::new(codec, packed, ProduceRules::UNPACKED_BYTES_MAX)?;
-    let mut stream = RecordStream { source: BufReader::with_capacity(BUFFER_BYTES, unpacked), taken: 0 };
+    let unpacked = Unpacked::new(codec, packed, ProduceRules::UNPACKED_BYTES_MAX)?;
+    let mut stream = RecordStream { source: unpacked, taken: 0 };
     for index in 0..header.record_count {
         let size = stream.varint().map_err(|error| error.at(index, codec))?.unsigned_abs();
         if size > u64::from(bytes_max) {
@@ -140,8 +140,8 @@ fn check_records(
         // No copy for what is not packed.
         return check_stream(header, codec, packed, rules);
     }
-    let unpacked = Decompressor::new(codec, packed, rules.unpacked_bytes_max)?;
-    check_stream(header, codec, BufReader::with_capacity(BUFFER_BYTES, unpacked), rules)
+    let unpacked = Unpacked::new(codec, packed, rules.unpacked_bytes_max)?;
+    check_stream(header, codec, unpacked, rules)
 }
 
 fn check_stream(
@@ -385,7 +385,6 @@ impl From<io::Error> for StreamError {
     }
 }
 
-const BUFFER_BYTES: usize = 8 << 10;
 const ZSTD_PRODUCE_VERSION_MIN: i16 = 7;
 /// An answer names at most this many bad records.
 const NAMED_RECORDS_MAX: usize = 100;

@@ -1,14 +1,13 @@
 //! Reads the keys of a stored batch and writes the batch again with fewer records, for compaction.
 
 use std::borrow::Cow;
-use std::io::Read;
 
 use thalweg_model::topic_config::TimestampType;
 use thalweg_model::{Offset, Timestamp};
 
 use super::{BuildError, ProduceRules, RecordError, codec_of, put_varint, read_varint};
 use crate::batch::{Attributes, BATCH_HEADER_BYTES, BatchError, BatchHeader, LOG_OVERHEAD_BYTES, write_crc};
-use crate::compression::{Compression, Decompressor, compress};
+use crate::compression::{Compression, Unpacked, compress};
 
 /// A batch with its records decompressed.
 #[derive(Debug)]
@@ -42,9 +41,8 @@ impl<'a> UnpackedBatch<'a> {
         if codec == Compression::None || header.record_count == 0 {
             return Ok(UnpackedBatch { header, records: Cow::Borrowed(packed) });
         }
-        let mut records = Vec::with_capacity(packed.len());
-        let mut stream = Decompressor::new(codec, packed, stored_unpacked_bytes_max(&header))?;
-        stream.read_to_end(&mut records).map_err(|error| codec.explain(&error))?;
+        let stream = Unpacked::new(codec, packed, stored_unpacked_bytes_max(&header))?;
+        let records = stream.into_vec().map_err(|error| codec.explain(&error))?;
         Ok(UnpackedBatch { header, records: Cow::Owned(records) })
     }
 
