@@ -40,6 +40,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "CommandExtension",
         "RecordExtension",
         "BrokerAccess",
+        "ClosedConnection",
+        "MemberConnection",
         "CopyTime",
         "MarkSlow",
         "SlowMark",

@@ -141,6 +141,10 @@ pub const AUTO_REBALANCE_KEY: &str = "rebalance.auto";
 /// The most replicas in a broker's report of its disk.
 pub const DISK_REPORT_REPLICAS_MAX: usize = 2_000;
 
+/// The level from which the disconnect grace of group members can be stored.
+#[doc(hidden)]
+pub const LEVEL_OF_DISCONNECT_GRACE: u32 = 15;
+
 /// The level of client quotas.
 pub const LEVEL_OF_QUOTAS: u32 = 11;
 

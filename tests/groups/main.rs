@@ -4,6 +4,7 @@ mod classic;
 mod clients;
 mod commits;
 mod consumer;
+mod dead_members;
 mod offsets_topic;
 mod share;
 mod streams;

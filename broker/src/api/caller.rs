@@ -4,8 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use thalweg_model::NodeId;
+use thalweg_world::sync::Mutex;
 
 use super::request::RequestContext;
+use crate::machine::network::heartbeats::Heartbeats;
 
 /// Fixed for the life of a connection.
 #[derive(Clone, Debug)]
@@ -16,6 +18,8 @@ pub(crate) struct Caller {
     pub is_secured: bool,
     /// The broker whose node certificate the connection has.
     pub broker: Option<NodeId>,
+    /// The group members on the connection. Handlers record them, and the connection reports them when it ends.
+    pub heartbeats: Arc<Mutex<Heartbeats>>,
 }
 
 tokio::task_local! {
@@ -28,11 +32,12 @@ impl Caller {
     pub const ANONYMOUS: &str = "ANONYMOUS";
 
     pub fn new(user: Option<&str>, is_secured: bool) -> Caller {
-        Caller { principal: format!("User:{}", user.unwrap_or(Caller::ANONYMOUS)), is_secured, broker: None }
+        let principal = format!("User:{}", user.unwrap_or(Caller::ANONYMOUS));
+        Caller { principal, is_secured, broker: None, heartbeats: Arc::default() }
     }
 
     pub fn of_broker(id: NodeId) -> Caller {
-        Caller { principal: format!("Broker:{id}"), is_secured: true, broker: Some(id) }
+        Caller { principal: format!("Broker:{id}"), is_secured: true, broker: Some(id), heartbeats: Arc::default() }
     }
 
     /// How reports of saturation and refusals name a client of this caller.

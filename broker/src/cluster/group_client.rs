@@ -4,6 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_proto::v1::group_client::GroupClient;
@@ -24,6 +25,7 @@ pub struct GroupCalls {
     coordinators: Arc<CoordinatorClient>,
     patience: Duration,
     heartbeats: Batcher<v1::MemberHeartbeat, v1::KafkaError>,
+    closes: Batcher<v1::ClosedConnection, ()>,
     commits: Batcher<v1::GroupCommit, v1::GroupCommitResult>,
 }
 
@@ -48,7 +50,15 @@ impl GroupCalls {
             let coordinators = Arc::clone(&coordinators);
             Batcher::paced(Some(HEARTBEAT_PACE), HEARTBEATS_MAX, BATCH_BYTES_MAX, heartbeat_bytes, move |members| {
                 let coordinators = Arc::clone(&coordinators);
-                Box::pin(send_heartbeats(coordinators, patience, v1::HeartbeatRequest { members }))
+                Box::pin(send_heartbeats(coordinators, patience, v1::HeartbeatRequest { members, closed: Vec::new() }))
+            })
+        };
+        let closes = {
+            let coordinators = Arc::clone(&coordinators);
+            Batcher::new(HEARTBEATS_MAX, BATCH_BYTES_MAX, closed_bytes, move |closed| {
+                let (coordinators, count) = (Arc::clone(&coordinators), closed.len());
+                let request = v1::HeartbeatRequest { members: Vec::new(), closed };
+                Box::pin(async move { send_heartbeats(coordinators, patience, request).await.map(|_| vec![(); count]) })
             })
         };
         let commits = {
@@ -58,7 +68,7 @@ impl GroupCalls {
                 Box::pin(send_commits(coordinators, patience, Arc::clone(&has_lease), v1::CommitRequest { groups }))
             })
         };
-        GroupCalls { coordinators, patience, heartbeats, commits }
+        GroupCalls { coordinators, patience, heartbeats, closes, commits }
     }
 
     /// Stays open until the group's barrier closes; the coordinator ends it at the rebalance timeout at the latest.
@@ -81,6 +91,11 @@ impl GroupCalls {
     /// See [`GroupCalls`].
     pub async fn heartbeat(&self, member: v1::MemberHeartbeat) -> Result<v1::KafkaError, ErrorCode> {
         self.heartbeats.submit(member).await.map_err(|error| to_client(&error))
+    }
+
+    /// Queues the report. If it is lost, the member keeps its full session.
+    pub(crate) fn report_closed(&self, closed: v1::ClosedConnection) {
+        let _ = self.closes.submit(closed).now_or_never();
     }
 
     /// Sends the queued heartbeats at once, because another request waits behind them.
@@ -224,6 +239,10 @@ fn heartbeat_bytes(member: &v1::MemberHeartbeat) -> usize {
     FIXED_BYTES + member.group_id.len() + member.member_id.len() + instance
 }
 
+fn closed_bytes(closed: &v1::ClosedConnection) -> usize {
+    FIXED_BYTES + closed.group_id.len() + closed.member_id.len()
+}
+
 fn commit_bytes(commit: &v1::GroupCommit) -> usize {
     let instance = commit.instance_id.as_ref().map_or(0, String::len);
     let offset = |offset: &v1::CommitOffset| FIXED_BYTES + offset.topic.len() + offset.metadata.len();
@@ -243,7 +262,7 @@ const COMMITS_MAX: usize = 1_000;
 pub(super) const BATCH_BYTES_MAX: usize = 2 << 20;
 pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// The approximate size of an item's numbers and tags.
-const FIXED_BYTES: usize = 32;
+const FIXED_BYTES: usize = 48;
 
 #[cfg(test)]
 mod tests {

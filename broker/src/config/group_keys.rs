@@ -5,6 +5,7 @@ use super::key::Text;
 
 pub(crate) const CONSUMER_ASSIGNMENT_INTERVAL_MS: GroupKey<i64> = GroupKey::new("consumer.assignment.interval.ms");
 pub(crate) const CONSUMER_ASSIGNOR: GroupKey<Text> = GroupKey::new("consumer.assignor");
+pub(crate) const CONSUMER_DISCONNECT_GRACE_MS: GroupKey<i64> = GroupKey::new("consumer.disconnect.grace.ms");
 pub(crate) const CONSUMER_HEARTBEAT_INTERVAL_MS: GroupKey<i64> = GroupKey::new("consumer.heartbeat.interval.ms");
 pub(crate) const CONSUMER_LOAD_INTERVAL_MS: GroupKey<i64> = GroupKey::new("consumer.load.interval.ms");
 pub(crate) const CONSUMER_LOAD_THRESHOLD_PERCENT: GroupKey<i64> = GroupKey::new("consumer.load.threshold.percent");

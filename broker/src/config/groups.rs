@@ -112,6 +112,7 @@ const fn own(name: &'static str, kind: ConfigType, default: &'static str, doc: &
 
 const INHERITED_KEYS: &[&str] = &[
     "consumer.assignment.interval.ms",
+    "consumer.disconnect.grace.ms",
     "consumer.heartbeat.interval.ms",
     "consumer.load.interval.ms",
     "consumer.load.threshold.percent",

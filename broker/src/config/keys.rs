@@ -32,6 +32,8 @@ pub(crate) const ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX: Key<Text> =
 pub(crate) const FETCH_MAX_BYTES: Key<usize> = Key::new("fetch.max.bytes");
 pub(crate) const FOLLOWER_REPLICATION_THROTTLED_RATE: Key<i64> = Key::new("follower.replication.throttled.rate");
 pub(crate) const GROUP_CONSUMER_ASSIGNORS: Key<Text> = Key::new("group.consumer.assignors");
+pub(crate) const GROUP_CONSUMER_DEFAULT_DISCONNECT_GRACE_MS: Key<i64> =
+    Key::new("group.consumer.default.disconnect.grace.ms");
 pub(crate) const GROUP_CONSUMER_MAX_SIZE: Key<i64> = Key::new("group.consumer.max.size");
 pub(crate) const GROUP_CONSUMER_MIGRATION_POLICY: Key<Text> = Key::new("group.consumer.migration.policy");
 pub(crate) const GROUP_COORDINATOR_REBALANCE_PROTOCOLS: Key<Text> = Key::new("group.coordinator.rebalance.protocols");

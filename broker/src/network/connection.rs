@@ -9,6 +9,7 @@
 
 mod alone;
 mod fencing;
+mod members;
 
 use std::io;
 use std::sync::Arc;
@@ -46,6 +47,7 @@ use crate::cluster::{stamp, unreachable};
 use crate::config::keys;
 use crate::machine::api::stale_answers::StaleAnswers;
 use crate::machine::cluster::failovers::Prompts;
+use crate::machine::network::heartbeats::Heartbeats;
 use crate::machine::partition::sync_budget::RecentBytes;
 use crate::partition::worker::{Append, RequiredAcks};
 use crate::transport::frame_reader::{Frame, Input, broken};
@@ -76,6 +78,8 @@ pub struct Connection {
     /// Set if the client is a follower's replica fetcher.
     follower: Option<Box<FollowerConnection>>,
     prompts: Prompts,
+    /// Of the client's library.
+    has_background_heartbeats: bool,
     last_active: Instant,
     idle_max: Duration,
 }
@@ -100,6 +104,7 @@ impl Connection {
             held: None,
             follower: None,
             prompts: Prompts::default(),
+            has_background_heartbeats: false,
             last_active: Instant::now(),
             idle_max,
         }
@@ -127,10 +132,14 @@ impl Connection {
         renewal: Option<Renewal<'_>>,
         stop: &CancellationToken,
     ) -> bool {
+        let mut software = None;
         let login =
-            Login::new(authenticator, &mut self.stream, &mut self.input, &mut self.prompts, &self.services, &self.info);
+            Login::new(authenticator, &mut self.stream, &mut self.input, &mut software, &self.services, &self.info);
         // Boxed here and by the callers, so that an established connection does not carry a login's state.
         self.session = stop.run_until_cancelled(Box::pin(login.run(renewal))).await.flatten().map(Box::new);
+        if let Some(name) = software {
+            self.note_software(&name);
+        }
         self.last_active = Instant::now();
         self.session.is_some()
     }
@@ -144,6 +153,7 @@ impl Connection {
             Some(id) => Caller::of_broker(NodeId(id)),
             None => Caller::new(user, self.session.is_some()),
         };
+        *caller.heartbeats.lock() = Heartbeats::new(rand::random(), self.services.clock.mono());
 
         let revoked = self.broker.take().zip(self.services.node_tls().cloned());
         let revoked = OptionFuture::from(revoked.map(|(subject, tls)| Box::pin(tls.revoked(*subject))));
@@ -166,6 +176,11 @@ impl Connection {
         if let Err(ended) = &outcome {
             let client = caller.client_name(self.client_id.as_deref().unwrap_or_default(), self.info.peer);
             ended.report(&self.services, &self.info, &client);
+        }
+
+        if caller.heartbeats.lock().has_members() && !stop.is_cancelled() && self.is_closed_by_peer(&outcome) {
+            let stamp = self.stamp;
+            Box::pin(caller.clone().scope(stamp::scope(stamp, self.report_members(&caller)))).await;
         }
 
         if let Some(follower) = self.follower.as_ref().and_then(|connection| connection.follower()) {

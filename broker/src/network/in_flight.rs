@@ -112,6 +112,14 @@ impl Pending {
         .await;
     }
 
+    /// Waits for the pending commits and heartbeats, and discards their responses.
+    pub(super) async fn finish_calls(&mut self) {
+        while let Some(Request { work: Work::Call(_), .. }) = self.requests.front() {
+            self.front_done().await;
+            self.requests.pop_front();
+        }
+    }
+
     /// The first request's own time limit, if it has one.
     pub fn deadline(&self) -> Option<Instant> {
         match &self.requests.front()?.work {

@@ -393,7 +393,10 @@ pub const COORDINATORS: &str = "coordinators";
 pub const GROW_REPLICAS: &str = "auto.grow.replicas.enable";
 /// What is on in new clusters, and stays off in those of earlier releases: a level, a key and its value. A cluster that is founded at
 /// that level or above stores the value. The rows of a released level never change (REPLICATION R4).
-const FOUNDING_SETTINGS: &[(u32, &str, &str)] = &[(slow::LEVEL, slow::EXCLUSION_KEY, "true")];
+const FOUNDING_SETTINGS: &[(u32, &str, &str)] = &[
+    (slow::LEVEL, slow::EXCLUSION_KEY, "true"),
+    (thalweg_proto::LEVEL_OF_DISCONNECT_GRACE, "group.consumer.default.disconnect.grace.ms", "12000"),
+];
 const KIND_TOPIC: i32 = 2;
 /// Kafka's number of the resource type.
 pub const KIND_BROKER: i32 = 4;

@@ -42,6 +42,7 @@ impl Session {
         let mut parts = Vec::with_capacity(request.groups.len());
         let mut proposed = Vec::new();
         for (position, mut commit) in request.groups.into_iter().enumerate() {
+            self.restore_committer(&commit);
             if let Err(refused) = self.check_commit(now, state, &commit) {
                 // Only the first carries the message, which may quote long ids.
                 let rest = std::iter::repeat(KafkaError { code: refused.code, message: String::new() });

@@ -18,6 +18,7 @@ mod leave;
 mod member;
 mod roster;
 mod sync;
+mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,9 +36,10 @@ pub(super) use roster::PendingIds;
 use roster::Roster;
 
 use super::diagnosis::{MemberFacts, Membership};
+use super::disconnects::Disconnects;
 use super::events::Reply;
 use super::journal::{Note, Who};
-use super::outages::{Extension, Outage};
+use super::outages::Extension;
 use super::{Ticket, subscription};
 use crate::registry::consumers::PROTOCOL_TYPE;
 use crate::registry::outcome::Outcome;
@@ -82,6 +84,7 @@ pub(super) struct Group {
     /// Member ids by instance id (KIP-345).
     instances: BTreeMap<String, String>,
     pending: PendingIds,
+    pub disconnects: Disconnects,
     in_flight: Option<InFlight>,
     deferred: Vec<(Ticket, GroupCall)>,
     /// Completed rebalances; taken after every step.
@@ -145,6 +148,7 @@ impl Group {
             members: Roster::default(),
             instances: BTreeMap::new(),
             pending: PendingIds::default(),
+            disconnects: Disconnects::default(),
             in_flight: None,
             deferred: Vec::new(),
             rebalances: 0,
@@ -282,22 +286,6 @@ impl Group {
         member.map(|member| member.metadata(self.protocol_name.as_deref())).unwrap_or_default()
     }
 
-    /// The next time at which [`Group::tick`] has something to do.
-    pub fn next_deadline(&self) -> Option<MonoTime> {
-        if self.in_flight.is_some() {
-            return None;
-        }
-
-        let phase = match self.phase {
-            Phase::Empty => None,
-            Phase::Preparing { deadline, .. } => Some(deadline),
-            Phase::Completing { sync_deadline } => Some(sync_deadline),
-            Phase::Stable { sync_deadline } => (!self.members.have_all_synced()).then_some(sync_deadline),
-        };
-        let member = self.members.next_expiry().map(|(deadline, _)| *deadline);
-        [member, self.pending.next_deadline(), phase].into_iter().flatten().min()
-    }
-
     pub fn call(&mut self, cx: &mut Cx<'_>, ticket: Ticket, call: GroupCall) {
         if self.in_flight.is_some() {
             self.deferred.push((ticket, call));
@@ -322,28 +310,13 @@ impl Group {
             member.syncing.take_if(|waiting| *waiting == ticket);
             member.renew(now);
         });
-    }
-
-    pub fn extend_timers(&mut self, outage: Outage) {
-        let mut timeout_ms_max = 0;
-        self.members.edit_all(|_, member| {
-            let timeout_ms = u32::try_from(member.session_timeout_ms).unwrap_or(0);
-            outage.extend(&mut member.deadline, &mut member.extension, timeout_ms);
-            timeout_ms_max = timeout_ms.max(timeout_ms_max);
-        });
-
-        match &mut self.phase {
-            Phase::Preparing { deadline, initial: None }
-            | Phase::Completing { sync_deadline: deadline }
-            | Phase::Stable { sync_deadline: deadline } => {
-                outage.extend(deadline, &mut self.phase_extension, timeout_ms_max);
-            }
-            Phase::Empty | Phase::Preparing { initial: Some(_), .. } => {}
-        }
+        self.disconnects.forget(&id);
+        self.disconnects.disconnect(&id, self.members.len());
     }
 
     /// Answers a heartbeat, and renews the member's session.
     pub fn heartbeat(&mut self, now: MonoTime, heartbeat: &MemberHeartbeat) -> KafkaError {
+        self.note_connection(now, &heartbeat.member_id, heartbeat.connection);
         let instance = heartbeat.instance_id.as_deref();
         if let Err(refused) = self.check(&heartbeat.member_id, instance, Some(heartbeat.generation_id)) {
             return refused;
@@ -394,34 +367,6 @@ impl Group {
             self.call(cx, ticket, call);
         }
         true
-    }
-
-    /// Expires members and pending ids, and handles the deadlines of the barrier and of SyncGroup.
-    pub fn tick(&mut self, cx: &mut Cx<'_>) {
-        if self.in_flight.is_some() {
-            return;
-        }
-
-        let now = cx.now;
-        if self.pending.expire(now) {
-            self.try_close(cx);
-        }
-        while self.in_flight.is_none() {
-            let expired = self.members.next_expiry().filter(|(deadline, _)| *deadline <= now);
-            let Some(id) = expired.map(|(_, id)| id.clone()) else { break };
-            self.expire(cx, &id);
-        }
-
-        if self.in_flight.is_some() {
-            return;
-        }
-        match &self.phase {
-            Phase::Preparing { deadline, .. } if *deadline <= now => self.barrier_due(cx),
-            Phase::Completing { sync_deadline } | Phase::Stable { sync_deadline } if *sync_deadline <= now => {
-                self.drop_unsynced(cx);
-            }
-            Phase::Empty | Phase::Preparing { .. } | Phase::Completing { .. } | Phase::Stable { .. } => {}
-        }
     }
 
     /// Fails every waiting call, after a command was refused.

@@ -5,10 +5,11 @@ use std::ops::Bound;
 
 use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::v1::{
-    DescribedGroup, DescribedMember, GroupCommit, GroupRecord, JoinRequest, KafkaError, LeaveResponse, LeftMember,
-    MemberHeartbeat,
+    ClosedConnection, DescribedGroup, DescribedMember, GroupCommit, GroupRecord, JoinRequest, KafkaError,
+    LeaveResponse, LeftMember, MemberHeartbeat,
 };
 
+use super::disconnects::Disconnects;
 use super::events::{Effect, Reply};
 use super::group::{Cx, Group, GroupCall, GroupEffect, refused_join, refused_sync};
 use super::journal::{Journals, Note};
@@ -23,7 +24,7 @@ use crate::settings::CoordinatorSettings;
 /// The active groups. A group without members, pending ids or waiting calls exists only in the registries.
 pub(super) struct Groups {
     groups: BTreeMap<String, Group>,
-    /// When each group must tick. Never later than its deadline, which heartbeats only postpone, unless an outage holds it.
+    /// When each group must tick. Never later than its deadline, unless an outage holds it.
     due: BTreeSet<(MonoTime, String)>,
     due_of: BTreeMap<String, MonoTime>,
     /// The group of each waiting call.
@@ -102,7 +103,14 @@ impl Groups {
 
     pub fn heartbeat(&mut self, now: MonoTime, heartbeat: &MemberHeartbeat) -> KafkaError {
         match self.groups.get_mut(&heartbeat.group_id) {
-            Some(group) => group.heartbeat(now, heartbeat),
+            Some(group) => {
+                let answer = group.heartbeat(now, heartbeat);
+                // A heartbeat postpones its own member's deadline, but may confirm the death of another.
+                if group.disconnects.next_removal().is_some() {
+                    self.schedule(&heartbeat.group_id);
+                }
+                answer
+            }
             None if heartbeat.group_id.is_empty() => no_group_id(),
             None => unknown_member(&heartbeat.group_id, &heartbeat.member_id),
         }
@@ -124,6 +132,22 @@ impl Groups {
 
     pub fn extend_timers(&mut self, outage: Outage) {
         self.groups.values_mut().for_each(|group| group.extend_timers(outage));
+    }
+
+    /// For changes that bring no removal forward.
+    pub fn disconnects_mut(&mut self, id: &str) -> Option<&mut Disconnects> {
+        Some(&mut self.groups.get_mut(id)?.disconnects)
+    }
+
+    pub fn excuse_suspects(&mut self) {
+        self.groups.values_mut().for_each(|group| group.disconnects.excuse_all());
+    }
+
+    pub fn connection_closed(&mut self, now: MonoTime, report: &ClosedConnection) {
+        if let Some(group) = self.groups.get_mut(&report.group_id) {
+            group.connection_closed(now, report);
+            self.schedule(&report.group_id);
+        }
     }
 
     pub fn withdraw(&mut self, now: MonoTime, ticket: Ticket) {

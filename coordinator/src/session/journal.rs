@@ -26,6 +26,8 @@ pub(super) enum Note {
         reason: String,
     },
     Left(Who, Departure),
+    /// A static member's successor has taken its place after the grace. That needs no rebalance.
+    Replaced(Who),
     /// The last member has left.
     Emptied,
     /// The barrier is open: a rebalance has begun, or begins anew.
@@ -66,6 +68,8 @@ pub(super) enum Departure {
     /// With the reason that it gave.
     Left(String),
     SessionExpired,
+    /// It sent nothing within the grace after its connection closed.
+    Disconnected,
     /// It did not join again in time.
     MissedBarrier,
     /// It was told its generation and never asked for its partitions.
@@ -144,6 +148,8 @@ impl Journals {
                 let details = GroupEvent { reason: reason.clone(), ..GroupEvent::default() };
                 self.events.record(now, group_id, kind, Some(&member), details);
                 journal.cause(now, Cause { kind, member, reason });
+            } else if let Note::Replaced(member) = &note {
+                self.events.record(now, group_id, REPLACED, Some(member), GroupEvent::default());
             } else if note == Note::Emptied {
                 self.events.record(now, group_id, EMPTIED, None, GroupEvent::default());
             }
@@ -176,11 +182,13 @@ impl Note {
             }
             Note::Left(member, Departure::Left(reason)) => (LEFT, member, reason.as_str()),
             Note::Left(member, Departure::SessionExpired) => (SESSION_EXPIRED, member, ""),
+            Note::Left(member, Departure::Disconnected) => (DISCONNECTED, member, ""),
             Note::Left(member, Departure::MissedBarrier) => (MISSED_BARRIER, member, ""),
             Note::Left(member, Departure::RebalanceTimedOut) => (REBALANCE_TIMED_OUT, member, ""),
             Note::Left(member, Departure::NeverSynced) => (NEVER_SYNCED, member, ""),
             Note::Changed(kind, member) => (*kind, member, ""),
             Note::Emptied
+            | Note::Replaced(_)
             | Note::Opened
             | Note::Closed { .. }
             | Note::Assigned(_)
@@ -193,13 +201,14 @@ impl Note {
 
 impl Departure {
     /// The kinds of event that say so.
-    pub const KINDS: [&str; 5] = [LEFT, SESSION_EXPIRED, MISSED_BARRIER, REBALANCE_TIMED_OUT, NEVER_SYNCED];
+    pub const KINDS: [&str; 6] =
+        [DISCONNECTED, LEFT, SESSION_EXPIRED, MISSED_BARRIER, REBALANCE_TIMED_OUT, NEVER_SYNCED];
 }
 
 impl Journal {
     fn take(&mut self, now: MonoTime, note: Note) {
         match note {
-            Note::Joined { .. } | Note::Left(..) | Note::Changed(..) | Note::Emptied => {}
+            Note::Joined { .. } | Note::Left(..) | Note::Changed(..) | Note::Replaced(_) | Note::Emptied => {}
             Note::Opened => {
                 let entry = self.entry(now);
                 // What opened before and was not carried to its end begins anew.
@@ -387,6 +396,8 @@ pub(super) fn shortened(text: &str) -> String {
 
 const LEFT: &str = "left";
 const SESSION_EXPIRED: &str = "session expired";
+const DISCONNECTED: &str = "was removed after its connection closed";
+const REPLACED: &str = "was replaced after its connection closed";
 const MISSED_BARRIER: &str = "did not join again in time";
 const REBALANCE_TIMED_OUT: &str = "did not give up partitions in time";
 const NEVER_SYNCED: &str = "never asked for its partitions";

@@ -8,6 +8,7 @@ mod commits;
 mod compat;
 mod consumer;
 mod diagnosis;
+mod disconnects;
 #[doc(hidden)]
 pub mod events;
 mod expiry;

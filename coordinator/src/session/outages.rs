@@ -10,9 +10,13 @@ use thalweg_model::{MonoTime, NodeId};
 use super::Session;
 use crate::registry::state::State;
 
-/// The last outage of each broker that the timers were extended for.
 #[derive(Default)]
-pub(super) struct Outages(BTreeMap<NodeId, Outage>);
+pub(super) struct Outages {
+    /// The last outage of each broker that the timers were extended for.
+    extended: BTreeMap<NodeId, Outage>,
+    /// Until then, clients may be closing connections because a broker has stopped or failed.
+    unsettled_until: MonoTime,
+}
 
 #[derive(Clone, Copy)]
 pub(super) struct Outage {
@@ -39,9 +43,16 @@ impl Session {
     pub(super) fn extend_for_outages(&mut self, now: MonoTime, state: &State) {
         let overdue_ms = u64::from(self.settings.broker_heartbeat_interval_ms) * 3 / 2;
         for (id, lease) in self.brokers.leases().filter(|(_, lease)| lease.start.plus_ms(overdue_ms) <= now) {
+            let settled_at = lease.end.plus_ms(RECONNECTING_MS);
+            if settled_at > self.outages.unsettled_until {
+                self.outages.unsettled_until = settled_at;
+                self.groups.excuse_suspects();
+                self.consumers.excuse_suspects();
+            }
+
             let is_fenced = state.broker(id).is_none_or(|broker| broker.fenced);
             let has_successor = || state.brokers().any(|(other, broker)| other != id && !broker.fenced);
-            let known = self.outages.0.get(&id).filter(|known| known.began == lease.start);
+            let known = self.outages.extended.get(&id).filter(|known| known.began == lease.start);
             let stage = match known.map(|known| known.stage) {
                 // Either its clients have moved at once, or they have nowhere to go.
                 None if is_fenced || !has_successor() => continue,
@@ -51,12 +62,19 @@ impl Session {
             };
 
             let outage = Outage { began: lease.start, stage };
-            self.outages.0.insert(id, outage);
+            self.outages.extended.insert(id, outage);
             self.groups.extend_timers(outage);
             self.consumers.extend_timers(outage);
             self.streams.extend_timers(outage);
             self.shares.extend_timers(state, outage);
         }
+    }
+}
+
+impl Outages {
+    /// Whether a closed connection says nothing about its member (REPLICATION Q10).
+    pub fn excuses_closes(&self, now: MonoTime) -> bool {
+        now < self.unsettled_until
     }
 }
 
@@ -83,3 +101,5 @@ impl Outage {
 
 /// For a broker that returns at the end of its lease, and still has the members' heartbeats to forward.
 const FORWARDING_MS: u64 = 1_000;
+/// The longest back-off of librdkafka.
+const RECONNECTING_MS: u64 = 10_000;

@@ -46,6 +46,9 @@ impl Session {
                 self.broker_heartbeat(now, machine, ticket, &request, out);
             }
             Call::Heartbeat(request) => {
+                for report in request.closed {
+                    self.connection_closed(now, report);
+                }
                 let errors =
                     request.members.iter().map(|member| self.classic_heartbeat(now, machine, member)).collect();
                 out.push(Effect::Reply(ticket, Reply::Heartbeat(v1::HeartbeatResponse { errors })));

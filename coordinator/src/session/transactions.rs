@@ -124,6 +124,7 @@ impl Session {
         let state = machine.state();
         let checked = check_level(state).and_then(|()| match &mut action {
             Action::Stage(StageOffsetsRequest { producer: Some(producer), commit: Some(commit), .. }) => {
+                self.restore_committer(commit);
                 // The registry reports a fenced producer before a fenced member.
                 if transactions::current(state, producer).is_ok() {
                     self.check_staging_member(state, commit)?;

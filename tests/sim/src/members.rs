@@ -186,8 +186,9 @@ impl World {
             generation_id: this.generation,
             member_id: this.id.clone(),
             instance_id: this.instance.clone(),
+            ..Default::default()
         };
-        session(Call::Heartbeat(v1::HeartbeatRequest { members: vec![heartbeat] }))
+        session(Call::Heartbeat(v1::HeartbeatRequest { members: vec![heartbeat], ..Default::default() }))
     }
 
     fn fetch_offsets(&self, member: usize) -> (GroupCall, Wanted) {

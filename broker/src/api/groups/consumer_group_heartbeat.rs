@@ -12,6 +12,7 @@ use thalweg_proto::{LEVEL_OF_ASSIGNMENT, v1};
 use thalweg_wire::messages::consumer_group_heartbeat::{Assignment, TopicPartitions};
 use thalweg_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
+use super::member_request::MemberRequest;
 use crate::api::access::Access;
 use crate::api::admin_calls::Refusal;
 use crate::api::group_gateway::code_and_message;
@@ -21,24 +22,35 @@ use crate::api::state::patterns::Catalog;
 use crate::config::groups::check_protocol_is_on;
 use crate::config::keys;
 use crate::machine::api::group_config::{GroupConfig, Timing};
+use crate::machine::network::heartbeats::Beat;
 
 pub async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
-    heartbeat(services, cx, request).await.unwrap_or_else(|(code, message)| ConsumerGroupHeartbeatResponse {
-        error_code: code.code(),
-        // It may quote the request, and must fit into a string field.
-        error_message: Some(format!("{message:.1000}")),
-        ..Default::default()
-    })
+    let record = MemberRequest::begin(services, cx);
+    let (group_id, member_id) = (request.group_id.clone(), request.member_id.clone());
+    match heartbeat(services, cx, request, record.connection()).await {
+        Ok(response) => {
+            let interval = Duration::from_millis(response.heartbeat_interval_ms.unsigned_abs().into());
+            record.answered(group_id, response.member_id.clone().unwrap_or(member_id), Beat::Consumer { interval });
+            response
+        }
+        Err((code, message)) => {
+            record.answered(group_id, member_id, Beat::Failed);
+            // The message may quote the request, and must fit into a string field.
+            let error_message = Some(format!("{message:.1000}"));
+            ConsumerGroupHeartbeatResponse { error_code: code.code(), error_message, ..Default::default() }
+        }
+    }
 }
 
 async fn heartbeat(
     services: &Services,
     cx: &RequestContext,
     mut request: ConsumerGroupHeartbeatRequest,
+    connection: Option<v1::MemberConnection>,
 ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
     check_level(services)?;
     check_protocol_is_on(&services.config.properties, "consumer")?;
@@ -50,6 +62,7 @@ async fn heartbeat(
     let (mut forwarded, interval_ms) = forwarded(services, cx, request)?;
     let catalog = services.patterns.catalog(&services.next_image());
     forwarded.catalog_version = catalog.version;
+    forwarded.connection = connection;
     // A client sends its pattern once. The coordinator returns it when topics or ACLs have changed.
     let result = loop {
         if let Some(pattern) = pattern {

@@ -10,6 +10,7 @@ mod held_positions;
 pub mod join_group;
 pub mod leave_group;
 pub mod list_groups;
+mod member_request;
 mod mentions;
 pub mod offset_commit;
 pub mod offset_delete;

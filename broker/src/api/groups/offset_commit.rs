@@ -12,12 +12,14 @@ use thalweg_wire::messages::offset_commit::{
 };
 use thalweg_wire::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
+use super::member_request::MemberRequest;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::machine::image::Image;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {
+    let record = MemberRequest::begin(services, cx);
     let mut topics = outline(&services.next_image(), &request);
     let commit = forwarded(request, &topics);
     if !commit.offsets.is_empty() {
@@ -31,6 +33,8 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetCom
         };
         fill(&mut topics, codes);
     }
+
+    record.committed(topics.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.error_code != 0));
     OffsetCommitResponse { topics, ..Default::default() }
 }
 

@@ -7,21 +7,25 @@ use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_wire::messages::{SyncGroupRequest, SyncGroupResponse};
 
+use super::member_request::MemberRequest;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
+use crate::machine::network::heartbeats::Beat;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
     if cx.version() >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
         return refused(ErrorCode::InconsistentGroupProtocol);
     }
-    match services.groups.sync(forwarded(request)).await {
-        Ok(synced) => answer(synced),
-        Err(code) => refused(code),
-    }
+
+    let record = MemberRequest::begin(services, cx);
+    let (group_id, member_id) = (request.group_id.clone(), request.member_id.clone());
+    let response = services.groups.sync(forwarded(request, record.connection())).await.map_or_else(refused, answer);
+    record.answered(group_id, member_id, if response.error_code == 0 { Beat::Synced } else { Beat::Failed });
+    response
 }
 
-fn forwarded(request: SyncGroupRequest) -> v1::SyncRequest {
+fn forwarded(request: SyncGroupRequest, connection: Option<v1::MemberConnection>) -> v1::SyncRequest {
     let assignments = request.assignments.into_iter();
     v1::SyncRequest {
         group_id: request.group_id,
@@ -33,6 +37,7 @@ fn forwarded(request: SyncGroupRequest) -> v1::SyncRequest {
         assignments: assignments
             .map(|given| v1::SyncAssignment { member_id: given.member_id, assignment: given.assignment })
             .collect(),
+        connection,
     }
 }
 

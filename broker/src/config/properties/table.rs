@@ -68,6 +68,8 @@ pub const PROPERTIES: &[Property] = &[
     number("follower.replication.throttled.rate", Long, "9223372036854775807", 1, Running, "bytes per second that this broker receives for moves; by default the rate adapts to produce latency"),
     number("group.consumer.assignment.interval.ms", Int, "1000", 0, Running, "the minimum time between two assignments of a consumer group"),
     other("group.consumer.assignors", List, "uniform,range,load", Running, "the assignors that members may request; the first is the default"),
+    number("group.consumer.default.disconnect.grace.ms", Int, "0", 0, Cluster, "the disconnect grace where neither the group nor the broker sets one; a new cluster sets it to 12000"),
+    number("group.consumer.disconnect.grace.ms", Int, "-1", -1, Running, "a member of a classic or consumer group is removed this long after it closed its connection; 0 waits for its session, and -1 takes the default"),
     number("group.consumer.heartbeat.interval.ms", Int, "5000", 1, Running, "how often members of a consumer group send heartbeats"),
     number("group.consumer.load.interval.ms", Int, "30000", 1_000, Running, "how often the load assignor checks a group's balance"),
     number("group.consumer.load.threshold.percent", Int, "10", 1, Running, "the load assignor moves partitions when the busiest member has this much more traffic than necessary"),

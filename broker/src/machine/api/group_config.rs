@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_model::NodeId;
 use thalweg_model::limits::prefix;
-use thalweg_proto::LEVEL_OF_RETRY_DELAYS;
 use thalweg_proto::v1::{Assignor, ConfigRecord, ConsumerSettings, StreamsSettings};
+use thalweg_proto::{LEVEL_OF_DISCONNECT_GRACE, LEVEL_OF_RETRY_DELAYS};
 
 use crate::config::groups::GroupKey;
 pub(crate) use crate::config::groups::reset_duration_ms;
@@ -81,6 +82,14 @@ impl<'a> GroupConfig<'a> {
         }
     }
 
+    /// Zero if a closed connection never shortens a session. A value of -1 passes the choice on to the next wider scope.
+    pub fn disconnect_grace(&self) -> Duration {
+        let key = group_keys::CONSUMER_DISCONNECT_GRACE_MS;
+        let default_ms = self.of_broker(keys::GROUP_CONSUMER_DEFAULT_DISCONNECT_GRACE_MS);
+        let scopes = [self.read(key), self.of_broker(key.definition), default_ms];
+        Duration::from_millis(scopes.into_iter().find_map(|ms| u64::try_from(ms).ok()).unwrap_or(0))
+    }
+
     pub fn heartbeat_interval_ms(&self, timing: Timing) -> i32 {
         let (interval_ms, timeout_ms) = (self.read(timing.interval), self.read(timing.timeout));
         // Node properties are set one by one, so they can contradict each other.
@@ -95,9 +104,10 @@ impl<'a> GroupConfig<'a> {
             return Err(format!("unknown group configuration '{key}'; did you mean '{nearest}'?"));
         };
         let Some(value) = value else { return Ok(()) };
-        if key.starts_with("share.retry.delay.") && self.image.level() < LEVEL_OF_RETRY_DELAYS {
+        let level = KEY_LEVELS.iter().find(|(start, _)| key.starts_with(start)).map_or(0, |(_, level)| *level);
+        if self.image.level() < level {
             return Err(format!(
-                "{key} needs level {LEVEL_OF_RETRY_DELAYS} of thalweg.version: upgrade every node, then run \
+                "{key} needs level {level} of thalweg.version: upgrade every node, then run \
                  `thalweg cluster upgrade finalize`"
             ));
         }
@@ -181,6 +191,9 @@ impl Image {
     }
 }
 
+/// The level from which the keys with a prefix can be set.
+const KEY_LEVELS: [(&str, u32); 2] =
+    [("share.retry.delay.", LEVEL_OF_RETRY_DELAYS), ("consumer.disconnect.", LEVEL_OF_DISCONNECT_GRACE)];
 /// Longer than any key. The search for a similar key looks no further.
 pub(crate) const KEY_BYTES_MAX: usize = 80;
 

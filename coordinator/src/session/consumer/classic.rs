@@ -91,6 +91,7 @@ impl Group {
         match call {
             GroupCall::Join { request, fresh_id } => {
                 let id = request.member_id.clone();
+                self.disconnects.forget(&id);
                 self.join(cx, request, &fresh_id).unwrap_or_else(|refused| refused_join(&id, refused))
             }
             GroupCall::Sync(request) => self.sync(cx, request).map_or_else(refused_sync, Reply::Sync),
@@ -100,6 +101,7 @@ impl Group {
 
     pub fn classic_heartbeat(&mut self, now: MonoTime, request: &MemberHeartbeat) -> Result<(), KafkaError> {
         let id = &request.member_id;
+        self.note_connection(now, id, request.connection);
         let must_rejoin =
             self.must_rejoin(self.classic_member(id, request.instance_id.as_deref(), request.generation_id)?);
         if let Some(member) = self.members.get_mut(id).filter(|_| must_rejoin) {
@@ -137,7 +139,7 @@ impl Group {
         } else if (instance.is_some() || !self.pending.remove(&id)) && !self.member(&id, instance)?.is_classic() {
             return Err(unknown_member(self.id(), &id));
         }
-        self.upsert(cx.state, &id, joiner.profile, Some(joiner.subscription))?;
+        self.upsert(cx, &id, joiner.profile, Some(joiner.subscription))?;
         self.assign_if_due(cx);
         self.drop_deleted_from_target(cx.state, &id);
         let member = self.members.get_mut(&id).ok_or_else(|| unknown_member(&self.header.group_id, &id))?;
@@ -160,6 +162,7 @@ impl Group {
     }
 
     fn sync(&mut self, cx: &Cx<'_>, request: SyncRequest) -> Result<SyncResponse, KafkaError> {
+        self.note_connection(cx.now, &request.member_id, request.connection);
         let SyncRequest { member_id, instance_id, generation_id, protocol_type, protocol_name, .. } = request;
         let member = self.classic_member(&member_id, instance_id.as_deref(), generation_id)?;
         if protocol_type.as_ref().is_some_and(|name| name != PROTOCOL_TYPE)

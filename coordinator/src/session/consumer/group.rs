@@ -7,8 +7,8 @@ use thalweg_model::collect::CollectTree;
 use thalweg_model::invariant::InvariantId;
 use thalweg_model::{ErrorCode, MonoTime, check, mutant};
 use thalweg_proto::v1::{
-    ChangeConsumerGroup, ConsumerGroupRecord, ConsumerMemberRecord, ConsumerProfile, ConsumerSettings,
-    ConsumerSubscription, DescribedConsumerGroup, GroupCommit, KafkaError,
+    ChangeConsumerGroup, ClosedConnection, ConsumerGroupRecord, ConsumerMemberRecord, ConsumerProfile,
+    ConsumerSettings, ConsumerSubscription, DescribedConsumerGroup, GroupCommit, KafkaError, MemberConnection,
 };
 
 use super::loads::Loads;
@@ -18,9 +18,11 @@ use crate::registry::consumers::{check_other_epoch, unknown_member};
 use crate::registry::state::State;
 use crate::registry::{error, offsets, ok};
 use crate::session::Ticket;
+use crate::session::disconnects::{Disconnects, Standing, Succession};
 use crate::session::group::{GroupCall, PendingIds};
 use crate::session::journal::{Departure, MEMBERS_MAX, Note};
 use crate::session::outages::Outage;
+use crate::session::reconciliation::EPOCH_AWAY;
 use crate::session::working_copies::WorkingCopy;
 
 /// The inputs of every step.
@@ -48,6 +50,7 @@ pub(super) struct Group {
     pub taken: BTreeSet<Tp>,
     pub unreconciled: BTreeSet<String>,
     pub pending: PendingIds,
+    pub disconnects: Disconnects,
     /// The targets of members that left since the last assignment.
     pub departed: Vec<(String, BTreeSet<Tp>)>,
     pub assigned_at: Option<MonoTime>,
@@ -110,7 +113,8 @@ impl WorkingCopy for Group {
     }
 
     fn next_deadline(&self) -> Option<MonoTime> {
-        let deadlines = [self.next_expiry, self.pending.next_deadline(), self.next_assignment()];
+        let deadlines =
+            [self.next_expiry, self.disconnects.next_removal(), self.pending.next_deadline(), self.next_assignment()];
         deadlines.into_iter().flatten().min().filter(|_| !self.is_downgrading)
     }
 }
@@ -190,7 +194,7 @@ impl Group {
     /// GROUP_MAX_SIZE_REACHED. Nothing has changed then.
     pub fn upsert(
         &mut self,
-        state: &State,
+        cx: &Cx<'_>,
         id: &str,
         profile: ConsumerProfile,
         subscription: Option<ConsumerSubscription>,
@@ -208,6 +212,9 @@ impl Group {
             self.remove(id, Departure::Left("it joined again with another instance id".to_owned()));
         }
         let old = self.detach(&old_id);
+        if old_id != id || old.is_none() {
+            self.admit_newcomer(cx.now, &old_id, old.as_deref());
+        }
         if old.is_none() {
             self.unresolved.clear();
         }
@@ -227,13 +234,22 @@ impl Group {
         }
         member.profile = profile;
         if let Some(subscription) = subscription {
-            self.subscribe(state, &mut member, subscription);
+            self.subscribe(cx.state, &mut member, subscription);
         }
         if let Some(cause) = cause {
             self.raise_epoch(Note::Changed(cause, member.who(id)));
         }
         self.attach(id, member);
         Ok(())
+    }
+
+    /// `old` is the static member that the newcomer replaces.
+    fn admit_newcomer(&mut self, now: MonoTime, old_id: &str, old: Option<&Member>) {
+        let has_died = self.disconnects.succession(now, old_id) == Succession::Admitted;
+        let dead = old.filter(|old| has_died && old.ownership.epoch != EPOCH_AWAY && !old.is_classic());
+        self.notes.extend(dead.map(|dead| Note::Replaced(dead.who(old_id))));
+        self.disconnects.forget(old_id);
+        self.disconnects.newcomer(now);
     }
 
     fn check_room(&self, old_id: &str, bytes: usize, added: Option<&ConsumerSubscription>) -> Result<(), KafkaError> {
@@ -282,6 +298,7 @@ impl Group {
 
     pub fn remove(&mut self, id: &str, why: Departure) {
         let Some(member) = self.detach(id) else { return };
+        self.disconnects.forget(id);
         for tp in member.ownership.owned().filter(|_| !mutant!("assign-frees-on-leave")) {
             self.taken.remove(tp);
         }
@@ -338,6 +355,24 @@ impl Group {
         self.next_expiry = self.next_expiry.into_iter().chain([member.deadline()]).min();
     }
 
+    /// A heartbeat or SyncGroup shows that its member is alive, even if it is refused.
+    pub fn note_connection(&mut self, now: MonoTime, id: &str, connection: Option<MemberConnection>) {
+        if self.members.contains_key(id) {
+            self.disconnects.heartbeat(now, id, connection);
+        }
+    }
+
+    pub fn connection_closed(&mut self, now: MonoTime, report: &ClosedConnection) {
+        let Some(member) = self.members.get(&report.member_id) else { return };
+        let standing = Standing {
+            is_static: member.profile.instance_id.is_some(),
+            session_timeout_ms: member.session_timeout_ms(self.settings().session_timeout_ms),
+            member_count: self.members.len(),
+            has_waiting_peer: false,
+        };
+        self.disconnects.closed(now, report, standing);
+    }
+
     pub fn extend_timers(&mut self, outage: Outage) {
         let default_ms = self.settings().session_timeout_ms;
         for member in self.members.values_mut() {
@@ -352,6 +387,9 @@ impl Group {
     /// Runs the timers that are due. Afterwards [`Group::next_deadline`] is in the future.
     pub fn tick(&mut self, cx: &Cx<'_>) {
         self.pending.expire(cx.now);
+        while let Some(id) = self.disconnects.take_due(cx.now) {
+            self.remove(&id, Departure::Disconnected);
+        }
         if self.next_expiry.is_some_and(|due| due <= cx.now) {
             self.expire_members(cx.now);
         }

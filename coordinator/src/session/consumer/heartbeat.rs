@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_model::{ErrorCode, mutant};
+use thalweg_model::{ErrorCode, MonoTime, mutant};
 use thalweg_proto::v1::{
     Assignor, ConsumerHeartbeat, ConsumerHeartbeatResult, ConsumerProfile, KafkaError, PartitionSets,
 };
@@ -11,6 +11,7 @@ use super::group::{Cx, Group};
 use super::member::{Member, Tp, partitions, to_sets};
 use crate::registry::consumers::unknown_member;
 use crate::registry::error;
+use crate::session::disconnects::Succession;
 use crate::session::journal::Departure;
 use crate::session::reconciliation::{EPOCH_AWAY, Report};
 
@@ -22,11 +23,26 @@ impl Group {
         cx: &Cx<'_>,
         mut request: ConsumerHeartbeat,
     ) -> Result<ConsumerHeartbeatResult, KafkaError> {
-        let id = &std::mem::take(&mut request.member_id);
+        let (id, connection) = (std::mem::take(&mut request.member_id), request.connection);
+        let result = self.answer_heartbeat(cx, &id, request);
+        self.note_connection(cx.now, &id, connection);
+        let mut result = result?;
+
+        // The member then learns of the free partitions at once, and not a whole interval after the removal.
+        result.is_waiting |= self.disconnects.next_removal().is_some_and(|at| at <= cx.now.plus_ms(USUAL_INTERVAL_MS));
+        Ok(result)
+    }
+
+    fn answer_heartbeat(
+        &mut self,
+        cx: &Cx<'_>,
+        id: &str,
+        request: ConsumerHeartbeat,
+    ) -> Result<ConsumerHeartbeatResult, KafkaError> {
         let (epoch, settings) = (request.member_epoch, request.settings);
         let reported: Option<BTreeSet<Tp>> = request.owned.as_ref().map(|owned| partitions(&owned.topics).collect());
         if epoch == 0 {
-            self.check_instance_is_free(id, request.instance_id.as_deref())?;
+            self.check_instance_is_free(cx.now, id, request.instance_id.as_deref())?;
         } else {
             let member = self.member(id, request.instance_id.as_deref())?;
             if member.is_classic() {
@@ -110,19 +126,28 @@ impl Group {
     }
 
     /// A classic static member never announces that it leaves, so it can always be replaced.
-    fn check_instance_is_free(&self, id: &str, instance: Option<&str>) -> Result<(), KafkaError> {
+    fn check_instance_is_free(&self, now: MonoTime, id: &str, instance: Option<&str>) -> Result<(), KafkaError> {
         let Some(instance) = instance else { return Ok(()) };
-        let holder = self.instances.get(instance).filter(|holder| *holder != id).and_then(|id| self.members.get(id));
-        if holder.is_none_or(|holder| holder.ownership.epoch == EPOCH_AWAY || holder.is_classic())
+        let Some(holder_id) = self.instances.get(instance).filter(|holder| *holder != id) else { return Ok(()) };
+        if self.members.get(holder_id).is_none_or(|holder| holder.ownership.epoch == EPOCH_AWAY || holder.is_classic())
             || mutant!("assign-instance")
         {
             return Ok(());
         }
-        let message = format!(
-            "another member of group '{}' has instance id '{instance}'; close it, or wait for its session to expire",
-            self.id()
-        );
-        Err(error(ErrorCode::UnreleasedInstanceId, message))
+
+        let taken = format!("another member of group '{}' has instance id '{instance}'", self.id());
+        match self.disconnects.succession(now, holder_id) {
+            Succession::Admitted => Ok(()),
+            // Clients stop after UNRELEASED_INSTANCE_ID, and retry after this error.
+            Succession::AfterGrace => Err(error(
+                ErrorCode::CoordinatorLoadInProgress,
+                format!("{taken}; its connection has closed, so retry until its grace has ended"),
+            )),
+            Succession::Refused => Err(error(
+                ErrorCode::UnreleasedInstanceId,
+                format!("{taken}; close it, or wait for its session to expire"),
+            )),
+        }
     }
 
     fn check_epoch(&self, member: &Member, epoch: i32, reported: Option<&BTreeSet<Tp>>) -> Result<(), KafkaError> {
@@ -170,7 +195,7 @@ impl Group {
         if old.is_none_or(|old| old.settings != request.settings) {
             self.header.settings = request.settings;
         }
-        self.upsert(cx.state, id, profile, subscription).inspect_err(|_| self.header.settings = before)?;
+        self.upsert(cx, id, profile, subscription).inspect_err(|_| self.header.settings = before)?;
         if self.header.settings != before {
             self.is_dirty = true;
             self.checked_feed_index = None;
@@ -191,3 +216,6 @@ impl Group {
         self.renew(cx.now, id);
     }
 }
+
+/// The default of `group.consumer.heartbeat.interval.ms`.
+const USUAL_INTERVAL_MS: u64 = 5_000;

@@ -16,11 +16,12 @@ use std::ops::Bound;
 
 use thalweg_model::MonoTime;
 use thalweg_proto::metadata::command::Kind;
-use thalweg_proto::v1::{ChangeConsumerGroup, ConsumerHeartbeatResult, GroupCommit, KafkaError};
+use thalweg_proto::v1::{ChangeConsumerGroup, ClosedConnection, ConsumerHeartbeatResult, GroupCommit, KafkaError};
 
 use self::group::{Cx, Group};
 use self::loads::Loads;
 use super::diagnosis::{MemberFacts, Membership};
+use super::disconnects::Disconnects;
 use super::events::{Effect, Reply};
 use super::journal::Who;
 use super::outages::Outage;
@@ -62,6 +63,22 @@ impl Consumers {
 
     pub fn extend_timers(&mut self, outage: Outage) {
         self.copies.groups_mut().for_each(|group| group.extend_timers(outage));
+    }
+
+    /// For changes that bring no removal forward.
+    pub fn disconnects_mut(&mut self, id: &str) -> Option<&mut Disconnects> {
+        Some(&mut self.copies.live_mut(id)?.group.disconnects)
+    }
+
+    pub fn excuse_suspects(&mut self) {
+        self.copies.groups_mut().for_each(|group| group.disconnects.excuse_all());
+    }
+
+    /// Sets no timer: only a later request of another member can schedule a removal.
+    pub fn connection_closed(&mut self, now: MonoTime, report: &ClosedConnection) {
+        if let Some(live) = self.copies.live_mut(&report.group_id) {
+            live.group.connection_closed(now, report);
+        }
     }
 
     pub fn next_deadline(&self) -> Option<MonoTime> {

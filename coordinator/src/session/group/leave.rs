@@ -1,11 +1,13 @@
-//! Removes the members of a classic group that leave or time out.
+//! Removes the members of a classic group that leave, time out or lose their connection.
 
-use thalweg_proto::v1::{LeaveRequest, LeaveResponse, LeftMember};
+use thalweg_model::MonoTime;
+use thalweg_proto::v1::{ClosedConnection, LeaveRequest, LeaveResponse, LeftMember, MemberConnection};
 
 use super::member::Waiter;
 use super::{Cx, Group, Phase, refused_join, refused_sync};
 use crate::registry::ok;
 use crate::session::Ticket;
+use crate::session::disconnects::Standing;
 use crate::session::events::Reply;
 use crate::session::journal::{Departure, Note};
 
@@ -51,13 +53,38 @@ impl Group {
         }
     }
 
-    pub(super) fn expire(&mut self, cx: &mut Cx<'_>, id: &str) {
-        self.take_out(cx, id, Departure::SessionExpired);
-        self.after_removal(cx);
+    /// A member whose grace or session has ended.
+    pub(super) fn next_overdue(&mut self, now: MonoTime) -> Option<(String, Departure)> {
+        if let Some(id) = self.disconnects.take_due(now) {
+            return Some((id, Departure::Disconnected));
+        }
+        let (_, id) = self.members.next_expiry().filter(|(deadline, _)| *deadline <= now)?;
+        Some((id.clone(), Departure::SessionExpired))
+    }
+
+    /// A heartbeat or SyncGroup shows that its member is alive, even if it is refused.
+    pub(super) fn note_connection(&mut self, now: MonoTime, id: &str, connection: Option<MemberConnection>) {
+        if self.members.get(id).is_some_and(|member| member.joining.is_none()) {
+            self.disconnects.heartbeat(now, id, connection);
+        }
+    }
+
+    pub fn connection_closed(&mut self, now: MonoTime, report: &ClosedConnection) {
+        // A request that waits has its own connection, and is withdrawn if that closes.
+        let member = self.members.get(&report.member_id).filter(|member| member.tickets().next().is_none());
+        let Some(member) = member else { return };
+        let standing = Standing {
+            is_static: member.instance_id.is_some(),
+            session_timeout_ms: member.session_timeout_ms.unsigned_abs(),
+            member_count: self.members.len(),
+            has_waiting_peer: self.members.joining_count() > 0,
+        };
+        self.disconnects.closed(now, report, standing);
     }
 
     pub(super) fn take_out(&mut self, cx: &mut Cx<'_>, id: &str, why: Departure) {
         let Some(member) = self.members.remove(id) else { return };
+        self.disconnects.forget(id);
         self.notes.push(Note::Left(member.who(id), why));
         self.notes.extend(self.members.is_empty().then_some(Note::Emptied));
 

@@ -17,6 +17,7 @@ use crate::session::journal::Note;
 
 impl Group {
     pub(super) fn sync(&mut self, cx: &mut Cx<'_>, ticket: Ticket, request: SyncRequest) {
+        self.note_connection(cx.now, &request.member_id, request.connection);
         if let Err(refused) = self.check_sync(&request) {
             cx.reply(ticket, refused_sync(refused));
             return;

@@ -206,8 +206,9 @@ impl Leader {
             generation_id,
             member_id: member_id.to_owned(),
             instance_id: instance_id.map(str::to_owned),
+            ..Default::default()
         };
-        let ticket = self.call(Call::Heartbeat(HeartbeatRequest { members: vec![heartbeat] }));
+        let ticket = self.call(Call::Heartbeat(HeartbeatRequest { members: vec![heartbeat], ..Default::default() }));
         match self.reply(ticket) {
             Reply::Heartbeat(answer) => answer.errors[0].code,
             other => panic!("{other:?}"),

@@ -42,9 +42,9 @@ fn beating(member: &JoinResponse) -> HeartbeatRequest {
         group_id: "g".into(),
         generation_id: member.generation_id,
         member_id: member.member_id.clone(),
-        instance_id: None,
+        ..Default::default()
     };
-    HeartbeatRequest { members: vec![member] }
+    HeartbeatRequest { members: vec![member], ..Default::default() }
 }
 
 async fn beat(nodes: &Nodes, member: &JoinResponse) -> i32 {

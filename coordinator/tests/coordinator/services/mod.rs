@@ -391,8 +391,12 @@ async fn groups_members_and_offsets_outlive_a_restart() {
     assert_eq!((described.state.as_str(), described.generation_id), ("Stable", 1));
     assert_eq!(described.members[0].assignment, "all");
     let heartbeat =
-        MemberHeartbeat { group_id: "g".into(), generation_id: 1, member_id: member.member_id, instance_id: None };
-    let answer = group.heartbeat(HeartbeatRequest { members: vec![heartbeat] }).await.unwrap().into_inner();
+        MemberHeartbeat { group_id: "g".into(), generation_id: 1, member_id: member.member_id, ..Default::default() };
+    let answer = group
+        .heartbeat(HeartbeatRequest { members: vec![heartbeat], ..Default::default() })
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!(answer.errors[0].code, 0);
     coordinator.shutdown().await;
 }

@@ -47,8 +47,8 @@ impl Client {
         match std::mem::take(&mut classic.next) {
             Next::Heartbeat if classic.partition_counts.is_none_or(|assigned| assigned == counts) => {
                 classic.next = Next::Heartbeat;
-                let members = vec![v1::MemberHeartbeat { group_id, member_id, generation_id, instance_id: None }];
-                Call::Heartbeat(v1::HeartbeatRequest { members })
+                let members = vec![v1::MemberHeartbeat { group_id, member_id, generation_id, ..Default::default() }];
+                Call::Heartbeat(v1::HeartbeatRequest { members, ..Default::default() })
             }
             Next::Sync(members) => {
                 classic.partition_counts = (!members.is_empty()).then_some(counts);
