@@ -29,6 +29,113 @@ fn spread(problem: &Problem) -> u32 {
     counts.iter().max().unwrap().0 - counts.iter().min().unwrap().0
 }
 
+/// The largest difference between two members in the partitions of one topic.
+fn topic_spread(problem: &Problem) -> usize {
+    let of_topic = |topic: &[Partition]| {
+        let mut counts = vec![0; problem.members.len()];
+        topic.iter().for_each(|one| counts[one.owner.unwrap()] += 1);
+        counts.iter().max().unwrap() - counts.iter().min().unwrap()
+    };
+    problem.partitions.chunk_by(|a, b| a.topic == b.topic).map(of_topic).max().unwrap()
+}
+
+fn leave(problem: &mut Problem, member: usize) {
+    problem.members.remove(member);
+    for one in &mut problem.partitions {
+        one.owner = one.owner.filter(|owner| *owner != member).map(|owner| owner - usize::from(owner > member));
+    }
+}
+
+fn random_sizes(seed: &mut Seed) -> Vec<i32> {
+    (0..2 + seed.below(12)).map(|_| [1, 1, 2, 3, 6, 7, 12, 30][seed.below(8)]).collect()
+}
+
+#[test]
+fn a_second_member_gets_half_of_the_large_topic() {
+    let mut problem = problem(1, &[6, 1, 1, 1, 1, 1, 1]);
+    run(&mut problem, uniform::assign);
+    problem.members.push(Member::default());
+    assert_eq!(run(&mut problem, uniform::assign), 6);
+    assert_eq!((spread(&problem), topic_spread(&problem)), (0, 1));
+}
+
+/// Goal: each topic stays even, at the price of few moves. Method: random joins, departures and new topics. The moves are
+/// compared with those that the totals alone need.
+#[test]
+fn uniform_keeps_each_topic_even_with_few_extra_moves() {
+    let (mut seed, mut needed_count, mut extra_count) = (Seed::new(7, 8), 0, 0);
+    for _ in 0..100 {
+        let mut problem = problem(1 + seed.below(4), &random_sizes(&mut seed));
+        run(&mut problem, uniform::assign);
+        for _ in 0..20 {
+            let before = problem.owners();
+            match seed.below(8) {
+                0 => {
+                    let topic = problem.partitions.last().unwrap().topic + 1;
+                    let added =
+                        (0..=seed.below(12) as i32).map(|index| Partition { topic, index, ..Default::default() });
+                    problem.partitions.extend(added);
+                }
+                1..=3 if problem.members.len() > 1 => {
+                    let member = seed.below(problem.members.len());
+                    leave(&mut problem, member);
+                }
+                _ => problem.members.extend(vec![Member::default(); 1 + seed.below(2)]),
+            }
+            let mut merged = problem.clone();
+            merged.partitions.iter_mut().for_each(|one| one.topic = 0);
+            let unowned_count = problem.partitions.iter().filter(|one| one.owner.is_none()).count();
+            let least_count = run(&mut merged, uniform::assign);
+            needed_count += unowned_count + least_count;
+            extra_count += run(&mut problem, uniform::assign) - least_count;
+            assert!(spread(&problem) <= 1 && topic_spread(&problem) <= 1, "{before:?} {problem:?}");
+            assert_eq!(run(&mut problem, uniform::assign), 0);
+        }
+    }
+    assert!(extra_count * 100 < needed_count * 5, "{extra_count} beyond {needed_count}");
+}
+
+/// Goal: an assignment of an earlier release or of a classic assignor becomes even. Method: members own whole topics.
+#[test]
+fn uniform_spreads_topics_that_were_piled_up() {
+    let mut seed = Seed::new(9, 10);
+    let small = (0..100).map(|_| (2 + seed.below(6), random_sizes(&mut seed)));
+    for (member_count, sizes) in small.chain([(2, vec![2; 5_000]), (1_000, vec![10; 1_000]), (100, vec![200; 100])]) {
+        let mut problem = problem(member_count, &sizes);
+        problem.partitions.iter_mut().for_each(|one| one.owner = Some(one.topic * member_count / sizes.len()));
+        run(&mut problem, uniform::assign);
+        assert!(spread(&problem) <= 1 && topic_spread(&problem) <= 1, "{member_count} members");
+        assert_eq!(run(&mut problem, uniform::assign), 0);
+    }
+}
+
+/// Goal: the goals do not undo each other's moves, which would move partitions at every change of the group.
+#[test]
+fn uniform_settles_with_racks_or_different_subscriptions() {
+    let mut seed = Seed::new(11, 12);
+    for round in 0..300 {
+        let (has_racks, subscription_count) = [(true, 1), (false, 3)][round % 2];
+        let sizes = random_sizes(&mut seed);
+        let mut problem = problem(0, &sizes);
+        let audience = |topic: usize| {
+            (0..subscription_count).filter(|one| *one == topic % subscription_count || seed.below(2) == 0).collect()
+        };
+        problem.audiences = (0..sizes.len()).map(audience).collect();
+        for one in &mut problem.partitions {
+            (one.audience, one.racks) = (one.topic, 1 + seed.below(7) as Racks);
+        }
+        for member in 0..8 {
+            let rack = Racks::from(has_racks) << seed.below(3);
+            problem.members.push(Member { subscription: member % subscription_count, rack });
+            if problem.members.len() >= subscription_count {
+                run(&mut problem, uniform::assign);
+                assert!(subscription_count > 1 || spread(&problem) <= 1);
+                assert_eq!(run(&mut problem, uniform::assign), 0, "round {round}, member {member}");
+            }
+        }
+    }
+}
+
 #[test]
 fn a_join_moves_only_the_new_members_share() {
     for assign in [uniform::assign, range::assign, load::assign] {
