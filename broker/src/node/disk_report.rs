@@ -16,6 +16,7 @@ use tracing::debug;
 use crate::api::services::Services;
 use crate::cluster::rpc::in_time;
 use crate::machine::image::ConfigScope;
+use crate::machine::partition::traffic::Counted;
 use crate::tier::space;
 
 /// Runs until it is dropped.
@@ -79,11 +80,12 @@ fn measure(services: &Services) -> v1::DiskReport {
     v1::DiskReport { broker_id, total_bytes, free_bytes, replicas, traffic, has_traffic: true, is_measuring }
 }
 
-/// The busiest of the partitions that this broker leads, and whether one of them is not measured yet.
+/// The busiest of the partitions that this broker leads, and whether one of them is not measured yet. Only lasting traffic
+/// counts, because automatic plans would go by the peak of a short read for two days.
 fn traffic(services: &Services) -> (Vec<v1::PartitionRates>, bool) {
     let (mut busy, mut is_measuring) = (Vec::new(), false);
     for partition in services.partitions.all().iter().filter(|partition| partition.leader_epoch().is_some()) {
-        match partition.leader_traffic(TRAFFIC_SPAN_MIN) {
+        match partition.leader_traffic(Counted::Lasting, TRAFFIC_SPAN_MIN) {
             None => is_measuring = true,
             Some([0, 0]) => {}
             Some([bytes_in, bytes_out]) => {

@@ -22,7 +22,7 @@ use super::replication::integrity::{DamagedReplica, Integrity};
 use super::tier::state::TierState;
 use crate::cluster::connectivity::Connectivity;
 use crate::machine::partition::batch_order::BatchOrder;
-use crate::machine::partition::traffic::{LeaderRates, Rate};
+use crate::machine::partition::traffic::{Counted, LeaderRates, Rate};
 
 /// One replica. Its log belongs to a worker thread; what is here may be read from any thread without locks.
 #[derive(Debug)]
@@ -247,10 +247,13 @@ impl Partition {
 
     /// The bytes per second that clients write and read while this replica leads. `None` if it has taken records over from
     /// another leader or process, and has measured for no more than `span_min`.
-    pub(crate) fn leader_traffic(&self, span_min: Duration) -> Option<[u64; 2]> {
-        let rates = self.rates().2;
+    pub(crate) fn leader_traffic(&self, traffic: Counted, span_min: Duration) -> Option<[u64; 2]> {
+        let (span, per_second) = {
+            let rates = self.rates();
+            (rates.2.span(), rates.2.per_second(traffic))
+        };
         let is_new = || self.leader_epoch() == Some(LeaderEpoch(0)) || self.view().size_bytes() == 0;
-        (rates.span() > span_min || is_new()).then(|| rates.per_second())
+        (span > span_min || is_new()).then_some(per_second)
     }
 
     /// Bytes per second that producers write and consumers are given, of the last minutes.

@@ -40,6 +40,7 @@ use crate::api::shares::reports;
 pub use crate::compat::api::inspect::handle;
 use crate::link;
 use crate::machine::partition::hold::Hold;
+use crate::machine::partition::traffic::Counted;
 use crate::partition::partitions::Partition;
 use crate::partition::tier::report::{self, TierSurvey};
 use crate::partition::writer::PartitionWriter;
@@ -141,7 +142,7 @@ fn explained((code, message): (ErrorCode, String)) -> Refused {
 fn traffic(services: &Services) -> TrafficReport {
     let leading = services.partitions.all().into_iter().filter(|partition| partition.leader_epoch().is_some());
     let told = leading.filter_map(|partition| {
-        let measured = partition.leader_traffic(std::time::Duration::ZERO);
+        let measured = partition.leader_traffic(Counted::LastingOrPresent, std::time::Duration::ZERO);
         let [bytes_in, bytes_out] = measured.unwrap_or_default();
         let (topic, partition) = (partition.topic.to_string(), partition.index.0);
         (measured != Some([0, 0])).then_some(PartitionTraffic { topic, partition, bytes_in, bytes_out })
