@@ -1,6 +1,7 @@
 //! Choosing records by range, topics by pattern, partitions by key, and offsets from elsewhere.
 
-use thalweg_tests::{Cli, Node};
+use serde_json::json;
+use thalweg_tests::{Cli, Node, until_value};
 
 fn sorted(text: &str) -> Vec<&str> {
     let mut lines: Vec<&str> = text.lines().collect();
@@ -85,4 +86,17 @@ fn a_group_takes_the_offsets_of_a_file_or_of_another_group() {
     }
     cli.ok("group seek b --to-group a -t t:0");
     assert_eq!([offsets("a"), offsets("b")], [[Some(2), Some(3)], [Some(2), None]]);
+
+    let saved = cli.ok("group describe a b --format wide").out;
+    cli.ok("group seek a --to 0");
+    cli.ok_with("group seek a --to-file -", saved.as_bytes());
+    assert!(cli.run_with("group seek c --to-file -", saved.as_bytes()).err.contains("has no group 'c'"));
+    cli.ok_with("group seek c --to-file -", cli.ok("group describe b").out.as_bytes());
+    assert_eq!([offsets("a"), offsets("c")], [[Some(2), Some(3)], [Some(2), None]]);
+
+    let lags =
+        || json!(Vec::from_iter(cli.json("group list").as_array().unwrap().iter().map(|one| one["lag"].clone())));
+    until_value("the list has the lags", lags, |lags| *lags == json!([1, 1, 1]));
+    let listed = cli.ok("group list c").out;
+    assert_eq!(Vec::from_iter(listed.lines().filter_map(|row| row.split_whitespace().nth(2))), ["LAG", "1"]);
 }

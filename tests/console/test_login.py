@@ -7,6 +7,7 @@ import unittest
 from pathlib import Path
 
 from browser import Keys, shared_browser
+from confluent_kafka import Consumer
 from nodes import Node, commit, start_cluster, until
 
 PASSWORD = "correct horse"
@@ -69,6 +70,7 @@ class Login(unittest.TestCase):
             "topic/download": {"topic": "secret"},
             "topic/add-partitions": {"topic": "public", "to": 99},
             "group/delete": {"group": "readers"},
+            "group/remove-member": {"group": "other", "member": "m"},
             "cluster/config/set": {"set": "log.retention.ms=7d"},
             "user/create": {"user": "eve", "password": PASSWORD},
             "user/set-password": {"user": "admin", "password": PASSWORD},
@@ -86,6 +88,20 @@ class Login(unittest.TestCase):
         self.assertEqual(self.node.api("group/list", headers=watcher, topic="public")["data"][0]["lag"], 1)
         for route in ["topic/consume", "topic/download"]:
             self.assertEqual(self.node.status(route, {"topic": "public"}, watcher), 403)
+
+    def test_removing_a_member_needs_read_on_its_group(self):
+        config = {"bootstrap.servers": self.node.kafka, "group.id": "guarded", "group.instance.id": "worker", "log_level": 0}
+        self.node.cli(*"acl add --principal watcher --operation describe --group guarded".split())
+        self.node.cli(*"acl add --principal alice --operation read --group guarded".split())
+        consumer = Consumer(config)
+        consumer.subscribe(["public"])
+        until(lambda: consumer.poll(0.2) or consumer.assignment())
+        # A static member stays in its group when it closes.
+        consumer.close()
+        for user, status in [("watcher", 403), ("alice", 200)]:
+            body = {"group": "guarded", "member": "worker"}
+            self.assertEqual(self.node.status("group/remove-member", body, self.log_in(user)), status, user)
+        self.node.cli("group", "delete", "guarded")
 
     def test_an_acl_for_the_host_of_the_node_gives_nothing_to_other_hosts(self):
         local = self.log_in("local")

@@ -6,5 +6,6 @@ mod commits;
 mod consumer;
 mod dead_members;
 mod offsets_topic;
+mod removed_members;
 mod share;
 mod streams;

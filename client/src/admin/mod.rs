@@ -4,6 +4,7 @@ mod acls;
 mod compaction;
 mod configs;
 mod group_kinds;
+mod group_members;
 mod group_offsets;
 mod groups;
 mod health;

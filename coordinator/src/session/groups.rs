@@ -223,6 +223,7 @@ impl Session {
             GroupCall::Leave(request) => request.group_id.clone(),
         };
         let Some(call) = self.offer_to_consumers(now, machine, &id, ticket, call, out) else { return };
+        let Some(call) = self.offer_to_streams(now, state, ticket, call, out) else { return };
         if let Some(refused) = self.enter(state, &call) {
             return out.push(Effect::Reply(ticket, refused));
         }

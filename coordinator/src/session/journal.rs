@@ -85,7 +85,8 @@ pub(super) struct Journals {
     pub events: Events,
     /// The last change of any group whose journal is not here.
     forgotten_at: MonoTime,
-    since: MonoTime,
+    /// The start of this leadership.
+    pub since: MonoTime,
 }
 
 #[derive(Default)]
@@ -180,6 +181,7 @@ impl Note {
             Note::Joined { member, again, reason } => {
                 (if *again { "joined again" } else { JOINED }, member, reason.as_str())
             }
+            Note::Left(member, Departure::Left(reason)) if reason == REMOVAL_REASON => (REMOVED, member, ""),
             Note::Left(member, Departure::Left(reason)) => (LEFT, member, reason.as_str()),
             Note::Left(member, Departure::SessionExpired) => (SESSION_EXPIRED, member, ""),
             Note::Left(member, Departure::Disconnected) => (DISCONNECTED, member, ""),
@@ -395,6 +397,9 @@ pub(super) fn shortened(text: &str) -> String {
 }
 
 const LEFT: &str = "left";
+const REMOVED: &str = "removed by an operator";
+/// Only this reason, which Kafka's admin client and `group remove-member` give, tells their LeaveGroup from a member's own.
+const REMOVAL_REASON: &str = "member was removed by an admin";
 const SESSION_EXPIRED: &str = "session expired";
 const DISCONNECTED: &str = "was removed after its connection closed";
 const REPLACED: &str = "was replaced after its connection closed";

@@ -34,6 +34,20 @@ fn changed(group: &str, at: usize, change: impl FnOnce(&mut Subtopology)) -> Str
 }
 
 #[test]
+fn the_other_member_gets_the_tasks_of_a_removed_one_even_across_a_restart() {
+    let mut node = start();
+    let mut a = Thread::join(&node, StreamsGroupHeartbeatRequest { instance_id: Some("i".into()), ..joining("a") });
+    let all = a.wait_for_tasks();
+    let (mut b, cli) = (Thread::join(&node, joining("b")), Cli::at(node.addr()));
+    assert_eq!(cli.json("group remove-member g i")[0]["member"], "a");
+    assert_eq!(cli.json("group explain g")["timeline"][0]["kind"], "removed by an operator");
+    node.kill();
+    node.restart();
+    (a.conn, b.conn) = (node.conn(), node.conn());
+    assert_eq!((b.heartbeat(), call(&mut a.conn, &a.next).error_code), (all, 25));
+}
+
+#[test]
 fn a_task_moves_after_its_release_even_across_a_restart_and_old_commits_are_fenced() {
     let mut node = start();
     let mut a = Thread::join(&node, joining("a"));

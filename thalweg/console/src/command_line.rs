@@ -13,8 +13,9 @@ use super::call::Reply;
 /// A command line in which no value can be mistaken for a flag.
 pub struct CommandLine {
     verb: &'static str,
+    /// All operands, quoted for a shell.
     operand: Option<String>,
-    /// The operand looks like a flag, so it follows `--`.
+    /// An operand looks like a flag, so they follow `--`.
     is_operand_last: bool,
     /// Quoted for a shell, each word after a space.
     options: String,
@@ -36,6 +37,13 @@ impl CommandLine {
             if value.is_empty() { line.switch(flag, true) } else { line.option(flag, Some(value)) }
         }
         line
+    }
+
+    /// Adds an operand after those that the line has.
+    pub fn operand(&mut self, text: &str) {
+        let before = self.operand.take().map(|words| words + " ").unwrap_or_default();
+        self.operand = Some(before + &shell_word(text));
+        self.is_operand_last |= text.starts_with('-');
     }
 
     /// Formats other commands with the options of this one.

@@ -88,7 +88,7 @@ impl Group {
 
     /// # Errors
     /// UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if another member has the instance id.
-    fn member(&self, id: &str, instance: Option<&str>) -> Result<&Member, KafkaError> {
+    pub(super) fn member(&self, id: &str, instance: Option<&str>) -> Result<&Member, KafkaError> {
         let unknown = || unknown_member(&self.id, id);
         if let Some(instance) = instance
             && self.instances.get(instance).ok_or_else(unknown)? != id

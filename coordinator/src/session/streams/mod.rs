@@ -8,6 +8,7 @@ mod group;
 mod heartbeat;
 mod layout;
 mod member;
+mod removal;
 mod target;
 
 use std::collections::BTreeSet;
@@ -17,7 +18,7 @@ use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::LEVEL_OF_STREAMS_GROUPS;
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{
-    DescribedStreamsGroup, KafkaError, StreamsCreationFailure, StreamsHeartbeat, StreamsHeartbeatResult,
+    DescribedStreamsGroup, KafkaError, LeaveResponse, StreamsCreationFailure, StreamsHeartbeat, StreamsHeartbeatResult,
 };
 
 use self::group::Group;
@@ -39,7 +40,10 @@ pub(super) struct Streams {
     copies: WorkingCopies<Group, Held>,
 }
 
-type Held = (Ticket, StreamsHeartbeatResult);
+enum Held {
+    Heartbeat(Ticket, Box<StreamsHeartbeatResult>),
+    Leave(Ticket, LeaveResponse),
+}
 
 impl Streams {
     pub fn restore(state: &State, now: MonoTime) -> Streams {
@@ -89,6 +93,10 @@ impl Streams {
                 who: member.who(id),
                 partitions: partitions.collect(),
                 is_awaited: member.ownership.has_surplus(),
+                session: Some((
+                    member.session_deadline,
+                    member.session_timeout_ms(group.settings().session_timeout_ms),
+                )),
             }
         });
         Some(Membership {
@@ -130,7 +138,8 @@ impl Session {
             Some(live) => live.group.heartbeat(now, machine, request),
             None => self.first_streams_heartbeat(now, machine, &id, request, out),
         });
-        out.extend(self.streams.copies.hold(&id, (ticket, result.unwrap_or_else(failed))).map(reply));
+        let held = Held::Heartbeat(ticket, Box::new(result.unwrap_or_else(failed)));
+        out.extend(self.streams.copies.hold(&id, held).map(reply));
     }
 
     /// For a group that is new, empty or classic.
@@ -187,8 +196,8 @@ impl Session {
         out: &mut Vec<Effect>,
     ) {
         let is_stored = *outcome == Outcome::Done;
-        for (ticket, result) in self.streams.copies.settle(now, state, id, is_stored) {
-            out.push(reply((ticket, if is_stored { result } else { failed(not_stored()) })));
+        for held in self.streams.copies.settle(now, state, id, is_stored) {
+            out.push(reply(if is_stored { held } else { refusal(&held) }));
         }
     }
 
@@ -210,8 +219,21 @@ impl Session {
     }
 }
 
-fn reply((ticket, result): Held) -> Effect {
-    Effect::Reply(ticket, Reply::StreamsHeartbeat(Box::new(result)))
+fn reply(held: Held) -> Effect {
+    match held {
+        Held::Heartbeat(ticket, result) => Effect::Reply(ticket, Reply::StreamsHeartbeat(result)),
+        Held::Leave(ticket, response) => Effect::Reply(ticket, Reply::Leave(response)),
+    }
+}
+
+/// Takes the place of a response whose change was not stored.
+fn refusal(held: &Held) -> Held {
+    match held {
+        Held::Heartbeat(ticket, _) => Held::Heartbeat(*ticket, Box::new(failed(not_stored()))),
+        Held::Leave(ticket, _) => {
+            Held::Leave(*ticket, LeaveResponse { error: Some(not_stored()), members: Vec::new() })
+        }
+    }
 }
 
 fn failed(refused: KafkaError) -> StreamsHeartbeatResult {

@@ -10,6 +10,7 @@ pub mod lag;
 pub mod problems;
 pub mod progress;
 pub mod queues;
+pub mod removal;
 pub mod seek;
 
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use serde::Serialize;
 use thalweg_client::admin::{Admin, GroupListing};
 use thalweg_client::{ClientError, ErrorCode};
 use thalweg_common::text::{last_argument, shell_word};
+use thalweg_model::group::Condition;
 
 use self::diagnosis::DiagnosisView;
 use crate::Notes;
@@ -57,12 +59,22 @@ pub struct Listed {
 pub struct ListedView<'a> {
     #[serde(flatten)]
     pub group: ListingView<'a>,
+    pub lag: Option<i64>,
     pub diagnosis: Option<&'a DiagnosisView>,
 }
 
 impl Listed {
     pub fn view(&self) -> ListedView<'_> {
-        ListedView { group: ListingView::of(&self.group), diagnosis: self.diagnosis.as_ref() }
+        ListedView { group: ListingView::of(&self.group), lag: self.lag(), diagnosis: self.diagnosis.as_ref() }
+    }
+
+    /// In records. It comes with the diagnosis, so the list needs no request for each group.
+    pub fn lag(&self) -> Option<i64> {
+        let found = self.diagnosis.as_ref()?;
+        let condition = Condition::from_name(&found.condition);
+        // A lag of 0 says nothing while the offsets lie outside the log.
+        let is_outside = matches!(condition, Some(Condition::BeyondEnd | Condition::LostRecords));
+        found.lag.filter(|lag| *lag > 0 || !is_outside)
     }
 }
 
@@ -83,6 +95,30 @@ pub async fn list(
         group,
     });
     Ok(listed.collect())
+}
+
+/// The groups whose diagnosis is a problem.
+#[derive(Serialize)]
+pub struct ProblemsView {
+    pub total: usize,
+    /// The first of them, by falling lag.
+    pub groups: Vec<ProblemView>,
+}
+
+#[derive(Serialize)]
+pub struct ProblemView {
+    pub group: String,
+    pub diagnosis: DiagnosisView,
+}
+
+/// Has no groups if the cluster has no diagnoses.
+pub async fn with_problems(admin: &Admin, commands: &Commands, count_max: usize) -> Result<ProblemsView, Failure> {
+    let found = diagnosis::fetch(admin, None).await?;
+    let mut problems = Vec::from_iter(found.iter().flat_map(|all| &all.groups).filter(|one| one.is_problem));
+    problems.sort_by_key(|one| std::cmp::Reverse(one.lag));
+    let first = problems.iter().take(count_max);
+    let first = first.map(|one| ProblemView { group: one.group.clone(), diagnosis: DiagnosisView::of(one, commands) });
+    Ok(ProblemsView { total: problems.len(), groups: first.collect() })
 }
 
 pub async fn delete(admin: &Admin, group: &str, may_be_missing: bool) -> Result<Notes, Failure> {

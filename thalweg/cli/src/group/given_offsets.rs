@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use thalweg_admin::Notes;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::group::progress::Progress;
 use thalweg_admin::selection::{Selection, among};
@@ -10,7 +11,8 @@ use thalweg_client::admin::Admin;
 use thalweg_common::text_file;
 use thalweg_model::{Offset, TopicPartition};
 
-use super::offsets_file;
+use super::{described_offsets, offsets_file};
+use crate::shared::output::note;
 
 type Offsets = BTreeMap<TopicPartition, Offset>;
 
@@ -19,11 +21,18 @@ pub async fn of_group(admin: &Admin, group: &str) -> Result<Offsets, Failure> {
     Ok(progress.committed.into_iter().map(|(tp, committed)| (tp, committed.offset)).collect())
 }
 
-pub fn of_file(path: &Path) -> Result<Offsets, Failure> {
+/// `group` selects among the groups of a file that has several.
+pub fn of_file(path: &Path, group: &str) -> Result<Offsets, Failure> {
     let name = path.display();
     let text = text_file::read_at_most(path, FILE_BYTES_MAX);
     let text = text.map_err(|error| Failure::failed(format!("cannot read {name}: {error}")))?;
-    offsets_file::parse(&text).map_err(|problem| Failure::usage(format!("{name}, {problem}")))
+    let mut notes = Notes::new();
+    let offsets = match described_offsets::is_description(&text) {
+        true => described_offsets::parse(&text, group, &mut notes),
+        false => offsets_file::parse(&text),
+    };
+    notes.iter().for_each(|line| note(line));
+    offsets.map_err(|problem| Failure::usage(format!("{name}, {problem}")))
 }
 
 /// The partitions of `offsets`, narrowed to `wanted` unless that is empty.

@@ -47,12 +47,14 @@ impl List {
 
         let is_wide = self.output.format.is_wide();
         let details: &[&str] = if is_wide { &["TYPE", "PROTOCOL-TYPE", "COORDINATOR"] } else { &[] };
-        let mut table = Table::new(&[&["GROUP", "STATE"], details, &["DIAGNOSIS"]].concat());
-        for Listed { group, diagnosis } in groups {
+        let mut table = Table::new(&[&["GROUP", "STATE"], details, &["LAG", "DIAGNOSIS"]].concat());
+        for listed in groups {
+            let (lag, Listed { group, diagnosis }) = (listed.lag(), listed);
             let mut row = vec![group.group_id, group.state];
             if is_wide {
                 row.extend([group.kind, group.protocol_type, group.coordinator.to_string()]);
             }
+            row.push(lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string()));
             row.push(diagnosis.map_or_else(|| "-".to_owned(), |one| one.summary));
             table.row(row);
         }

@@ -4,12 +4,14 @@ mod alter;
 mod config;
 mod delete;
 mod describe;
+mod described_offsets;
 mod explain;
 mod given_offsets;
 mod list;
 mod offset_delete;
 mod offsets_file;
 mod rebalance;
+mod remove_member;
 mod seek;
 
 use clap::Subcommand;
@@ -19,7 +21,7 @@ use self::seek::Seek;
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// List groups
+    /// List groups with their lag and diagnosis
     #[command(alias = "ls")]
     List(list::List),
     /// Show a group's members, stored offsets, and lag in records and seconds
@@ -30,6 +32,8 @@ pub enum GroupCommand {
     Seek(Seek),
     /// Move partitions between a group's members to even out their load
     Rebalance(rebalance::Rebalance),
+    /// Remove members from a group, such as dead ones that still hold partitions
+    RemoveMember(remove_member::RemoveMember),
     /// Show a group's configuration
     Config(config::Config),
     /// Change a group's configuration
@@ -47,6 +51,7 @@ pub async fn run(command: GroupCommand) -> Result<(), Failure> {
         GroupCommand::Explain(verb) => verb.run().await,
         GroupCommand::Seek(verb) => verb.run().await,
         GroupCommand::Rebalance(verb) => verb.run().await,
+        GroupCommand::RemoveMember(verb) => verb.run().await,
         GroupCommand::Config(verb) => verb.run().await,
         GroupCommand::Alter(verb) => verb.run().await,
         GroupCommand::Delete(verb) => verb.run().await,

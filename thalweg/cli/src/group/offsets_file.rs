@@ -8,14 +8,12 @@ use thalweg_model::{Offset, TopicPartition};
 
 /// The error begins with the number of the line.
 pub fn parse(text: &str) -> Result<BTreeMap<TopicPartition, Offset>, String> {
-    let text = text.replace("\r\n", "\n");
-    let lines = || (1..).zip(text.split(['\n', '\r']).map(str::trim_end)).filter(|(_, line)| !is_ignored(line));
     // Only a header shows that the lines above it are a title, and not rows with a mistake.
-    let first = lines().find(|(_, line)| names_columns(line) || plain_row(line).is_ok());
+    let first = lines(text).find(|(_, line)| names_columns(line) || plain_row(line).is_ok());
     let title_end = first.filter(|(_, line)| names_columns(line)).map_or(0, |(number, _)| number);
 
     let (mut header, mut offsets) = (None, BTreeMap::new());
-    for (number, line) in lines().filter(|(number, _)| *number >= title_end) {
+    for (number, line) in lines(text).filter(|(number, _)| *number >= title_end) {
         let wrong = |problem: String| format!("line {number}: {problem}");
         if names_columns(line) {
             header = Some(Header::of(line).map_err(wrong)?);
@@ -29,7 +27,13 @@ pub fn parse(text: &str) -> Result<BTreeMap<TopicPartition, Offset>, String> {
     Ok(offsets)
 }
 
-type Row = (TopicPartition, Offset);
+/// The lines that have content, with their numbers.
+pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let lines = text.lines().flat_map(|line| line.split('\r')).map(str::trim_end);
+    (1..).zip(lines).filter(|(_, line)| !is_ignored(line))
+}
+
+pub(super) type Row = (TopicPartition, Offset);
 
 struct Header {
     separator: Option<char>,
@@ -77,7 +81,7 @@ fn plain_row(line: &str) -> Result<Row, String> {
     })?)
 }
 
-fn row([topic, partition, offset]: [&str; 3]) -> Result<Row, String> {
+pub(super) fn row([topic, partition, offset]: [&str; 3]) -> Result<Row, String> {
     let partition = number(partition).map_err(|problem| format!("the partition {} {problem}", quoted(partition)))?;
     let offset = number(offset).map_err(|problem| format!("the offset {} {problem}", quoted(offset)))?;
     let tp = topic_partition(topic, partition).map_err(|_| format!("{} is not a topic's name", quoted(topic)))?;
@@ -123,12 +127,12 @@ fn names_columns(line: &str) -> bool {
 }
 
 /// `None` for spaces.
-fn separator_of(line: &str) -> Option<char> {
+pub(super) fn separator_of(line: &str) -> Option<char> {
     SEPARATORS.into_iter().find(|separator| line.trim().split('"').step_by(2).any(|part| part.contains(*separator)))
 }
 
 /// Without quotes, padding, and the empty cells at the end.
-fn cells(line: &str, separator: Option<char>) -> Vec<&str> {
+pub(super) fn cells(line: &str, separator: Option<char>) -> Vec<&str> {
     let mut is_quoted = false;
     let ends_cell = |c: char| {
         is_quoted ^= c == '"';
@@ -140,11 +144,11 @@ fn cells(line: &str, separator: Option<char>) -> Vec<&str> {
     cells
 }
 
-fn is_padding(c: char) -> bool {
+pub(super) fn is_padding(c: char) -> bool {
     c.is_whitespace() || c == '"' || SEPARATORS.contains(&c)
 }
 
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     format!("'{:.80}'", printable(text))
 }
 

@@ -25,7 +25,8 @@ pub struct Seek {
     /// Take the committed offsets of this group
     #[arg(long, value_name = "GROUP")]
     to_group: Option<String>,
-    /// Take the offsets from lines of TOPIC PARTITION OFFSET, or from a CSV file with these columns
+    /// Take the offsets from the output of `group describe` or of Kafka's kafka-consumer-groups.sh --describe, from lines
+    /// of TOPIC PARTITION OFFSET, or from a CSV file with these columns
     #[arg(long, value_name = "FILE")]
     to_file: Option<PathBuf>,
     /// A topic, or topic:partition,partition; may be repeated
@@ -52,7 +53,7 @@ impl Seek {
         let client = connection.open().await?;
         let given = match to_group {
             Some(other) => Some(given_offsets::of_group(&client.admin(), &other).await?),
-            None => to_file.as_deref().map(given_offsets::of_file).transpose()?,
+            None => to_file.as_deref().map(|path| given_offsets::of_file(path, &group)).transpose()?,
         };
         if let Some(given) = &given {
             topics = given_offsets::select(given, &topics)?;

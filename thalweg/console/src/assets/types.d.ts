@@ -44,7 +44,7 @@ type KafkaRecord = {
 type Lag = { records: Int64; seconds: number };
 type Member = {
   member: string; instance: string | null; client: string; host: string; assignment: Record<string, number[]> | null;
-  active_tasks?: string[]; standby_tasks?: string[];
+  load_bytes_per_second?: number | null; active_tasks?: string[]; standby_tasks?: string[];
 };
 type Queue = { waiting?: Int64 | null; delayed?: Int64; in_flight?: Int64; dead_lettered?: Int64; deleted?: Int64 };
 type GroupPartition = Queue & {
@@ -115,6 +115,8 @@ interface Routes {
   "schema/register": { subject: string; version: number | null; id: number | null };
   "group/list": { group: string; state: string; type: string; diagnosis?: Diagnosis | null; members?: number; lag?: Int64 | null; time_lag_ms?: number | null }[];
   "group/delete": null;
+  "group/remove-member": Member[];
+  "group/problems": { total: number; groups: { group: string; diagnosis: Diagnosis }[] };
   "group/lags": Record<string, Lag>;
   "group/lag-history": (Lag & { time_ms: number })[];
   "group/queue-problems": (Fault & { group: string; is_stopped: boolean })[];

@@ -7,6 +7,7 @@ use thalweg_admin::gaps::{Gaps, NOT_COUNTED};
 use thalweg_admin::group::consumers::{self, TopicConsumer};
 use thalweg_admin::group::describe::GroupStatus;
 use thalweg_admin::group::explain::{DEFAULT_COUNT, rebalances};
+use thalweg_admin::group::removal::Removal;
 use thalweg_admin::group::seek::{self, Seek};
 use thalweg_admin::group::{self, Listed, problems};
 use thalweg_admin::position::Position;
@@ -44,6 +45,12 @@ pub async fn lag_history(call: &mut Call) -> Result<Reply> {
     let (cluster, mut notes) = (live_brokers(call).await?, Notes::new());
     let data = json!(figures::lag_history(&call.admin(), &cluster, &group, &mut notes).await?);
     Ok(Reply { data, command: None, notes })
+}
+
+pub async fn with_problems(call: &mut Call) -> Result<Reply> {
+    call.parameters.finish()?;
+    let problems = group::with_problems(&call.admin(), &call.commands(), PROBLEMS_MAX).await?;
+    Ok(Reply { data: json!(problems), ..Reply::default() })
 }
 
 pub async fn queue_problems(call: &mut Call) -> Result<Reply> {
@@ -92,6 +99,18 @@ pub async fn seek(call: &mut Call) -> Result<Reply> {
     Ok(line.reply_list(seek::views(&moves), notes))
 }
 
+pub async fn remove_member(call: &mut Call) -> Result<Reply> {
+    let (group, members) = (call.parameters.required("group")?, call.parameters.list("member")?);
+    let dry_run = call.parameters.finish_with_dry_run()?;
+    if members.is_empty() {
+        return Err(flags::missing("<MEMBER>..."));
+    }
+    let (mut line, mut notes) = (call.command("group/remove-member", Some(&group)), Notes::new());
+    members.iter().for_each(|member| line.operand(member));
+    let removed = Removal { group, members, dry_run }.run(&call.admin(), &call.commands(), &mut notes).await?;
+    Ok(line.reply_list(removed.iter(), notes))
+}
+
 pub async fn delete(call: &mut Call) -> Result<Reply> {
     let name = call.parameters.required("group")?;
     let line = call.command("group/delete", Some(&name));
@@ -101,4 +120,5 @@ pub async fn delete(call: &mut Call) -> Result<Reply> {
     Ok(line.reply(Value::Null, group::delete(&call.admin(), &name, false).await?))
 }
 
+const PROBLEMS_MAX: usize = 5;
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(20);

@@ -58,7 +58,7 @@ async fn live_brokers(call: &Call) -> Result<Metadata> {
     Ok(call.link.client.fetch_brokers().await?)
 }
 
-static ROUTES: [Route; 52] = [
+static ROUTES: [Route; 54] = [
     route(Method::GET, "cluster/health", |call| Box::pin(cluster::health(call))),
     route(Method::GET, "cluster/brokers", |call| Box::pin(cluster::brokers(call))),
     route(Method::GET, "cluster/coordinators", |call| Box::pin(cluster::coordinators(call))),
@@ -86,10 +86,12 @@ static ROUTES: [Route; 52] = [
     route(Method::GET, "group/list", |call| Box::pin(group::list(call))),
     route(Method::GET, "group/lags", |call| Box::pin(group::lags(call))),
     route(Method::GET, "group/lag-history", |call| Box::pin(group::lag_history(call))),
+    route(Method::GET, "group/problems", |call| Box::pin(group::with_problems(call))),
     route(Method::GET, "group/queue-problems", |call| Box::pin(group::queue_problems(call))),
     route(Method::GET, "group/describe", |call| Box::pin(group::describe(call))),
     route(Method::GET, "group/explain", |call| Box::pin(group::explain(call))),
     route(Method::POST, "group/seek", |call| Box::pin(group::seek(call))),
+    route(Method::POST, "group/remove-member", |call| Box::pin(group::remove_member(call))),
     route(Method::POST, "group/delete", |call| Box::pin(group::delete(call))),
     route(Method::GET, "rebalance/plan", |call| Box::pin(rebalance::plan(call))),
     route(Method::POST, "rebalance/apply", |call| Box::pin(rebalance::apply(call))),

@@ -1,11 +1,11 @@
 // The list of groups, and one group's diagnosis, lag, members, rebalances and timeline.
 
 import { act } from "../action.js";
-import { address, badge, button, checkbox, empty, fault, field, fill, h, heading, input, link, muted, notices, stats, toast } from "../dom.js";
-import { NONE, compact, count, plural, sentence, span } from "../format.js";
+import { address, badge, button, checkbox, empty, fault, field, fill, h, heading, input, link, muted, notices, prose, stats, toast } from "../dom.js";
+import { NONE, compact, count, plural, rate, sentence, span } from "../format.js";
 import { Feed, card, panel } from "../panel.js";
 import { plot, timeCeiling } from "../plot.js";
-import { Table, figure, offset, text } from "../table.js";
+import { Table, controls, figure, offset, text } from "../table.js";
 
 /** @param {string} [group] */
 export function groups(group) {
@@ -13,7 +13,7 @@ export function groups(group) {
   const feed = new Feed("group/describe", { group });
   const actions = [button("Delete group", () => remove(group)), button("Reset offsets", () => seek(group, feed.reply?.data[0]))];
   const history = new Feed("group/explain", { group, count: "20" });
-  const columns = h("div", "columns", members(feed), rebalances(feed, history));
+  const columns = h("div", "columns", members(group, feed), rebalances(feed, history));
   return [heading(group, actions, "groups"), queueProblems(group), diagnosis(feed), lag(group, feed, history), partitions(feed), columns, timeline(history)];
 }
 
@@ -40,6 +40,22 @@ function timeline(history) {
     table.show(data.timeline, [text("When", (row) => row.age_ms, (row) => h("span", "nowrap", `${span(row.age_ms)} ago`)), text("Event", (row) => sentence(row.summary))]),
   { isSecondary: true });
   history.listeners.push(() => (element.hidden = !history.reply?.data.timeline.length));
+  return element;
+}
+
+/** Hidden unless a diagnosis is a problem. */
+export function groupProblems() {
+  const [feed, faults] = [new Feed("group/problems", {}, 15_000), h("div", "")];
+  const element = card("Groups", faults);
+  element.hidden = true;
+  feed.listeners.push(() => {
+    const { total, groups: first } = feed.reply?.data ?? { total: 0, groups: [] };
+    element.hidden = total === 0;
+    const entry = (/** @type {typeof first[0]} */ { group, diagnosis: found }) =>
+      h("div", "fault warn", h("strong", "", link("groups", group), ": ", prose(found.summary)), h("p", "", prose(found.remedy ?? "")));
+    const rest = h("a", { href: address("groups") }, `${plural(total - first.length, "more group")} with a problem`);
+    fill(faults, first.map(entry), total > first.length && h("div", "fault plain", rest));
+  });
   return element;
 }
 
@@ -155,20 +171,24 @@ function partitions(feed) {
   return panel("Partitions", feed, render, { isSecondary: true });
 }
 
-/** @param {Feed<"group/describe">} feed */
-function members(feed) {
+/** @param {string} group @param {Feed<"group/describe">} feed */
+function members(group, feed) {
   const table = new Table({ none: empty("No members"), pageSize: 12 });
   /** @type {import("../table.js").Column<Member>[]} */
   const tasks = [
     figure("Active tasks", (row) => row.active_tasks?.length),
     figure("Standby tasks", (row) => row.standby_tasks?.length),
   ];
+  /** @type {import("../table.js").Column<Member>} */
+  const load = figure("Load", (row) => row.load_bytes_per_second, rate);
   const render = (/** @type {Group[]} */ [data]) =>
     table.show(data.members, [
       text("Client", (row) => row.client, (row) => [h("div", "", row.client), h("small", "", row.instance ?? row.member)]),
       text("Host", (row) => row.host, (row) => h("span", "mono nowrap", row.host.replace(/^\//, ""))),
       figure("Partitions", (row) => Object.values(row.assignment ?? {}).flat().length),
+      ...(data.members.some((row) => typeof row.load_bytes_per_second === "number") ? [load] : []),
       ...(data.type === "streams" ? tasks : []),
+      controls((row) => button("Remove", () => removeMember(group, row), "quiet", `Remove ${row.instance ?? row.member}`)),
     ]);
   return panel("Members", feed, render, { isSecondary: true });
 }
@@ -222,6 +242,18 @@ function seek(group, described) {
         figure("Effect", (row) => row.delta, (delta) => (!delta ? NONE : delta > 0 ? `skips ${count(delta)}` : `rereads ${count(-delta)}`)),
       ]),
     done: (moves) => toast(`Reset the offsets of ${plural(moves.length, "partition")}`),
+  });
+}
+
+/** @param {string} group @param {Member} member */
+function removeMember(group, { member, instance, client, host }) {
+  act("group/remove-member", {
+    title: `Remove ${instance ?? member}?`,
+    verb: "Remove",
+    isDestructive: true,
+    content: h("p", "", `The other members of ${group} get the partitions of ${client} from ${host.replace(/^\//, "")}.`),
+    parameters: () => ({ group, member }),
+    done: (removed) => toast(`Removed ${plural(removed.length, "member")}`),
   });
 }
 

@@ -6,7 +6,7 @@ import { Feed, panel } from "../panel.js";
 import { binaryCeiling, plot } from "../plot.js";
 import { Table, figure, text } from "../table.js";
 import { BROKER_COLUMNS } from "./brokers.js";
-import { queueProblems } from "./groups.js";
+import { groupProblems, queueProblems } from "./groups.js";
 import { linkList } from "./links.js";
 
 export function overview() {
@@ -15,7 +15,7 @@ export function overview() {
     fill(summary, `${plural(data.topics, "topic")} · ${plural(data.partitions, "partition")} · cluster `, mono(data.cluster_id));
     return brokers.show(data.brokers, BROKER_COLUMNS);
   });
-  return [heading("Overview", summary), health(), queueProblems(), links(), throughput(), brokerPanel, h("div", "columns", disks(cluster), coordinators())];
+  return [heading("Overview", summary), health(), groupProblems(), queueProblems(), links(), throughput(), brokerPanel, h("div", "columns", disks(cluster), coordinators())];
 }
 
 function health() {
