@@ -259,6 +259,11 @@ chaos-disruptions: all-packages build
 bench-disruptions: all-packages $(RELEASE_BUILD)
 	THALWEG_BIN="$(RELEASE_BIN)" tests/chaos/disruptions --results $(TARGET)/disruptions.json --write docs/reference/benchmarks.md
 
+# Needs a JDK, Maven, Go and npm. tests/chaos/evictions --help lists the SCENARIOS.
+.PHONY: chaos-evictions
+chaos-evictions: all-packages build
+	tests/chaos/evictions $(SCENARIOS) $(OR_SKIP)
+
 chaos-long: all-packages test-jobs
 	tests/chaos/moves --megabytes $(MOVES_MEGABYTES)
 	tests/chaos/moves --megabytes $(MOVES_MEGABYTES) --kill
