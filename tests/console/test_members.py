@@ -30,7 +30,7 @@ class Members(unittest.TestCase):
             commit(node, group, "t", [50_000])
         until(lambda: node.api("group/problems")["data"]["total"] == 7, lambda: node.api("group/problems"))
         page.open(node)
-        page.see(f"{MARKUP}: beyond the end", "--dry-run", "2 more groups with a problem", within=".fault")
+        page.see(f"{MARKUP}: Beyond the end", "--dry-run", "2 more groups with a problem", within=".fault")
         page.check("overview-problems")
         page.press(MARKUP)
         page.see("Beyond the end", "Reset offsets")
