@@ -85,6 +85,7 @@ impl Session {
                 Some(error(ErrorCode::GroupIdNotFound, format!("there is no group '{group_id}'")))
             } else {
                 self.groups.journals_mut().events.record(now, &group_id, DELETED, None, Default::default());
+                self.groups.journals_mut().progress.forget(&group_id);
                 proposed.push((position, DeleteGroup { group_id: group_id.clone() }));
                 None
             };

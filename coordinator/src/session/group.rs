@@ -276,6 +276,8 @@ impl Group {
                 Phase::Completing { .. } => self.leader.as_ref() == Some(id),
                 Phase::Empty | Phase::Stable { .. } => false,
             } && self.in_flight.is_none(),
+            session: (member.joining.is_none() && member.syncing.is_none())
+                .then_some((member.deadline, member.session_timeout_ms.unsigned_abs())),
         });
         Membership { members: members.collect(), is_rebalancing: !self.is_stable(), is_streams: false }
     }

@@ -84,10 +84,8 @@ impl Log {
         }
         self.ends.push((now, end));
 
-        let is_redundant = |three: &[(MonoTime, i64)]| {
-            let age_ms = ms_between(three[2].0, now);
-            ms_between(three[0].0, three[2].0) <= if age_ms < DETAILED_MS { age_ms / 4 } else { age_ms }
-        };
+        let is_redundant =
+            |three: &[(MonoTime, i64)]| ms_between(three[0].0, three[2].0) <= ms_between(three[2].0, now) / 4;
         if let Some(before) = self.ends.windows(3).position(is_redundant) {
             self.ends.remove(before + 1);
         }
@@ -107,7 +105,7 @@ impl Log {
         if has_only_markers { start..start } else { offset.0.min(start)..start }
     }
 
-    /// For at least how long a record from `offset` on has been readable; 0 if there is none.
+    /// For at least how long a record from `offset` on has been readable; 0 if there is none. Too low by at most a fifth.
     pub fn waiting_ms(&self, now: MonoTime, offset: Offset) -> i64 {
         let offset = offset.0.max(self.bounds.log_start_offset);
         self.ends.iter().find(|(_, end)| *end > offset).map_or(0, |(at, _)| ms_between(*at, now))
@@ -128,8 +126,6 @@ impl Log {
 const PRUNE_INTERVAL_MS: i64 = 60_000;
 /// Three of a broker's longest intervals.
 const REPORT_AGE_MS_MAX: i64 = 15_000;
-/// Up to this age, a waiting time is too low by at most a fifth, and beyond it by at most a half.
-const DETAILED_MS: i64 = 120_000;
 
 #[cfg(test)]
 mod tests {
@@ -147,8 +143,8 @@ mod tests {
     fn a_day_of_writes_takes_few_samples_and_never_overstates_a_wait() {
         let mut log = Log::default();
         (0..=86_400).for_each(|second| log.update(at(second), ending(second + 1)));
-        assert!(log.ends.len() < 60, "{}", log.ends.len());
-        for (age_s, least_s) in [(5, 4), (25, 20), (100, 80), (3_600, 1_800)] {
+        assert!(log.ends.len() < 90, "{}", log.ends.len());
+        for (age_s, least_s) in [(5, 4), (25, 20), (100, 80), (3_600, 2_880)] {
             let waiting_s = log.waiting_ms(at(86_400), Offset(86_400 - age_s)) / 1_000;
             assert!((least_s..=age_s).contains(&waiting_s), "{age_s}: {waiting_s}");
         }

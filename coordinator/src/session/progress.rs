@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use thalweg_model::{MonoTime, Offset};
 use thalweg_proto::v1::{CommitOffset, CommitProgress};
 
+use super::diagnosis::cycle::{Advance, Cycle};
 use super::logs::Log;
 
 /// Commits of the last minute or two, by group, topic and partition.
 #[derive(Default)]
 pub(super) struct Progress {
     groups: BTreeMap<String, BTreeMap<String, BTreeMap<i32, Window>>>,
-    /// By group, the two longest recent times for which records waited for a commit, and when each ended.
-    delays: BTreeMap<String, [(i64, MonoTime); 2]>,
+    cycles: BTreeMap<String, Cycle>,
     /// Of all groups.
     partition_count: usize,
     pruned_at: MonoTime,
@@ -26,6 +26,9 @@ pub(super) struct Position<'a> {
     pub log: Option<&'a Log>,
     /// Since the group's last rebalance.
     pub settled_ms: i64,
+    /// Since the empty group got a member, if this coordinator has seen that. Only the first cycle needs it.
+    pub joined_ms: Option<i64>,
+    pub is_by_member: bool,
 }
 
 /// Two beginnings and an end: a rate that covers between one and two windows' time while commits come.
@@ -34,12 +37,17 @@ pub(super) struct Window {
     older: Sample,
     newer: Sample,
     last: Sample,
-    /// As `older` and `newer`, for [`TREND_MS`].
-    trend: [Sample; 2],
+    /// Where the present rise of the lag began, and its highest point.
+    low: Sample,
+    high: Sample,
+    /// The first commit that is remembered.
+    pub began_at: MonoTime,
     /// When a commit last changed the offset.
     pub moved_at: MonoTime,
-    /// For how long the next record had waited at the last commit.
-    pub behind_ms: i64,
+    /// How much older that commit's last record was than the next. A delayed consumer lets the next wait as much longer.
+    pub delay_ms: i64,
+    /// When a commit last changed the offset and left the group behind.
+    pub backlog_at: Option<MonoTime>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +55,19 @@ struct Sample {
     at: MonoTime,
     offset: i64,
     lag: Option<i64>,
+    /// For how long the next record had waited.
+    behind_ms: i64,
+}
+
+/// How the lag at a partition's commits has risen since it was last low.
+pub(super) struct Rise {
+    /// When it was highest.
+    pub at: MonoTime,
+    pub over_ms: i64,
+    /// How long the group takes to read the added lag.
+    added_ms: i64,
+    /// How much older the next record has become, at least.
+    aged_ms: i64,
 }
 
 pub(super) struct Growth {
@@ -62,48 +83,53 @@ impl Progress {
             self.pruned_at = now;
             self.prune(now);
         }
-        let Position { group_id, offset, stored, log, settled_ms } = *position;
-        let sample = Sample { at: now, offset: offset.offset, lag: log.map(|log| log.lag(Offset(offset.offset))) };
+        let Position { group_id, offset, stored, log, settled_ms, joined_ms, is_by_member } = *position;
+        let to = Offset(offset.offset);
         let waiting_ms = |offset| log.map_or(0, |log| log.waiting_ms(now, offset));
-        let behind_ms = waiting_ms(Offset(offset.offset));
+        let sample = Sample { at: now, offset: to.0, lag: log.map(|log| log.lag(to)), behind_ms: waiting_ms(to) };
+        // Records that are older than the group's members show a backlog, not a delay.
+        let last_ms = waiting_ms(Offset(to.0.saturating_sub(1))).min(settled_ms).min(DELAY_MS_MAX);
+        let delay_ms = (last_ms - sample.behind_ms).max(0);
 
         let known = self.groups.get_mut(group_id).and_then(|topics| topics.get_mut(&offset.topic));
         let mut before = None;
         if let Some(window) = known.and_then(|partitions| partitions.get_mut(&offset.partition)) {
             before = Some((window.last, window.moved_at));
-            window.take(sample, behind_ms);
-        } else if !self.is_full() {
+            window.take(sample, delay_ms, is_by_member);
+        } else if self.is_full() {
+            return None;
+        } else {
             self.partition_count += 1;
             let topics = self.groups.entry(group_id.to_owned()).or_default();
-            topics.entry(offset.topic.clone()).or_default().insert(offset.partition, Window::new(sample, behind_ms));
+            topics.entry(offset.topic.clone()).or_default().insert(offset.partition, Window::new(sample, delay_ms));
         }
 
-        if let Some(stored) = stored.filter(|stored| stored.0 < offset.offset) {
-            let unmoved_ms = before.map_or(settled_ms, |(_, moved_at)| ms_between(moved_at, now).min(settled_ms));
-            if unmoved_ms >= TREND_MS && (before.is_some() || !self.is_full()) {
-                self.note_delay(now, group_id, waiting_ms(stored).min(unmoved_ms));
-            }
+        let from = before.map(|(last, _)| Offset(last.offset)).or(stored).filter(|from| from.0 >= 0);
+        if to > from.unwrap_or(Offset(log.map_or(0, |log| log.bounds.log_start_offset))) {
+            let waited_ms = from.or_else(|| Some(log?.end_before(now, settled_ms))).map_or(0, waiting_ms);
+            let unmoved_ms = before.map(|(_, moved_at)| ms_between(moved_at, now));
+            self.note_advance(now, group_id, &Advance { is_by_member, waited_ms, unmoved_ms, joined_ms, settled_ms });
         }
-        before.filter(|(last, _)| ms_between(last.at, now) < TREND_MS).map(|(last, _)| Offset(last.offset))
+        before.filter(|(last, _)| ms_between(last.at, now) < PENDING_MS).map(|(last, _)| Offset(last.offset))
     }
 
-    fn note_delay(&mut self, now: MonoTime, group_id: &str, delay_ms: i64) {
-        if delay_ms < TREND_MS {
-            return;
-        }
-        let delays = self.delays.entry(group_id.to_owned()).or_default();
-        // The partitions of one pause count once.
-        let same_pause = delays.iter().position(|(ms, at)| *ms > 0 && ms_between(*at, now) < TREND_MS);
-        let shorter = usize::from(recent_ms(now, delays[1]) < recent_ms(now, delays[0]));
-        let replaced = &mut delays[same_pause.unwrap_or(shorter)];
-        if delay_ms >= recent_ms(now, *replaced) {
-            *replaced = (delay_ms, now);
+    fn note_advance(&mut self, now: MonoTime, group_id: &str, advance: &Advance) {
+        if let Some(cycle) = self.cycles.get_mut(group_id) {
+            cycle.take(now, advance);
+        } else if self.cycles.len() < CYCLES_MAX {
+            self.cycles.entry(group_id.to_owned()).or_default().take(now, advance);
         }
     }
 
-    /// How long the group has left records uncommitted at least twice lately. A single hang is not its usual pace.
-    pub fn usual_delay_ms(&self, now: MonoTime, group_id: &str) -> i64 {
-        self.delays.get(group_id).map_or(0, |[a, b]| recent_ms(now, *a).min(recent_ms(now, *b)))
+    pub fn cycle(&self, group_id: &str) -> Option<&Cycle> {
+        self.cycles.get(group_id)
+    }
+
+    /// The next group with this id may be another application.
+    pub fn forget(&mut self, group_id: &str) {
+        self.cycles.remove(group_id);
+        let topics = self.groups.remove(group_id).unwrap_or_default();
+        self.partition_count -= topics.values().map(BTreeMap::len).sum::<usize>();
     }
 
     pub fn windows(&self, group_id: &str, topic: &str) -> Option<&BTreeMap<i32, Window>> {
@@ -132,73 +158,98 @@ impl Progress {
 
     /// Forgets who has not committed for a while.
     fn prune(&mut self, now: MonoTime) {
-        let is_quiet = |window: &Window| now.since(window.last.at).as_millis() > QUIET_MS.into();
-        for topics in self.groups.values_mut() {
+        for (group_id, topics) in &mut self.groups {
+            let patience_ms = self.cycles.get(group_id).and_then(|cycle| cycle.patience_ms(now));
+            let kept_ms = patience_ms.unwrap_or(0).saturating_mul(2).max(QUIET_MS);
             for partitions in topics.values_mut() {
-                partitions.retain(|_, window| !is_quiet(window));
+                partitions.retain(|_, window| ms_between(window.last.at, now) <= kept_ms);
             }
             topics.retain(|_, partitions| !partitions.is_empty());
         }
         self.groups.retain(|_, topics| !topics.is_empty());
-        self.delays.retain(|_, delays| delays.iter().any(|delay| recent_ms(now, *delay) > 0));
+        self.cycles.retain(|_, cycle| !cycle.is_expired(now));
         self.partition_count = self.groups.values().flat_map(BTreeMap::values).map(BTreeMap::len).sum();
     }
 }
 
 impl Window {
-    fn new(sample: Sample, behind_ms: i64) -> Window {
-        Window { older: sample, newer: sample, last: sample, trend: [sample; 2], moved_at: sample.at, behind_ms }
+    fn new(sample: Sample, delay_ms: i64) -> Window {
+        let [older, newer, last, low, high] = [sample; 5];
+        let backlog_at = Some(sample.at).filter(|_| sample.behind_ms >= BEHIND_MS);
+        Window { older, newer, last, low, high, began_at: sample.at, moved_at: sample.at, delay_ms, backlog_at }
     }
 
     pub fn advanced_count(&self) -> i64 {
         self.last.offset.saturating_sub(self.older.offset)
     }
 
-    /// `None` unless the lag has grown both over the window and lately.
+    /// For how long the next record had waited at the last commit.
+    pub fn behind_ms(&self) -> i64 {
+        self.last.behind_ms
+    }
+
+    /// `None` unless the lag has grown over the window.
     pub fn growth(&self) -> Option<Growth> {
-        let (first, lag) = (self.trend[0], self.last.lag?);
-        let (grown, over_ms) = (lag - first.lag?, ms_between(first.at, self.last.at));
-        (grown > 0 && over_ms >= TREND_MS && lag > self.older.lag.unwrap_or(0)).then(|| Growth {
+        let (grown, over_ms) = (self.last.lag? - self.older.lag?, ms_between(self.older.at, self.last.at));
+        (grown > 0 && over_ms > 0).then(|| Growth {
             lag_per_ms: grown as f64 / over_ms as f64,
-            written_per_ms: (grown as f64 + self.last.offset as f64 - first.offset as f64) / over_ms as f64,
+            written_per_ms: (grown as f64 + self.advanced_count() as f64) / over_ms as f64,
         })
     }
 
-    fn take(&mut self, sample: Sample, behind_ms: i64) {
+    pub fn rise(&self) -> Rise {
+        let (low, high) = (self.low, self.high);
+        let (over_ms, added) = (ms_between(low.at, high.at), high.lag.unwrap_or(0) - low.lag.unwrap_or(0));
+        let added_ms = added.saturating_mul(over_ms) / high.offset.saturating_sub(low.offset).max(1);
+        // The earlier age may have been a quarter higher than the log's samples show.
+        Rise { at: high.at, over_ms, added_ms, aged_ms: self.last.behind_ms - low.behind_ms - low.behind_ms / 4 }
+    }
+
+    fn take(&mut self, sample: Sample, delay_ms: i64, is_by_member: bool) {
+        if sample.offset != self.last.offset {
+            (self.moved_at, self.delay_ms) = (sample.at, delay_ms);
+            self.backlog_at = Some(sample.at).filter(|_| sample.behind_ms >= BEHIND_MS).or(self.backlog_at);
+            let is_seek_back = sample.offset < self.last.offset && !is_by_member;
+            let is_over = sample.lag <= self.high.lag && ms_between(self.high.at, sample.at) > QUIET_MS;
+            if self.low.behind_ms < BEHIND_MS || sample.lag <= self.low.lag || is_seek_back || is_over {
+                (self.low, self.high) = (sample, sample);
+            } else if sample.lag > self.high.lag {
+                self.high = sample;
+            }
+        }
+
         if sample.offset < self.last.offset {
             // Somebody moved it back: what was read before says nothing of what is read now.
-            *self = Window::new(sample, behind_ms);
-            return;
-        }
-        if sample.at.since(self.newer.at).as_millis() >= WINDOW_MS.into() {
+            (self.older, self.newer) = (sample, sample);
+        } else if sample.at.since(self.newer.at).as_millis() >= WINDOW_MS.into() {
             self.older = self.newer;
             self.newer = self.last;
         }
-        if ms_between(self.trend[1].at, sample.at) >= TREND_MS {
-            self.trend = [self.trend[1], sample];
-        }
-        if sample.offset > self.last.offset {
-            self.moved_at = sample.at;
-        }
-        (self.last, self.behind_ms) = (sample, behind_ms);
+        self.last = sample;
     }
 }
 
-/// The delay, or 0 once it is old.
-fn recent_ms(now: MonoTime, (delay_ms, at): (i64, MonoTime)) -> i64 {
-    if ms_between(at, now) < DELAY_KEPT_MS { delay_ms } else { 0 }
+impl Rise {
+    /// Both must have grown. A burst's records age while the lag falls, and more writes add to a delayed consumer's lag.
+    pub fn exceeds(&self, ms: i64) -> bool {
+        self.added_ms >= ms && self.aged_ms >= ms
+    }
 }
 
 pub(super) fn ms_between(from: MonoTime, to: MonoTime) -> i64 {
     (to.0.saturating_sub(from.0) / 1_000_000).cast_signed()
 }
 
+/// A commit that leaves records of this age shows that the group is behind.
+pub(super) const BEHIND_MS: i64 = 10_000;
 const WINDOW_MS: u32 = 60_000;
-const QUIET_MS: u32 = 600_000;
-const TREND_MS: i64 = 10_000;
-const DELAY_KEPT_MS: i64 = 24 * 3_600_000;
-/// At about 250 bytes each.
+const QUIET_MS: i64 = 600_000;
+const PENDING_MS: i64 = 10_000;
+const DELAY_MS_MAX: i64 = 600_000;
+/// At about 400 bytes each.
 const PARTITIONS_MAX: usize = 100_000;
+/// At about 200 bytes each.
+const CYCLES_MAX: usize = 100_000;
 
 #[cfg(test)]
 mod tests {
@@ -206,7 +257,15 @@ mod tests {
 
     fn commit(progress: &mut Progress, at_s: u64, partition: i32, offset: i64) {
         let offset = CommitOffset { topic: "t".into(), partition, offset, ..CommitOffset::default() };
-        let position = Position { group_id: "g", offset: &offset, stored: None, log: None, settled_ms: 0 };
+        let position = Position {
+            group_id: "g",
+            offset: &offset,
+            stored: None,
+            log: None,
+            settled_ms: 0,
+            joined_ms: None,
+            is_by_member: true,
+        };
         progress.take(MonoTime::default().plus_ms(at_s * 1_000), &position);
     }
 

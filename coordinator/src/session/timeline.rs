@@ -59,6 +59,7 @@ impl Session {
     pub(super) fn note_commit(&mut self, now: MonoTime, state: &State, commit: &GroupCommit) {
         let id = &commit.group_id;
         let settled_ms = ms_between(self.groups.journals().changed_at(id), now);
+        let (joined_ms, is_by_member) = (self.first_cycle_ms(now, id), commit.generation_id >= 0);
         for offsets in commit.offsets.chunk_by(|a, b| a.topic == b.topic) {
             let name = &offsets[0].topic;
             let topic = state.topic(name).map(|topic| topic.id);
@@ -67,7 +68,8 @@ impl Session {
             for offset in offsets {
                 let log = topic.and_then(|topic| self.logs.last(topic, offset.partition));
                 let from = stored.and_then(|all| all.get(&offset.partition)).map(|one| Offset(one.offset));
-                let position = Position { group_id: id, offset, log, stored: from, settled_ms };
+                let position =
+                    Position { group_id: id, offset, log, stored: from, settled_ms, joined_ms, is_by_member };
                 let pending = self.groups.journals_mut().progress.take(now, &position);
                 if let Some(from) = from.filter(|from| from.0 >= 0 && offset.offset >= 0) {
                     // An earlier commit that is not stored yet has counted its part of a loss.
@@ -77,6 +79,15 @@ impl Session {
             }
             self.record_jumps(now, state, commit, jumps);
         }
+    }
+
+    /// Since the empty group got a member under this leadership. `None` once its cycle is known.
+    fn first_cycle_ms(&self, now: MonoTime, id: &str) -> Option<i64> {
+        let journals = self.groups.journals();
+        if journals.progress.cycle(id).is_some_and(|cycle| cycle.patience_ms(now).is_some()) {
+            return None;
+        }
+        occupied_ms(&journals.events.timeline.of_group(now, id)).filter(|ms| *ms <= ms_between(journals.since, now) + 1)
     }
 
     fn record_jumps(&mut self, now: MonoTime, state: &State, commit: &GroupCommit, jumps: Jumps<'_>) {
@@ -110,6 +121,12 @@ impl Session {
     }
 }
 
+/// The age of the first join since the group was last empty. `events` are newest first.
+pub(super) fn occupied_ms(events: &[(i64, &GroupEvent)]) -> Option<i64> {
+    let occupied = events.iter().take_while(|(_, event)| event.kind != EMPTIED && event.kind != DELETED);
+    occupied.filter(|(_, event)| event.kind == JOINED).map(|(age_ms, _)| *age_ms).max()
+}
+
 /// The longest moves of one commit in one topic.
 #[derive(Clone, Copy, Default)]
 struct Jumps<'a> {
@@ -141,6 +158,26 @@ pub(super) const JOINED: &str = "joined";
 pub(super) const EMPTIED: &str = "became empty";
 pub(super) const DELETED: &str = "was deleted";
 pub(super) const REWOUND: &str = "moved back";
-pub(super) const RESET: &str = "was moved forward";
+const RESET: &str = "was moved forward";
 const LOST: &str = "skipped deleted records";
 const REPEAT_MS: i64 = 60_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_timeline_is_bounded_keeps_losses_and_takes_a_copy_once() {
+        let event =
+            |group: u64, sequence| GroupEvent { group_id: format!("{group:0200}"), sequence, ..GroupEvent::default() };
+        let (mut timeline, now, id) = (Timeline::default(), MonoTime::ZERO, event(0, 0).group_id);
+        timeline.add(now, GroupEvent { deleted_count: 1, age_ms: 5_000, ..event(0, 0) });
+        (1..=500).for_each(|sequence| timeline.add(now, event(0, sequence)));
+        Vec::from_iter(timeline.since(now, 0)).into_iter().for_each(|copy| timeline.add(now, copy));
+        let kept = Vec::from_iter(timeline.of_group(now, &id).into_iter().map(|(age_ms, one)| (age_ms, one.sequence)));
+        assert_eq!((kept.len(), kept[0], kept[99], kept[100]), (101, (0, 500), (0, 401), (5_000, 0)));
+
+        (1..20_000).for_each(|group| timeline.add(now, event(group, 0)));
+        assert!(timeline.since(now, 0).count() < 11_000 && timeline.of_group(now, &id).is_empty());
+    }
+}

@@ -14,9 +14,11 @@ mod target;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use thalweg_model::MonoTime;
+use thalweg_model::{MonoTime, TopicId};
 use thalweg_proto::metadata::command::Kind;
-use thalweg_proto::v1::{ChangeConsumerGroup, ClosedConnection, ConsumerHeartbeatResult, GroupCommit, KafkaError};
+use thalweg_proto::v1::{
+    Assignor, ChangeConsumerGroup, ClosedConnection, ConsumerHeartbeatResult, GroupCommit, KafkaError,
+};
 
 use self::group::{Cx, Group};
 use self::loads::Loads;
@@ -106,6 +108,20 @@ impl Consumers {
         Some(self.copies.get(id)?.members.get(member_id)?.who(member_id))
     }
 
+    pub fn subscribed_by(&self, id: &str, member_id: &str) -> Option<Vec<&str>> {
+        let group = self.copies.get(id)?;
+        Some(subscriptions::topics_of(group.subscriptions.get(group.members.get(member_id)?.subscription)?).collect())
+    }
+
+    pub fn assignor(&self, id: &str) -> Option<Assignor> {
+        Some(self.copies.get(id)?.elected_assignor())
+    }
+
+    /// Produced bytes per second.
+    pub fn load(&self, now: MonoTime, topic: TopicId, index: i32) -> u64 {
+        self.loads.of(now, (topic, index))
+    }
+
     pub fn membership<'a>(&self, state: &'a State, id: &str) -> Option<Membership<'a>> {
         let group = self.copies.get(id)?;
         let members = group.members.iter().map(|(id, member)| {
@@ -114,6 +130,10 @@ impl Consumers {
                 who: member.who(id),
                 partitions: owned.filter_map(|(topic, index)| Some((state.topic_name(*topic)?, *index))).collect(),
                 is_awaited: member.ownership.has_surplus(),
+                session: Some((
+                    member.session_deadline,
+                    member.session_timeout_ms(group.settings().session_timeout_ms),
+                )),
             }
         });
         Some(Membership { members: members.collect(), is_rebalancing: !group.is_stable(), is_streams: false })

@@ -1,17 +1,21 @@
 //! Finds out what is wrong with a group. The command line, the console and the metrics all show this result.
 //!
-//! This file gathers the facts, and `rules` judges them. It runs on request, so an idle coordinator spends nothing on it.
+//! This file gathers the facts, `overdue` decides whether the group is a problem, and `rules` names the cause.
+//! It runs on request, so an idle coordinator spends nothing on it.
 
+mod balance;
+pub(super) mod cycle;
+mod facts;
+mod overdue;
 mod rules;
-#[cfg(test)]
-mod tests;
 
 use std::collections::BTreeMap;
 
 use thalweg_model::{MonoTime, NodeId, Offset};
 use thalweg_proto::v1::{DiagnoseGroupsRequest, DiagnoseGroupsResponse, GroupDiagnosis, GroupEvent, GroupRecord};
 
-use self::rules::{Facts, PartitionFacts};
+use self::cycle::Cycle;
+use self::facts::{Facts, PartitionFacts};
 use super::Session;
 use super::journal::Who;
 use super::progress::ms_between;
@@ -49,6 +53,8 @@ pub(super) struct MemberFacts<'a> {
     pub partitions: Vec<(&'a str, i32)>,
     /// The rebalance cannot go on until this member acts.
     pub is_awaited: bool,
+    /// When its session expires, and the session's length. `None` while one of its requests waits.
+    pub session: Option<(MonoTime, u32)>,
 }
 
 impl Diagnoses {
@@ -61,7 +67,8 @@ impl Diagnoses {
         if let Some(id) = &self.request.group_id {
             let stored = Stored { record: state.group(id), offsets: state.offsets_of(id) };
             let exists = stored.record.is_some() || session.groups.get(id).is_some();
-            self.response.groups.extend(exists.then(|| session.diagnose(now, state, id, stored)));
+            self.response.groups.extend(exists.then(|| session.diagnose(now, state, id, stored, |_| true)));
+            self.response.loads = session.member_loads(now, state, &session.membership(state, id));
             let events = session.groups.journals().events.timeline.of_group(now, id).into_iter();
             self.response.events.extend(events.map(|(age_ms, event)| GroupEvent { age_ms, ..event.clone() }));
             return true;
@@ -80,7 +87,8 @@ impl Diagnoses {
             GROUP_ROWS + stored.offsets.into_iter().flat_map(|topics| topics.values()).map(BTreeMap::len).sum::<usize>()
         });
         self.group_count += slice.len();
-        let found = slice.into_iter().map(|(id, stored)| session.diagnose(now, state, id, stored));
+        let shows_remedy = |found: &GroupDiagnosis| found.is_problem && exporter.is_none();
+        let found = slice.into_iter().map(|(id, stored)| session.diagnose(now, state, id, stored, shows_remedy));
         self.response.groups.extend(found.filter(|one| exporter.is_none() || has_metrics(one)));
         self.walk == Walk::Done
     }
@@ -91,27 +99,49 @@ fn has_metrics(diagnosis: &GroupDiagnosis) -> bool {
 }
 
 impl Session {
-    fn diagnose(&self, now: MonoTime, state: &State, id: &str, stored: Stored<'_>) -> GroupDiagnosis {
-        let journals = self.groups.journals();
-        let membership = (self.consumers.membership(state, id))
-            .or_else(|| self.streams.membership(id))
-            .or_else(|| Some(self.groups.get(id)?.membership()))
-            .unwrap_or_default();
-
+    /// `shows_remedy` tells whether the result is worth a run of the `load` assignor.
+    fn diagnose(
+        &self,
+        now: MonoTime,
+        state: &State,
+        id: &str,
+        stored: Stored<'_>,
+        shows_remedy: impl Fn(&GroupDiagnosis) -> bool,
+    ) -> GroupDiagnosis {
+        let (journals, membership) = (self.groups.journals(), self.membership(state, id));
         let mut events = journals.events.timeline.of_group(now, id);
         events.truncate(events.iter().position(|(_, event)| event.kind == DELETED).unwrap_or(events.len()));
+        let partitions = self.partition_facts(now, state, id, stored.offsets, &membership);
+        let cycle = journals.progress.cycle(id);
         let facts = Facts {
             now,
-            partitions: self.partition_facts(now, state, id, stored.offsets, &membership),
+            has_topic_in_use: partitions.iter().any(|one| one.is_topic_in_use),
+            partitions,
             membership: &membership,
             events,
             settled_ms: ms_between(journals.changed_at(id), now),
-            commit_delay_ms: journals.progress.usual_delay_ms(now, id),
+            cycle_patience_ms: cycle.and_then(|cycle| cycle.patience_ms(now)),
             are_commits_tracked: !journals.progress.is_full(),
             expects_members: stored.record.is_some_and(|group| !group.protocol_type.is_empty()),
+            has_outside_consumer: cycle.is_some_and(Cycle::has_outside_consumer),
             is_linked: state.is_linked_group(id),
         };
-        GroupDiagnosis { group_id: id.to_owned(), ..facts.diagnose(|topic| keeps_offsets(state, topic, id)) }
+
+        let mut found = facts.diagnose(|topic| keeps_offsets(state, topic, id));
+        id.clone_into(&mut found.group_id);
+        if shows_remedy(&found)
+            && let Some((assignor, percent)) = self.load_relief(now, state, &membership, &found)
+        {
+            (found.assignor, found.load_relief_percent) = (assignor.to_owned(), percent);
+        }
+        found
+    }
+
+    fn membership<'a>(&'a self, state: &'a State, id: &str) -> Membership<'a> {
+        (self.consumers.membership(state, id))
+            .or_else(|| self.streams.membership(id))
+            .or_else(|| Some(self.groups.get(id)?.membership()))
+            .unwrap_or_default()
     }
 
     /// Of the partitions in which the group has an offset or an owner, sorted.
@@ -134,7 +164,7 @@ impl Session {
         let stored_count = all.len();
         for member in &membership.members {
             for &(topic, index) in &member.partitions {
-                let owner = Some(&member.who);
+                let owner = Some(member);
                 match all[..stored_count].binary_search_by(|one| (one.topic, one.index).cmp(&(topic, index))) {
                     Ok(position) => all[position].owner = owner,
                     // A classic group's leader may assign a partition that does not exist.
@@ -154,7 +184,12 @@ impl Session {
                 continue;
             };
             let windows = self.groups.journals().progress.windows(id, partitions[0].topic);
+            let first_commit_at = windows.and_then(|windows| windows.values().map(|window| window.began_at).min());
+            let has_offset = partitions.iter().any(|one| one.offset.is_some());
+            let is_in_use = windows.is_some() || partitions.iter().any(|one| one.owner.is_some());
             for one in partitions {
+                (one.topic_has_offset, one.is_topic_in_use) = (has_offset, is_in_use);
+                one.topic_committed_ms = first_commit_at.map(|at| ms_between(at, now));
                 one.commits = windows.and_then(|windows| windows.get(&one.index));
                 if let Some((log, at)) = self.logs.current(now, state, topic.id, one.index) {
                     (one.log, one.confirmed_at) = (Some(log), at);

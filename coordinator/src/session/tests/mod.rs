@@ -5,6 +5,8 @@ mod certificates;
 mod classic;
 mod commits;
 mod consumers;
+mod diagnoses;
+mod disconnects;
 mod drains;
 mod growth;
 mod large;

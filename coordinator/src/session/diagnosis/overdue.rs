@@ -1,0 +1,132 @@
+//! The test that makes a group a problem: its oldest uncommitted record keeps getting older, beyond the group's cycle.
+//!
+//! That happens in two ways. The offset stands still, or it advances more slowly than the log.
+
+use std::collections::BTreeSet;
+
+use thalweg_proto::v1::GroupEvent;
+
+use super::cycle::{PATIENCE_MS_MIN, UNKNOWN_CYCLE_MS};
+use super::facts::{Facts, PartitionFacts, REPORT_DELAY_MS};
+use crate::session::journal::Departure;
+use crate::session::logs::Log;
+use crate::session::progress::{Window, ms_between};
+use crate::session::timeline::{EMPTIED, JOINED, occupied_ms};
+
+/// The members that are committing a backlog. Clients finish one partition's fetch before the next, which can take minutes.
+pub(super) type BusyReaders<'a> = BTreeSet<Option<&'a str>>;
+
+/// Members have left and joined again and again, and still do.
+pub(super) struct Restarts<'a> {
+    pub count: i64,
+    pub duration_ms: i64,
+    pub last_departure: &'a GroupEvent,
+}
+
+impl<'a> Facts<'a> {
+    /// For how long records have waited at the partition's unchanged offset, if that is overdue.
+    pub fn overdue_ms(&self, one: &PartitionFacts<'_>, log: &Log, busy: &BusyReaders<'_>) -> Option<i64> {
+        let waited_ms = self.waited_ms(one, log);
+        let commits_topic = one.offset.is_some() || one.topic_has_offset;
+        if waited_ms < PATIENCE_MS_MIN || !commits_topic || !self.should_read(one) {
+            return None;
+        }
+
+        // A job that starts or stops gets its patience anew, but not one that does so again and again.
+        let is_restarting = self.restarts(waited_ms).is_some();
+        let counted_ms = if is_restarting { waited_ms } else { waited_ms.min(self.phase_ms()) };
+        let is_absent = self.membership.members.is_empty() && !is_restarting;
+        let is_busy =
+            !is_restarting && if one.owner.is_some() { busy.contains(&one.reader()) } else { !busy.is_empty() };
+        let allowed_ms = match (self.cycle_patience_ms, is_absent) {
+            _ if is_busy && (!is_absent || self.has_outside_consumer) => self.patience_ms().max(UNKNOWN_CYCLE_MS),
+            (None, false) => UNKNOWN_CYCLE_MS,
+            // Only a seek may have committed.
+            (None, true) if !self.expects_members => return None,
+            (_, true) => self.patience_ms().saturating_add(self.absence_ms(waited_ms).max(RESTART_MS)),
+            (Some(_), false) if self.settled_ms < waited_ms || one.silent_ms(self.now).is_some() => {
+                self.patience_ms().saturating_add(RESTART_MS)
+            }
+            (Some(_), false) => self.patience_ms(),
+        };
+        (counted_ms >= allowed_ms).then_some(waited_ms)
+    }
+
+    pub fn busy_readers(&self) -> BusyReaders<'a> {
+        let has_backlog =
+            |commits: &Window| commits.backlog_at.is_some_and(|at| ms_between(at, self.now) < self.patience_ms());
+        self.partitions.iter().filter(|one| one.commits.is_some_and(has_backlog)).map(PartitionFacts::reader).collect()
+    }
+
+    /// Whether the records have become older at each commit for longer than a burst lasts, and still do.
+    pub fn is_losing_ground(&self, commits: &Window) -> bool {
+        let (patience_ms, rise) = (self.patience_ms(), commits.rise());
+        rise.exceeds(patience_ms) && rise.over_ms >= BURST_MS && ms_between(rise.at, self.now) / 2 <= patience_ms
+    }
+
+    /// For how long records have waited since the offset last changed, beyond the delay at which the group reads.
+    pub fn waited_ms(&self, one: &PartitionFacts<'_>, log: &Log) -> i64 {
+        if let Some(offset) = one.offset {
+            let waited_ms = log.waiting_ms(self.now, offset).min(self.unmoved_ms(one));
+            return waited_ms - one.commits.map_or(0, |commits| commits.delay_ms);
+        }
+        // A member that starts at the end has nothing to commit until records arrive. Those from just before are reported later.
+        let reading_ms = self.settled_ms.max(one.topic_committed_ms.unwrap_or(0));
+        log.waiting_ms(self.now, log.end_before(self.now, reading_ms - REPORT_DELAY_MS)).min(reading_ms)
+    }
+
+    /// The patience that the cycle gives; the least while that is unknown.
+    pub fn patience_ms(&self) -> i64 {
+        let least_ms = if self.membership.is_streams { STREAMS_PATIENCE_MS_MIN } else { PATIENCE_MS_MIN };
+        self.cycle_patience_ms.unwrap_or(0).max(least_ms)
+    }
+
+    /// Counts the joins that follow a departure, so members that stop and start together count once.
+    pub fn restarts(&self, within_ms: i64) -> Option<Restarts<'a>> {
+        let (mut returns, mut departure) = (Vec::new(), None);
+        for (age_ms, event) in self.events.iter().rev().filter(|(ms, _)| *ms < within_ms.min(RESTARTS_WINDOW_MS)) {
+            if Departure::KINDS.contains(&event.kind.as_str()) {
+                departure = Some(*event);
+            } else if event.kind == JOINED {
+                returns.extend(departure.take().map(|departure| (*age_ms, departure)));
+            }
+        }
+        let ((first_ms, _), (last_ms, last_departure)) = (*returns.first()?, *returns.last()?);
+        let count = returns.len() as i64;
+        let goes_on = count >= RESTARTS_MIN && last_ms <= (2 * RESTART_MS).max(2 * (first_ms - last_ms) / (count - 1));
+        goes_on.then_some(Restarts { count, duration_ms: first_ms, last_departure })
+    }
+
+    /// Since the group lost its last member, or got its first. `i64::MAX` if the timeline has neither.
+    pub fn phase_ms(&self) -> i64 {
+        let emptied = || self.events.iter().find(|(_, event)| event.kind == EMPTIED).map(|(age_ms, _)| *age_ms);
+        let found = if self.membership.members.is_empty() { emptied() } else { occupied_ms(&self.events) };
+        found.unwrap_or(i64::MAX)
+    }
+
+    /// A partition has no owner during a rebalance or a restart. Those of an earlier subscription never get one.
+    fn should_read(&self, one: &PartitionFacts<'_>) -> bool {
+        let may_be_assigned = self.membership.members.is_empty() || self.membership.is_rebalancing;
+        one.owner.is_some() || may_be_assigned && (one.is_topic_in_use || !self.has_topic_in_use)
+    }
+
+    /// A job that has come back from an absence before this wait, such as a nightly one, may stay away half as long again.
+    fn absence_ms(&self, waited_ms: i64) -> i64 {
+        let earlier =
+            self.events.iter().filter(|(ms, event)| *ms >= waited_ms && [JOINED, EMPTIED].contains(&&*event.kind));
+        let pairs = earlier.clone().zip(earlier.skip(1));
+        let absences = pairs.filter(|((_, later), (_, before))| later.kind == JOINED && before.kind == EMPTIED);
+        let longest_ms = absences.map(|((joined_ms, _), (emptied_ms, _))| emptied_ms - joined_ms).max().unwrap_or(0);
+        longest_ms.saturating_add(longest_ms / 2)
+    }
+}
+
+/// Kafka Streams commits every 30 s by default.
+const STREAMS_PATIENCE_MS_MIN: i64 = 45_000;
+/// Added once to a wait during which members were replaced. With the least patience, it outlasts the default session.
+const RESTART_MS: i64 = 30_000;
+/// Lag that grows for a shorter time is a burst, or is about to be met by more members.
+const BURST_MS: i64 = 120_000;
+const RESTARTS_MIN: i64 = 3;
+/// Long enough for a member that exceeds the default `max.poll.interval.ms` again and again.
+const RESTARTS_WINDOW_MS: i64 = 1_800_000;
