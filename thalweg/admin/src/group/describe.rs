@@ -33,6 +33,8 @@ pub struct GroupStatus {
     pub readers: BTreeMap<TopicPartition, usize>,
     /// `None` for a share group, and if the cluster has no diagnoses.
     pub diagnosis: Option<DiagnosisView>,
+    /// Bytes per second, by member id. `None` if the cluster does not report them.
+    loads: Option<BTreeMap<String, u64>>,
     /// `None` if the coordinator has seen too few lately.
     commits: Option<Commits>,
 }
@@ -61,7 +63,9 @@ impl GroupStatus {
         let commits = if kind == GroupKind::Share { None } else { commits(&admin, group_id).await? };
         let found = if kind == GroupKind::Share { None } else { diagnosis::fetch(&admin, Some(group_id)).await? };
         let diagnosis = found.iter().flat_map(|found| &found.groups).find(|one| one.group == group_id);
+        let has_loads = diagnosis.is_some_and(|one| one.member_count.is_some());
         let diagnosis = diagnosis.map(|one| DiagnosisView::of(one, commands));
+        let loads = found.map(|found| found.loads).filter(|_| has_loads);
         Ok(GroupStatus {
             group,
             kind,
@@ -74,6 +78,7 @@ impl GroupStatus {
             lags,
             readers,
             diagnosis,
+            loads,
             commits,
         })
     }
@@ -138,6 +143,11 @@ impl GroupStatus {
         if is_classic { GroupKind::Classic.name() } else { self.type_name }
     }
 
+    /// The bytes per second that are written to the member's partitions. `None` in a share group.
+    pub fn load(&self, member: &GroupMember) -> Option<u64> {
+        Some(self.loads.as_ref()?.get(&member.member_id).copied().unwrap_or(0))
+    }
+
     /// `None` unless it is a streams group.
     pub fn stream_thread(&self, member: &GroupMember) -> Option<&StreamsMember> {
         self.streams.as_ref()?.members.get(&member.member_id)
@@ -196,6 +206,7 @@ impl GroupStatus {
             host: &member.client_host,
             subscription: member.subscription.as_deref(),
             assignment: member.assignment.as_ref(),
+            load_bytes_per_second: self.load(member),
             protocol: self.protocol(member),
             member_epoch: details.map(|details| details.member_epoch),
             target_assignment: details.map(|details| &details.target_assignment),
@@ -267,6 +278,7 @@ pub struct MemberView<'a> {
     pub host: &'a str,
     pub subscription: Option<&'a [String]>,
     pub assignment: Option<&'a BTreeMap<String, Vec<i32>>>,
+    pub load_bytes_per_second: Option<u64>,
     pub protocol: &'static str,
     pub member_epoch: Option<i32>,
     pub target_assignment: Option<&'a BTreeMap<String, Vec<i32>>>,
@@ -325,6 +337,7 @@ mod tests {
             lags: [(tp.clone(), Lag::default())].into(),
             readers: BTreeMap::new(),
             diagnosis: None,
+            loads: None,
             commits: None,
         };
         let plain = json!(status.view());

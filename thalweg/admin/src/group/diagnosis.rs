@@ -1,16 +1,19 @@
 //! Puts the coordinator's diagnosis of a group into words, with a remedy.
 
+mod remedy;
+
 use std::time::Duration;
 
 use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_client::{ClientError, ErrorCode};
 use thalweg_common::format::grouped;
-use thalweg_common::text::{last_argument, printable, shell_word};
+use thalweg_common::text::printable;
 use thalweg_common::time;
 use thalweg_model::group::Condition;
 use thalweg_wire::diagnosis::{Diagnoses, Diagnosis, EventMember, TimelineEvent};
 
+use self::remedy::Remedies;
 use crate::commands::Commands;
 use crate::failure::Failure;
 
@@ -50,7 +53,7 @@ impl DiagnosisView {
         let name = || printable(&found.condition.replace('_', " "));
         let (summary, remedy) = match Condition::from_name(&found.condition) {
             Some(_) if found.is_hidden => (format!("{}, in a topic that you may not describe", name()), None),
-            Some(condition) => (summary(condition, found), remedy(condition, found, commands)),
+            Some(condition) => (summary(condition, found), Remedies { found, commands }.of(condition)),
             None => (name(), None),
         };
         let (condition, is_problem) = (found.condition.clone(), found.is_problem);
@@ -68,6 +71,7 @@ impl DiagnosisView {
             Condition::from_name(&self.condition),
             Some(
                 Condition::WaitingForMember
+                    | Condition::RebalancingRepeatedly
                     | Condition::NoMembers
                     | Condition::Stuck
                     | Condition::NotCommitting
@@ -92,13 +96,22 @@ fn summary(condition: Condition, found: &Diagnosis) -> String {
         _ => format!("; retention overtakes it in about {}", time::span(ms)),
     });
     let overtaken = overtaken.unwrap_or_default();
+    let silent = found.silent_ms.map(|ms| format!("; no heartbeat for {}", time::span(ms))).unwrap_or_default();
 
     match condition {
-        Condition::WaitingForMember => format!("waiting for {member} to rebalance, for {duration}{}", others("member")),
+        Condition::WaitingForMember => {
+            format!("waiting for {member} to rebalance, for {duration}{}{silent}", others("member"))
+        }
         Condition::RebalancingRepeatedly => {
             let cause = printable(&found.cause);
+            let place = match offset {
+                // Release 0.5.0 names no partition.
+                _ if topic.is_empty() => String::new(),
+                ..0 => format!(" without an offset in {partition}"),
+                _ => format!(" at offset {offset} of {partition}"),
+            };
             format!(
-                "rebalancing repeatedly: {member} has joined again {count} times in {duration}; last cause: {cause}"
+                "rebalancing repeatedly{place}: members have left and joined {count} times in {duration}; last: {member}, {cause}"
             )
         }
         Condition::BeyondEnd => format!("beyond the end: offset {offset} is {count} past the end of {partition}{more}"),
@@ -107,16 +120,17 @@ fn summary(condition: Condition, found: &Diagnosis) -> String {
         }
         Condition::LostRecords => format!("lost records: skipped {count} deleted record(s) of {topic}, {duration} ago"),
         Condition::NoMembers if found.is_problem => {
-            format!("no members for {duration}, and {count} record(s) wait in {partition}{more}")
+            format!("no members for {duration}, and {count} record(s) wait in {partition}, from offset {offset}{more}")
         }
         Condition::NoMembers => "no members".to_owned(),
         Condition::Stuck => {
             format!(
-                "stuck for at least {duration} at offset {offset} of {partition}{reader}, with {count} record(s) waiting{more}"
+                "stuck for at least {duration} at offset {offset} of {partition}{reader}, with {count} record(s) waiting{more}{silent}"
             )
         }
         Condition::NotCommitting => {
-            format!("not committing: {member} has no offset in {partition} after records waited {duration}{more}")
+            let state = if *offset < 0 { "has no offset".to_owned() } else { format!("is still at offset {offset}") };
+            format!("not committing: {member} {state} in {partition} after records waited {duration}{more}{silent}")
         }
         Condition::Rewound => {
             let by = if member.is_empty() { String::new() } else { format!(" by {member}") };
@@ -135,76 +149,6 @@ fn summary(condition: Condition, found: &Diagnosis) -> String {
         Condition::NoOffset => format!("no offset yet in {partition}{more}; lag counts from the log's start"),
         Condition::KeepingUp => "keeping up".to_owned(),
     }
-}
-
-fn remedy(condition: Condition, found: &Diagnosis, commands: &Commands) -> Option<String> {
-    let of_group = |words: &str| commands.line(&format!("group {words} {}", last_argument(&found.group)));
-    let (topic, partition) = (shell_word(&found.topic), found.partition);
-    Some(match condition {
-        Condition::WaitingForMember => "restart that client, or wait until its max.poll.interval.ms ends".to_owned(),
-        Condition::RebalancingRepeatedly => format!(
-            "read that client's log; if it polls too late, lower max.poll.records or raise max.poll.interval.ms; see {}",
-            of_group("explain")
-        ),
-        Condition::BeyondEnd => format!(
-            "its consumers will skip or reread records; choose an offset, and preview it with {}",
-            of_group(&format!("seek -t {topic}:{partition} --to earliest --dry-run"))
-        ),
-        // Only a group that `retention.groups` already names has a cause. Only its members continue at the log's start.
-        Condition::LostRecords if !found.cause.is_empty() && found.duration_ms > 0 && found.member.is_none() => {
-            format!(
-                "they cannot be read any more (see {}); a consumer that assigns its partitions may also have skipped the held \
-             records after them: stop it, and preview their return with {}",
-                commands.line(&format!("topic why-kept {topic}")),
-                of_group(&format!("seek -t {topic}:{partition} --to earliest --dry-run"))
-            )
-        }
-        Condition::LostRecords if !found.cause.is_empty() => format!(
-            "they cannot be read any more; retention.groups does not stop retention.bytes, a trim or a full disk; see {}",
-            commands.line(&format!("topic why-kept {topic}"))
-        ),
-        Condition::LostRecords => format!(
-            "they cannot be read any more; to keep the next ones, raise the retention or run {}",
-            commands.line(&format!(
-                "topic alter {topic} --append {}",
-                shell_word(&format!("retention.groups={}", found.group))
-            ))
-        ),
-        Condition::NoMembers if found.is_problem => {
-            format!("start its consumers, or remove an unused group with {}", of_group("delete"))
-        }
-        Condition::Stuck => format!(
-            "that client hangs, fails on a record or does not commit; read its log, and the record with {}",
-            commands.line(&format!("topic consume {topic} -p {partition} -o {} -c 1", found.offset))
-        ),
-        Condition::NotCommitting if !found.is_problem => {
-            "this is normal for a client that keeps its own position; if it should commit, read its log".to_owned()
-        }
-        Condition::NotCommitting => {
-            "read that client's log; it must poll, and commit or set enable.auto.commit".to_owned()
-        }
-        Condition::Rewound if found.is_problem => {
-            format!(
-                "if that was not intended, check the client's seeks and auto.offset.reset; see {}",
-                of_group("explain")
-            )
-        }
-        Condition::HotPartition => {
-            "more members do not help; spread the producers' keys, or speed up that client".to_owned()
-        }
-        Condition::FallingBehind => "add members, up to one for each partition, or speed them up".to_owned(),
-        Condition::Unknown => format!("if this lasts, run {}", commands.line("cluster health")),
-        Condition::WaitingForTransaction => format!(
-            "find it with {}; `txn describe` shows the partitions that it blocks, and `txn abort` ends it",
-            commands.line("txn list --open")
-        ),
-        Condition::NoMembers
-        | Condition::Rewound
-        | Condition::Rebalancing
-        | Condition::CatchingUp
-        | Condition::NoOffset
-        | Condition::KeepingUp => return None,
-    })
 }
 
 impl EventView {

@@ -9,8 +9,8 @@ use thalweg_admin::group::describe::GroupStatus;
 use thalweg_admin::group::diagnosis::UNSUPPORTED;
 use thalweg_admin::group::lag::Lag;
 use thalweg_admin::group::queues::{CountsView, Queues};
-use thalweg_client::admin::GroupKind;
-use thalweg_common::format::{grouped, list};
+use thalweg_client::admin::{GroupKind, GroupMember};
+use thalweg_common::format::{bytes, grouped, list};
 use thalweg_common::time;
 use thalweg_model::TopicPartition;
 use thalweg_model::collect::CollectTree;
@@ -19,7 +19,8 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_line, print_reports};
 
 #[derive(Debug, Args)]
-#[command(after_help = "LAG counts unread records. TIME-LAG is the age of the first unread record.")]
+#[command(after_help = "LAG counts unread records. TIME-LAG is the age of the first unread record.\n\
+                        LOAD is the bytes per second that producers write to a member's partitions.")]
 pub struct Describe {
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
@@ -166,6 +167,8 @@ fn print_members(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
     if status.kind == GroupKind::Consumer {
         headings.extend(["TARGET", "EPOCH", "PROTOCOL"]);
     }
+    let has_load = status.kind != GroupKind::Share;
+    headings.extend(has_load.then_some("LOAD"));
     if is_wide {
         headings.extend(["INSTANCE", "ASSIGNMENT", "SUBSCRIPTION"]);
     }
@@ -183,6 +186,7 @@ fn print_members(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
                 status.protocol(member).to_owned(),
             ]);
         }
+        row.extend(has_load.then(|| load_text(status, member)));
         if is_wide {
             let assigned = member.assignment.iter().flatten();
             let assigned = assigned.map(|(topic, partitions)| format!("{topic}:{}", list(partitions)));
@@ -198,7 +202,7 @@ fn print_members(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
 
 /// The members of a streams group.
 fn print_threads(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
-    let mut headings = vec!["MEMBER", "CLIENT", "HOST", "EPOCH", "ACTIVE", "STANDBY"];
+    let mut headings = vec!["MEMBER", "CLIENT", "HOST", "EPOCH", "ACTIVE", "STANDBY", "LOAD"];
     if is_wide {
         headings.extend(["INSTANCE", "PROCESS", "ENDPOINT"]);
     }
@@ -207,13 +211,17 @@ fn print_threads(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
         let Some(thread) = status.stream_thread(member) else { continue };
         let mut row = vec![member.member_id.clone(), member.client_id.clone(), member.client_host.clone()];
         row.push(list(status.details.get(&member.member_id).map(|details| details.member_epoch)));
-        row.extend([list(&thread.active_tasks), list(&thread.standby_tasks)]);
+        row.extend([list(&thread.active_tasks), list(&thread.standby_tasks), load_text(status, member)]);
         if is_wide {
             row.extend([list(&member.group_instance_id), thread.process_id.clone(), list(&thread.endpoint)]);
         }
         table.row(row);
     }
     table.print()
+}
+
+fn load_text(status: &GroupStatus, member: &GroupMember) -> String {
+    list(status.load(member).map(|load| format!("{}/s", bytes(load))))
 }
 
 fn add_totals(summary: &mut Table, queues: &Queues) {
