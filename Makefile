@@ -186,6 +186,11 @@ test-client: test-packages build
 test-client-kafka: test-packages build
 	tests/clients/changes/run --broker kafka $(SCENARIOS) $(OR_SKIP)
 
+# Takes 15 minutes.
+.PHONY: test-diagnoses
+test-diagnoses: test-packages build
+	tests/clients/diagnoses $(OR_SKIP)
+
 # Needs a JDK of at least 17 and Maven.
 apps: test-packages build
 	tests/compat/apps/run $(APPS) $(OR_SKIP)
