@@ -65,7 +65,7 @@ pub(super) struct Rise {
     pub at: MonoTime,
     pub over_ms: i64,
     /// How long the group takes to read the added lag.
-    added_ms: i64,
+    pub added_ms: i64,
     /// How much older the next record has become, at least.
     aged_ms: i64,
 }

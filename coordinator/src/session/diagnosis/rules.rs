@@ -182,7 +182,8 @@ impl<'a> Facts<'a> {
             let open_ms = log.unchanged_ms(self.now).min(self.unmoved_ms(one));
             (log.bounds.has_open_transaction && is_at_end && open_ms >= BEHIND_MS).then_some((one.lag()?, open_ms))
         };
-        let is_falling = |commits: &Window| commits.rise().at == commits.moved_at && commits.rise().exceeds(BEHIND_MS);
+        let is_falling =
+            |commits: &Window| commits.rise().at == commits.moved_at && commits.rise().added_ms >= BEHIND_MS;
         let not_committing = |one: &PartitionFacts<'_>, log: &Log| {
             let waited_ms = self.waited_ms(one, log).min(self.settled_ms);
             (one.owner.is_some() && waited_ms >= self.patience_ms()).then_some((one.lag()?, waited_ms))
