@@ -18,7 +18,7 @@ PROBLEMS = {
     "falling_behind": "retention overtakes it in about",
     "hot_partition": "behind on hot partition {group}-0",
     "waiting_for_member": "waiting for blocker from 127.0.0.1",
-    "rebalancing_repeatedly": "restarter from 127.0.0.1 has joined again",
+    "rebalancing_repeatedly": "at offset 1 of {group}-0: members have left and joined",
     "rewound": "by app from 127.0.0.1",
     "no_members": "wait in {group}-0",
     "beyond_end": "offset 50000",
@@ -62,7 +62,7 @@ class Groups(unittest.TestCase):
         return Loop(self, lambda: (consumer.poll(0.5), time.sleep(pause)), consumer.close)
 
     def having_read_one(self, group, client="app"):
-        consumer = self.consumer(group, client)
+        consumer = self.consumer(group, client, max_poll_interval_ms=900_000)
         self.write(group, 1)
         until(lambda: consumer.poll(0.2))
         until(lambda: consumer.committed([TopicPartition(group, 0)])[0].offset == 1)
@@ -82,7 +82,8 @@ class Groups(unittest.TestCase):
         self.keep_polling(self.consumer(tail := topic("tail"), enable_auto_commit=False))
         partly = self.consumer(uncommitted := topic("not_committing", 2), enable_auto_commit=False)
         until(lambda: partly.poll(0.1) or len(partly.assignment()) == 2)
-        partly.commit(offsets=[TopicPartition(uncommitted, 1, 0)], asynchronous=False)
+        self.write(uncommitted, 1, partition=1)
+        partly.commit(offsets=[TopicPartition(uncommitted, 1, 1)], asynchronous=False)
         self.keep_polling(partly)
         self.keep_polling(self.consumer(slow := topic("falling_behind")), pause=0.5)
         self.keep_polling(self.consumer(hot := topic("hot_partition", 3)), pause=0.5)
@@ -95,12 +96,13 @@ class Groups(unittest.TestCase):
         self.addCleanup(blocker.close)
 
         def restart():
-            consumer = self.consumer(restless, "restarter")
+            consumer = self.consumer(restless, "restarter", enable_auto_commit=False)
             until(lambda: consumer.poll(0.2) or consumer.assignment())
             consumer.close()
 
-        self.keep_polling(self.consumer(restless := topic("rebalancing_repeatedly", 2)))
+        self.having_read_one(restless := topic("rebalancing_repeatedly")).close()
         Loop(self, restart)
+        self.fed += [blocked, restless]
 
         self.write(rewound := topic("rewound"), 2_000)
         commit(self.node, rewound, rewound, [1_999])
@@ -111,6 +113,7 @@ class Groups(unittest.TestCase):
         consumer.seek(TopicPartition(rewound, 0, 0))
         consumer.commit(offsets=[TopicPartition(rewound, 0, 0)], asynchronous=False)
         self.keep_polling(consumer, pause=0.5)
+        self.fed.append(rewound)
 
         consumer = self.having_read_one(overtaken := topic("lost_records"))
         consumer.pause(consumer.assignment())
