@@ -3,9 +3,11 @@
 import asyncio
 import enum
 import functools
+import math
 import socket
 import struct
 import threading
+import time
 from collections.abc import Coroutine
 
 
@@ -21,12 +23,17 @@ class Proxy:
         self.host, self.ports = host, ports
         self.servers: list[asyncio.Server] = []
         self.ends: set[End] = set()
+        # When each connection was accepted, by `time.monotonic`.
+        self.accepted_at: list[float] = []
 
     def start(self) -> None:
         async def listen() -> None:
             for port in self.ports:
                 self.servers.append(await _loop.create_server(functools.partial(Accepted, self, port), self.host, port))
         _run(listen())
+
+    def first_accepted_after(self, since: float) -> float:
+        return next((at for at in self.accepted_at if at > since), math.inf)
 
     def reset(self, how: Close) -> None:
         """Closes every connection, towards both sides."""
@@ -78,6 +85,7 @@ class Accepted(End):
 
     def connection_made(self, transport: asyncio.Transport) -> None:
         super().connection_made(transport)
+        self.proxy.accepted_at.append(time.monotonic())
         transport.pause_reading()
         self.connecting = _loop.create_task(self.connect())
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import time
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
@@ -18,6 +19,8 @@ LOWERED_GRACE_S = 3
 WATCH_S = GRACE_S + HEARTBEAT_INTERVAL_S
 # The coordinator ignores closes for about 20 s after a broker has stopped. The next scenario must not begin within that time.
 AFTER_RESTART_S = 25
+# In a group of one, the eviction comes up to one grace after the successor has joined.
+START_MAX_S = 15
 
 
 class Outcome(NamedTuple):
@@ -26,6 +29,8 @@ class Outcome(NamedTuple):
     # For the groups that must get over that early: the seconds until they read all partitions.
     times_s: dict[str, float]
     grace_s: int = GRACE_S
+    # The groups whose successor connected so late that a session could expire meanwhile.
+    slow: frozenset[str] = frozenset()
 
 
 class Scenario(NamedTuple):
@@ -135,13 +140,15 @@ def kill_and_restart(trial: Trial) -> Outcome:
     groups = [group for group in trial.groups if group.client.has_grace]
     for group in groups:
         group.first.kill()
+    started_at = time.monotonic()
     for group in groups:
         group.first.is_supervised = group.is_static
         group.first.start()
     times_s = trial.times_to_read(groups)
     for group in groups:
         group.first.is_supervised = False
-    return Outcome(groups, times_s)
+    slow = frozenset(group.name for group in groups if group.first.proxy.first_accepted_after(started_at) - started_at > START_MAX_S)
+    return Outcome(groups, times_s, slow=slow)
 
 
 def with_lowered_grace(act: Callable[[Trial], Outcome], trial: Trial) -> Outcome:

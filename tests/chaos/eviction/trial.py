@@ -13,7 +13,6 @@ from disruption.counting import PARTITION_COUNT
 from .members import RECORDS_PER_SECOND, TOPIC, Client, Group, Member
 from .proxy import Close, Proxy
 
-SIZES = (1, 2, 3)
 # The disconnect grace of a new cluster.
 GRACE_S = 12
 # The longer of the two protocols' defaults.
@@ -45,9 +44,9 @@ class ProxiedNodes(Cluster):
 
 
 class Trial:
-    def __init__(self, directory: Path, clients: list[Client]) -> None:
-        self.clients = clients
-        self.cluster = ProxiedNodes(directory, [f"127.77.0.{number + 1}" for number in range(len(clients) * sum(SIZES))])
+    def __init__(self, directory: Path, clients: list[Client], sizes: list[int]) -> None:
+        self.clients, self.sizes = clients, sizes
+        self.cluster = ProxiedNodes(directory, [f"127.77.0.{number + 1}" for number in range(len(clients) * sum(sizes))])
         self.groups: list[Group] = []
         self.producer: Program | None = None
         self.began = time.monotonic()
@@ -72,7 +71,7 @@ class Trial:
         ports = [node.kafka for node in self.cluster.nodes.values()]
         proxies = (Proxy(host, ports) for host in self.cluster.hosts)
         self.groups = [Group(client, [next(proxies) for _ in range(size)], is_static, self.cluster.directory)
-                       for client in self.clients for size in SIZES if client.has_instance_id or not is_static]
+                       for client in self.clients for size in self.sizes if client.has_instance_id or not is_static]
         for member in self.members():
             member.proxy.start()
             # Dozens of starting members would otherwise take the cores from the nodes and the proxies.
