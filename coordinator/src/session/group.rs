@@ -36,7 +36,7 @@ pub(super) use roster::PendingIds;
 use roster::Roster;
 
 use super::diagnosis::{MemberFacts, Membership};
-use super::disconnects::Disconnects;
+use super::disconnects::{Disconnects, Signal};
 use super::events::Reply;
 use super::journal::{Note, Who};
 use super::outages::Extension;
@@ -312,13 +312,13 @@ impl Group {
             member.syncing.take_if(|waiting| *waiting == ticket);
             member.renew(now);
         });
-        self.disconnects.forget(&id);
+        self.disconnects.unwatch(&id);
         self.disconnects.disconnect(&id, self.members.len());
     }
 
     /// Answers a heartbeat, and renews the member's session.
     pub fn heartbeat(&mut self, now: MonoTime, heartbeat: &MemberHeartbeat) -> KafkaError {
-        self.note_connection(now, &heartbeat.member_id, heartbeat.connection);
+        self.note_connection(now, &heartbeat.member_id, Signal::Heartbeat, heartbeat.connection);
         let instance = heartbeat.instance_id.as_deref();
         if let Err(refused) = self.check(&heartbeat.member_id, instance, Some(heartbeat.generation_id)) {
             return refused;

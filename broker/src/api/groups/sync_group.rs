@@ -21,7 +21,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: SyncGroup
     let record = MemberRequest::begin(services, cx);
     let (group_id, member_id) = (request.group_id.clone(), request.member_id.clone());
     let response = services.groups.sync(forwarded(request, record.connection())).await.map_or_else(refused, answer);
-    record.answered(group_id, member_id, if response.error_code == 0 { Beat::Synced } else { Beat::Failed });
+    record.answered(group_id, member_id, if response.error_code == 0 { Beat::Classic } else { Beat::Failed });
     response
 }
 

@@ -1,6 +1,6 @@
 //! Decides whether the close of a connection is evidence that the group members on it have died (REPLICATION Q10).
 //!
-//! The broker knows the client's library, its rhythm and the errors that it got. The coordinator adds what it knows of the group.
+//! The broker knows the client's library and the errors that it got. The coordinator adds what it knows of the group.
 
 use std::time::Duration;
 
@@ -23,23 +23,18 @@ pub(crate) struct Heartbeats {
 struct Member {
     group_id: String,
     member_id: String,
-    heard_at: MonoTime,
-    /// Whether the time from `heard_at` to the next heartbeat will be a whole interval.
-    is_in_rhythm: bool,
-    /// The last two. One alone may be short, because clients send extra heartbeats.
-    intervals: [Option<Duration>; 2],
+    /// When its next heartbeat is due. Only the coordinator can tell that of a classic member, which chooses its own interval.
+    due_at: Option<MonoTime>,
 }
 
 /// The outcome of a heartbeat or a SyncGroup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Beat {
-    /// A classic member chooses its own interval.
     Classic,
     /// The broker has told the member its interval.
     Consumer {
         interval: Duration,
     },
-    Synced,
     Failed,
 }
 
@@ -61,21 +56,12 @@ impl Heartbeats {
     pub fn answered(&mut self, now: MonoTime, began: MonoTime, group_id: String, member_id: String, beat: Beat) {
         self.has_failed = beat == Beat::Failed || now.since(began) >= SLOW_ANSWER;
 
-        let known = self.members.iter().position(|one| one.member_id == member_id && one.group_id == group_id);
-        let mut member = match known {
-            Some(position) => self.members.remove(position),
-            None => Member { group_id, member_id, heard_at: began, is_in_rhythm: false, intervals: [None; 2] },
+        self.members.retain(|one| one.member_id != member_id || one.group_id != group_id);
+        let due_at = match beat {
+            Beat::Consumer { interval } => Some(now.plus(interval)),
+            Beat::Classic | Beat::Failed => None,
         };
-        match beat {
-            Beat::Classic if member.is_in_rhythm => {
-                member.intervals = [Some(began.since(member.heard_at)), member.intervals[0]];
-            }
-            Beat::Consumer { interval } => member.intervals = [Some(interval), None],
-            Beat::Classic | Beat::Synced | Beat::Failed => {}
-        }
-        member.heard_at = began;
-        member.is_in_rhythm = beat == Beat::Classic;
-
+        let member = Member { group_id, member_id, due_at };
         if member.group_id.len() + member.member_id.len() <= NAMES_BYTES_MAX {
             if self.members.len() == MEMBERS_MAX {
                 self.members.remove(0);
@@ -110,11 +96,10 @@ impl Heartbeats {
 }
 
 impl Member {
-    /// A living client may not reconnect before its next heartbeat is due, so the grace outlasts that moment by a third of its length.
-    /// An interval that is still unknown is taken to be as long as the grace.
+    /// A living client may not reconnect before its next heartbeat, so the grace lasts until that is overdue.
     fn grace(&self, now: MonoTime, configured: Duration) -> Duration {
-        let interval = self.intervals.into_iter().flatten().max().unwrap_or(configured);
-        configured.max(self.heard_at.plus(interval + configured / 3).since(now))
+        let overdue_at = self.due_at.map_or(now, |due_at| due_at.plus(SLOW_ANSWER.min(configured / 3)));
+        configured.max(overdue_at.since(now))
     }
 }
 
@@ -123,7 +108,7 @@ impl Member {
 /// KafkaJS sends heartbeats only between messages, and aiokafka only while its loop is free. kafka-go ends its generation after a reset,
 /// and then waits for the application's handlers. kafka-python backs off for up to 30 s.
 pub(crate) fn has_background_heartbeats(software_name: &str) -> bool {
-    matches!(software_name, "apache-kafka-java" | "librdkafka" | "kgo" | "sarama" | "thalweg")
+    matches!(software_name, "apache-kafka-java" | "librdkafka" | "karafka" | "kgo" | "sarama" | "thalweg")
         || software_name.starts_with("confluent-kafka-")
 }
 
@@ -156,23 +141,12 @@ mod tests {
 
     #[test]
     fn the_grace_outlasts_the_next_heartbeat() {
-        let classic = |times: &[u64]| after(&times.iter().map(|ms| (*ms, Beat::Classic)).collect::<Vec<_>>());
-        assert_eq!(graces(classic(&[0, 3_000]), 4_000, 12_000), [12_000]);
-        assert_eq!(graces(classic(&[0, 15_000]), 16_000, 12_000), [18_000]);
-        assert_eq!(graces(classic(&[0, 15_000, 15_100]), 15_100, 12_000), [19_000], "an extra heartbeat");
-        assert_eq!(graces(classic(&[0]), 1_000, 12_000), [15_000], "the interval is unknown");
-
         let told = Beat::Consumer { interval: Duration::from_secs(5) };
         assert_eq!(graces(after(&[(0, told)]), 0, 12_000), [12_000]);
         assert_eq!(graces(after(&[(0, told)]), 1_000, 3_000), [5_000]);
-    }
 
-    #[test]
-    fn a_rebalance_is_no_interval() {
-        let beats = [(0, Beat::Classic), (3_000, Beat::Classic), (6_000, Beat::Failed), (40_000, Beat::Synced)];
-        let mut heartbeats = after(&beats);
-        heartbeats.answered(at(60_000), at(60_000), "g".into(), "m".into(), Beat::Classic);
-        assert_eq!(graces(heartbeats, 60_000, 12_000), [12_000]);
+        let rare = Beat::Consumer { interval: Duration::from_secs(15) };
+        assert_eq!(graces(after(&[(0, rare)]), 1_000, 12_000), [16_000]);
     }
 
     #[test]

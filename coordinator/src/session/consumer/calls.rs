@@ -90,6 +90,7 @@ impl Session {
                 return Err(refuse("group.consumer.migration.policy forbids it"));
             }
             group.adopt(&cx, members).ok_or_else(|| refuse("their assignor uses a custom format"))?;
+            group.disconnects = classic.disconnects.converted(|id| group.members.contains_key(id));
         }
         let result = group.heartbeat(&cx, request)?;
         self.groups.dissolve(id, out);

@@ -19,6 +19,7 @@ use super::member::{Member, Tp, exists, to_sets};
 use crate::registry::consumers::{PROTOCOL_TYPE, unknown_member};
 use crate::registry::state::State;
 use crate::registry::{error, limits, ok};
+use crate::session::disconnects::Signal;
 use crate::session::events::Reply;
 use crate::session::group::{GroupCall, MEMBER_ID_REQUIRED_SINCE, refused_join, refused_sync};
 use crate::session::journal::Departure;
@@ -91,7 +92,7 @@ impl Group {
         match call {
             GroupCall::Join { request, fresh_id } => {
                 let id = request.member_id.clone();
-                self.disconnects.forget(&id);
+                self.disconnects.unwatch(&id);
                 self.join(cx, request, &fresh_id).unwrap_or_else(|refused| refused_join(&id, refused))
             }
             GroupCall::Sync(request) => self.sync(cx, request).map_or_else(refused_sync, Reply::Sync),
@@ -101,7 +102,7 @@ impl Group {
 
     pub fn classic_heartbeat(&mut self, now: MonoTime, request: &MemberHeartbeat) -> Result<(), KafkaError> {
         let id = &request.member_id;
-        self.note_connection(now, id, request.connection);
+        self.note_connection(now, id, Signal::Heartbeat, request.connection);
         let must_rejoin =
             self.must_rejoin(self.classic_member(id, request.instance_id.as_deref(), request.generation_id)?);
         if let Some(member) = self.members.get_mut(id).filter(|_| must_rejoin) {
@@ -162,7 +163,7 @@ impl Group {
     }
 
     fn sync(&mut self, cx: &Cx<'_>, request: SyncRequest) -> Result<SyncResponse, KafkaError> {
-        self.note_connection(cx.now, &request.member_id, request.connection);
+        self.note_connection(cx.now, &request.member_id, Signal::Sync, request.connection);
         let SyncRequest { member_id, instance_id, generation_id, protocol_type, protocol_name, .. } = request;
         let member = self.classic_member(&member_id, instance_id.as_deref(), generation_id)?;
         if protocol_type.as_ref().is_some_and(|name| name != PROTOCOL_TYPE)

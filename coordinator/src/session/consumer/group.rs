@@ -18,7 +18,7 @@ use crate::registry::consumers::{check_other_epoch, unknown_member};
 use crate::registry::state::State;
 use crate::registry::{error, offsets, ok};
 use crate::session::Ticket;
-use crate::session::disconnects::{Disconnects, Standing, Succession};
+use crate::session::disconnects::{Disconnects, Signal, Standing, Succession};
 use crate::session::group::{GroupCall, PendingIds};
 use crate::session::journal::{Departure, MEMBERS_MAX, Note};
 use crate::session::outages::Outage;
@@ -213,7 +213,7 @@ impl Group {
         }
         let old = self.detach(&old_id);
         if old_id != id || old.is_none() {
-            self.admit_newcomer(cx.now, &old_id, old.as_deref());
+            self.admit_newcomer(cx.now, id, &old_id, old.as_deref());
         }
         if old.is_none() {
             self.unresolved.clear();
@@ -244,12 +244,12 @@ impl Group {
     }
 
     /// `old` is the static member that the newcomer replaces.
-    fn admit_newcomer(&mut self, now: MonoTime, old_id: &str, old: Option<&Member>) {
+    fn admit_newcomer(&mut self, now: MonoTime, id: &str, old_id: &str, old: Option<&Member>) {
         let has_died = self.disconnects.succession(now, old_id) == Succession::Admitted;
         let dead = old.filter(|old| has_died && old.ownership.epoch != EPOCH_AWAY && !old.is_classic());
         self.notes.extend(dead.map(|dead| Note::Replaced(dead.who(old_id))));
         self.disconnects.forget(old_id);
-        self.disconnects.newcomer(now);
+        self.disconnects.newcomer(now, id);
     }
 
     fn check_room(&self, old_id: &str, bytes: usize, added: Option<&ConsumerSubscription>) -> Result<(), KafkaError> {
@@ -356,9 +356,9 @@ impl Group {
     }
 
     /// A heartbeat or SyncGroup shows that its member is alive, even if it is refused.
-    pub fn note_connection(&mut self, now: MonoTime, id: &str, connection: Option<MemberConnection>) {
+    pub fn note_connection(&mut self, now: MonoTime, id: &str, signal: Signal, connection: Option<MemberConnection>) {
         if self.members.contains_key(id) {
-            self.disconnects.heartbeat(now, id, connection);
+            self.disconnects.heard(now, id, signal, connection);
         }
     }
 
@@ -366,6 +366,7 @@ impl Group {
         let Some(member) = self.members.get(&report.member_id) else { return };
         let standing = Standing {
             is_static: member.profile.instance_id.is_some(),
+            is_classic: member.is_classic(),
             session_timeout_ms: member.session_timeout_ms(self.settings().session_timeout_ms),
             member_count: self.members.len(),
             has_waiting_peer: false,

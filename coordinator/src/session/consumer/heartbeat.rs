@@ -11,7 +11,7 @@ use super::group::{Cx, Group};
 use super::member::{Member, Tp, partitions, to_sets};
 use crate::registry::consumers::unknown_member;
 use crate::registry::error;
-use crate::session::disconnects::Succession;
+use crate::session::disconnects::{Signal, Succession};
 use crate::session::journal::Departure;
 use crate::session::reconciliation::{EPOCH_AWAY, Report};
 
@@ -25,7 +25,7 @@ impl Group {
     ) -> Result<ConsumerHeartbeatResult, KafkaError> {
         let (id, connection) = (std::mem::take(&mut request.member_id), request.connection);
         let result = self.answer_heartbeat(cx, &id, request);
-        self.note_connection(cx.now, &id, connection);
+        self.note_connection(cx.now, &id, Signal::Heartbeat, connection);
         let mut result = result?;
 
         // The member then learns of the free partitions at once, and not a whole interval after the removal.
@@ -139,9 +139,9 @@ impl Group {
         match self.disconnects.succession(now, holder_id) {
             Succession::Admitted => Ok(()),
             // Clients stop after UNRELEASED_INSTANCE_ID, and retry after this error.
-            Succession::AfterGrace => Err(error(
+            Succession::Undecided => Err(error(
                 ErrorCode::CoordinatorLoadInProgress,
-                format!("{taken}; its connection has closed, so retry until its grace has ended"),
+                format!("{taken}; its connection has closed, so retry until its grace or session has ended"),
             )),
             Succession::Refused => Err(error(
                 ErrorCode::UnreleasedInstanceId,

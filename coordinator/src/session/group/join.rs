@@ -20,7 +20,7 @@ use crate::session::{Ticket, subscription};
 
 impl Group {
     pub(super) fn join(&mut self, cx: &mut Cx<'_>, ticket: Ticket, request: JoinRequest, fresh_id: &str) {
-        self.disconnects.forget(&request.member_id);
+        self.disconnects.unwatch(&request.member_id);
         if let Err(refused) = self.admit(cx, &request) {
             cx.reply(ticket, refused_join(&request.member_id, refused));
         } else if request.member_id.is_empty() {
@@ -115,8 +115,8 @@ impl Group {
         let mut member = Member::new(request);
         member.wait_to_join(cx.now, ticket);
         self.notes.push(Note::Joined { member: member.who(&id), again: false, reason });
+        self.disconnects.newcomer(cx.now, &id);
         self.members.insert(id, member);
-        self.disconnects.newcomer(cx.now);
         self.rebalance(cx);
     }
 
@@ -165,7 +165,7 @@ impl Group {
     pub(super) fn replace(&mut self, cx: &mut Cx<'_>, ticket: Ticket, old: &str, id: String, request: JoinRequest) {
         let Some(mut member) = self.members.remove(old) else { return };
         self.disconnects.forget(old);
-        self.disconnects.newcomer(cx.now);
+        self.disconnects.newcomer(cx.now, &id);
 
         let fenced =
             |id: &str| error(ErrorCode::FencedInstanceId, format!("instance of '{id}' joined again elsewhere"));

@@ -3,11 +3,11 @@
 use thalweg_model::MonoTime;
 use thalweg_proto::v1::{ClosedConnection, LeaveRequest, LeaveResponse, LeftMember, MemberConnection};
 
-use super::member::Waiter;
+use super::member::{Member, Waiter};
 use super::{Cx, Group, Phase, refused_join, refused_sync};
 use crate::registry::ok;
 use crate::session::Ticket;
-use crate::session::disconnects::Standing;
+use crate::session::disconnects::{Signal, Standing};
 use crate::session::events::Reply;
 use crate::session::journal::{Departure, Note};
 
@@ -53,19 +53,40 @@ impl Group {
         }
     }
 
-    /// A member whose grace or session has ended.
-    pub(super) fn next_overdue(&mut self, now: MonoTime) -> Option<(String, Departure)> {
-        if let Some(id) = self.disconnects.take_due(now) {
-            return Some((id, Departure::Disconnected));
+    /// Removes one member whose grace or session has ended. Returns whether there was one.
+    pub(super) fn remove_overdue(&mut self, cx: &mut Cx<'_>) -> bool {
+        if let Some(id) = self.disconnects.take_due(cx.now) {
+            self.take_out(cx, &id, Departure::Disconnected);
+            self.drop_abandoned_joins(cx);
+        } else if let Some((_, id)) = self.members.next_expiry().filter(|(due, _)| *due <= cx.now).cloned() {
+            self.take_out(cx, &id, Departure::SessionExpired);
+        } else {
+            return false;
         }
-        let (_, id) = self.members.next_expiry().filter(|(deadline, _)| *deadline <= now)?;
-        Some((id.clone(), Departure::SessionExpired))
+        self.after_removal(cx);
+        true
+    }
+
+    /// A successor that died in its JoinGroup would hold the barrier for a whole session. It has no partitions, so its removal is
+    /// harmless even if it lives.
+    fn drop_abandoned_joins(&mut self, cx: &mut Cx<'_>) {
+        let is_abandoned = |member: &Member| member.is_new && member.joining.is_none() && member.instance_id.is_none();
+        let abandoned = self.members.iter().filter(|(_, member)| is_abandoned(member));
+        for id in abandoned.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.take_out(cx, &id, Departure::Disconnected);
+        }
     }
 
     /// A heartbeat or SyncGroup shows that its member is alive, even if it is refused.
-    pub(super) fn note_connection(&mut self, now: MonoTime, id: &str, connection: Option<MemberConnection>) {
+    pub(super) fn note_connection(
+        &mut self,
+        now: MonoTime,
+        id: &str,
+        signal: Signal,
+        connection: Option<MemberConnection>,
+    ) {
         if self.members.get(id).is_some_and(|member| member.joining.is_none()) {
-            self.disconnects.heartbeat(now, id, connection);
+            self.disconnects.heard(now, id, signal, connection);
         }
     }
 
@@ -75,6 +96,7 @@ impl Group {
         let Some(member) = member else { return };
         let standing = Standing {
             is_static: member.instance_id.is_some(),
+            is_classic: true,
             session_timeout_ms: member.session_timeout_ms.unsigned_abs(),
             member_count: self.members.len(),
             has_waiting_peer: self.members.joining_count() > 0,

@@ -12,12 +12,13 @@ use super::member::FIELD_BYTES;
 use super::{ASSIGNMENTS_BYTES_MAX, Cx, Group, GroupEffect, InFlight, NEVER, Phase, refused_sync};
 use crate::registry::{error, ok};
 use crate::session::Ticket;
+use crate::session::disconnects::Signal;
 use crate::session::events::Reply;
 use crate::session::journal::Note;
 
 impl Group {
     pub(super) fn sync(&mut self, cx: &mut Cx<'_>, ticket: Ticket, request: SyncRequest) {
-        self.note_connection(cx.now, &request.member_id, request.connection);
+        self.note_connection(cx.now, &request.member_id, Signal::Sync, request.connection);
         if let Err(refused) = self.check_sync(&request) {
             cx.reply(ticket, refused_sync(refused));
             return;

@@ -50,11 +50,7 @@ impl Group {
         if self.pending.expire(now) {
             self.try_close(cx);
         }
-        while self.in_flight.is_none() {
-            let Some((id, why)) = self.next_overdue(now) else { break };
-            self.take_out(cx, &id, why);
-            self.after_removal(cx);
-        }
+        while self.in_flight.is_none() && self.remove_overdue(cx) {}
 
         if self.in_flight.is_some() {
             return;

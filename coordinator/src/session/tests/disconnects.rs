@@ -10,6 +10,8 @@ enum Protocol {
 }
 
 const BOTH: [Protocol; 2] = [Protocol::Classic, Protocol::Consumer];
+/// To the topic `u`, in version 0.
+const SUBSCRIPTION: &[u8] = b"\0\0\0\0\0\x01\0\x01u\xff\xff\xff\xff";
 
 /// Clients that send a heartbeat each second while they have a connection, and join again when they are told to.
 struct Scene {
@@ -17,6 +19,8 @@ struct Scene {
     protocol: Protocol,
     clients: Vec<Client>,
     session_timeout_ms: u32,
+    /// Of classic members.
+    interval_ms: u64,
     broker: BrokerHeartbeatRequest,
     is_broker_silent: bool,
 }
@@ -30,6 +34,8 @@ struct Client {
     connection: Option<(u64, MonoTime)>,
     /// The process is suspended, and its connection stays open.
     is_frozen: bool,
+    /// It sends no heartbeat before then.
+    next_heartbeat_at: MonoTime,
     join: Option<Ticket>,
     error: i32,
 }
@@ -43,8 +49,15 @@ impl Scene {
         let mut leader = Leader::new();
         let broker = leader.live(1);
         leader.create_u(4);
-        let mut scene =
-            Scene { leader, protocol, clients: Vec::new(), session_timeout_ms, broker, is_broker_silent: false };
+        let mut scene = Scene {
+            leader,
+            protocol,
+            clients: Vec::new(),
+            session_timeout_ms,
+            interval_ms: 0,
+            broker,
+            is_broker_silent: false,
+        };
         for instance in instances {
             scene.start(*instance);
         }
@@ -125,6 +138,10 @@ impl Scene {
         }
 
         if !member_id.is_empty() {
+            if leader.now < client.next_heartbeat_at {
+                return;
+            }
+            client.next_heartbeat_at = leader.now.plus_ms(self.interval_ms);
             let generation_id = client.generation;
             let members = vec![MemberHeartbeat { group_id, generation_id, member_id, instance_id, connection }];
             let ticket = leader.call(Call::Heartbeat(HeartbeatRequest { members, ..Default::default() }));
@@ -139,6 +156,7 @@ impl Scene {
             session_timeout_ms: i32::try_from(self.session_timeout_ms).unwrap(),
             rebalance_timeout_ms: 300_000,
             api_version: 3,
+            protocols: vec![JoinProtocol { name: "range".into(), metadata: Bytes::from_static(SUBSCRIPTION) }],
             ..joining(&client.member_id, "c")
         }));
     }
@@ -390,6 +408,87 @@ fn a_static_member_that_returns_keeps_its_instance_id() {
     scene.connect(0);
     scene.pass(20);
     assert_eq!((scene.clients[duplicate].error, scene.has(0)), (111, true));
+}
+
+#[test]
+fn a_static_members_successor_waits_for_the_session_if_the_close_does_not_count() {
+    let mut scene = Scene::with(Protocol::Consumer, 45_000, &[Some("a"), Some("b")]);
+    scene.close(0);
+    scene.close(1);
+    let successor = scene.start(Some("a"));
+    scene.pass(44);
+    assert_eq!((scene.clients[successor].error, scene.has(0)), (14, true));
+    scene.pass(1);
+    assert!(scene.has(successor));
+}
+
+#[test]
+fn a_successor_that_is_killed_too_does_not_keep_the_first_member() {
+    for protocol in BOTH {
+        for member_count in [1, 2] {
+            let mut scene = Scene::new(protocol, member_count);
+            scene.close(0);
+            scene.pass(1);
+            let successor = scene.start(None);
+            scene.pass(5);
+            scene.close(successor);
+            scene.pass(1);
+            scene.start(None);
+
+            assert_eq!(7 + scene.seconds_until_gone(0), 12, "{protocol:?}");
+            scene.pass(7);
+            assert!(!scene.has(successor));
+            assert_eq!(scene.member_count(), member_count, "{protocol:?}");
+        }
+    }
+}
+
+#[test]
+fn a_killed_classic_member_is_removed_for_a_successor_with_the_new_protocol() {
+    let mut scene = Scene::new(Protocol::Classic, 1);
+    scene.close(0);
+    scene.pass(1);
+    scene.protocol = Protocol::Consumer;
+    scene.start(None);
+    assert_eq!(1 + scene.seconds_until_gone(0), 12);
+}
+
+/// The member's interval is 20 s, and it reconnects only for its next heartbeat.
+#[test]
+fn a_removal_waits_until_the_next_heartbeat_is_overdue() {
+    let mut scene = Scene::new(Protocol::Classic, 2);
+    scene.interval_ms = 20_000;
+    scene.pass(21);
+    for _ in 0..2 {
+        scene.close(0);
+        scene.pass(19);
+        scene.connect(0);
+        scene.pass(1);
+        assert_eq!((scene.clients[0].error, scene.has(0)), (0, true));
+    }
+    scene.close(0);
+    assert_eq!(scene.seconds_until_gone(0), 22);
+}
+
+#[test]
+fn an_unknown_interval_is_that_of_the_group_or_a_third_of_the_session() {
+    let mut scene = Scene::new(Protocol::Classic, 0);
+    scene.start(None);
+    scene.pass(1);
+    scene.close(0);
+    scene.start(None);
+    assert_eq!(scene.seconds_until_gone(0), 17);
+
+    scene.interval_ms = 20_000;
+    scene.pass(30);
+    let newcomer = scene.start(None);
+    while !scene.has(newcomer) {
+        scene.pass(1);
+    }
+    scene.clients[newcomer].is_frozen = true;
+    scene.pass(1);
+    scene.close(newcomer);
+    assert_eq!(1 + scene.seconds_until_gone(newcomer), 22);
 }
 
 #[test]
