@@ -183,9 +183,14 @@ pub(crate) fn share_woken_task() {
     }
 }
 
-/// Kafka wants a UUID in the form of a topic id (KIP-1082).
+/// Kafka wants a UUID in the form of a topic id (KIP-1082). It never begins with `-`, which commands would take for a flag.
 pub(crate) fn new_member_id() -> String {
-    thalweg_model::TopicId(rand::random()).to_base64()
+    loop {
+        let id = thalweg_model::TopicId(rand::random()).to_base64();
+        if !id.starts_with('-') {
+            return id;
+        }
+    }
 }
 
 /// A duration as requests carry it.
