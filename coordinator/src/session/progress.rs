@@ -29,6 +29,7 @@ pub(super) struct Position<'a> {
     /// Since the empty group got a member, if this coordinator has seen that. Only the first cycle needs it.
     pub joined_ms: Option<i64>,
     pub is_by_member: bool,
+    pub is_rebalancing: bool,
 }
 
 /// Two beginnings and an end: a rate that covers between one and two windows' time while commits come.
@@ -40,14 +41,27 @@ pub(super) struct Window {
     /// Where the present rise of the lag began, and its highest point.
     low: Sample,
     high: Sample,
+    /// The longest time between two highs of this rise. Batch writes raise the lag only now and then.
+    high_gap_ms: i64,
+    rewinds: Rewinds,
+    /// For how long records had waited at the last two commits that advanced the offset.
+    waits_ms: [Option<i64>; 2],
     /// The first commit that is remembered.
     pub began_at: MonoTime,
-    /// When a commit last changed the offset.
+    /// When a commit last changed the offset, other than in a loop.
     pub moved_at: MonoTime,
     /// How much older that commit's last record was than the next. A delayed consumer lets the next wait as much longer.
     pub delay_ms: i64,
     /// When a commit last changed the offset and left the group behind.
     pub backlog_at: Option<MonoTime>,
+}
+
+/// How often members have moved the offset back without passing its highest value.
+#[derive(Clone, Copy, Debug, Default)]
+struct Rewinds {
+    highest_offset: i64,
+    count: u32,
+    last_at: MonoTime,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -64,6 +78,8 @@ pub(super) struct Rise {
     /// When it was highest.
     pub at: MonoTime,
     pub over_ms: i64,
+    /// The longest time between two of its highs.
+    pub gap_ms: i64,
     /// How long the group takes to read the added lag.
     pub added_ms: i64,
     /// How much older the next record has become, at least.
@@ -83,7 +99,7 @@ impl Progress {
             self.pruned_at = now;
             self.prune(now);
         }
-        let Position { group_id, offset, stored, log, settled_ms, joined_ms, is_by_member } = *position;
+        let Position { group_id, offset, stored, log, settled_ms, joined_ms, is_by_member, is_rebalancing } = *position;
         let to = Offset(offset.offset);
         let waiting_ms = |offset| log.map_or(0, |log| log.waiting_ms(now, offset));
         let sample = Sample { at: now, offset: to.0, lag: log.map(|log| log.lag(to)), behind_ms: waiting_ms(to) };
@@ -92,10 +108,11 @@ impl Progress {
         let delay_ms = (last_ms - sample.behind_ms).max(0);
 
         let known = self.groups.get_mut(group_id).and_then(|topics| topics.get_mut(&offset.topic));
-        let mut before = None;
+        let (mut before, mut is_looping) = (None, false);
         if let Some(window) = known.and_then(|partitions| partitions.get_mut(&offset.partition)) {
             before = Some((window.last, window.moved_at));
             window.take(sample, delay_ms, is_by_member);
+            is_looping = window.is_looping();
         } else if self.is_full() {
             return None;
         } else {
@@ -105,15 +122,23 @@ impl Progress {
         }
 
         let from = before.map(|(last, _)| Offset(last.offset)).or(stored).filter(|from| from.0 >= 0);
-        if to > from.unwrap_or(Offset(log.map_or(0, |log| log.bounds.log_start_offset))) {
+        if !is_looping && to > from.unwrap_or(Offset(log.map_or(0, |log| log.bounds.log_start_offset))) {
             let waited_ms = from.or_else(|| Some(log?.end_before(now, settled_ms))).map_or(0, waiting_ms);
             let unmoved_ms = before.map(|(_, moved_at)| ms_between(moved_at, now));
-            self.note_advance(now, group_id, &Advance { is_by_member, waited_ms, unmoved_ms, joined_ms, settled_ms });
+            let advance = Advance { is_by_member, is_rebalancing, waited_ms, unmoved_ms, joined_ms, settled_ms };
+            self.note_advance(now, group_id, offset, &advance);
         }
         before.filter(|(last, _)| ms_between(last.at, now) < PENDING_MS).map(|(last, _)| Offset(last.offset))
     }
 
-    fn note_advance(&mut self, now: MonoTime, group_id: &str, advance: &Advance) {
+    fn note_advance(&mut self, now: MonoTime, group_id: &str, offset: &CommitOffset, advance: &Advance) {
+        let partitions = self.groups.get_mut(group_id).and_then(|topics| topics.get_mut(&offset.topic));
+        if let Some(window) = partitions.and_then(|all| all.get_mut(&offset.partition)).filter(|_| advance.is_by_member)
+        {
+            let ms = advance.waited_ms.min(advance.unmoved_ms.unwrap_or(i64::MAX)).min(advance.settled_ms);
+            window.waits_ms = [Some(ms), window.waits_ms[0]];
+        }
+
         if let Some(cycle) = self.cycles.get_mut(group_id) {
             cycle.take(now, advance);
         } else if self.cycles.len() < CYCLES_MAX {
@@ -149,7 +174,7 @@ impl Progress {
             .map(|(topic, index, window)| CommitProgress {
                 topic: topic.clone(),
                 partition: *index,
-                records: window.last.offset - window.older.offset,
+                records: window.advanced_count(),
                 over_ms: ms_between(window.older.at, window.last.at),
                 age_ms: ms_between(window.last.at, now),
             })
@@ -176,11 +201,35 @@ impl Window {
     fn new(sample: Sample, delay_ms: i64) -> Window {
         let [older, newer, last, low, high] = [sample; 5];
         let backlog_at = Some(sample.at).filter(|_| sample.behind_ms >= BEHIND_MS);
-        Window { older, newer, last, low, high, began_at: sample.at, moved_at: sample.at, delay_ms, backlog_at }
+        let rewinds = Rewinds { highest_offset: sample.offset, ..Rewinds::default() };
+        Window {
+            older,
+            newer,
+            last,
+            low,
+            high,
+            high_gap_ms: 0,
+            rewinds,
+            waits_ms: [None; 2],
+            began_at: sample.at,
+            moved_at: sample.at,
+            delay_ms,
+            backlog_at,
+        }
     }
 
     pub fn advanced_count(&self) -> i64 {
         self.last.offset.saturating_sub(self.older.offset)
+    }
+
+    /// The partition's own cycle; `None` until a member has advanced its offset.
+    pub fn cycle_ms(&self) -> Option<i64> {
+        self.waits_ms.into_iter().flatten().max()
+    }
+
+    /// Whether members commit the same offsets again and again.
+    pub fn is_looping(&self) -> bool {
+        self.rewinds.count >= LOOP_REWINDS_MIN
     }
 
     /// For how long the next record had waited at the last commit.
@@ -202,18 +251,24 @@ impl Window {
         let (over_ms, added) = (ms_between(low.at, high.at), high.lag.unwrap_or(0) - low.lag.unwrap_or(0));
         let added_ms = added.saturating_mul(over_ms) / high.offset.saturating_sub(low.offset).max(1);
         // The earlier age may have been a quarter higher than the log's samples show.
-        Rise { at: high.at, over_ms, added_ms, aged_ms: self.last.behind_ms - low.behind_ms - low.behind_ms / 4 }
+        let aged_ms = self.last.behind_ms - low.behind_ms - low.behind_ms / 4;
+        Rise { at: high.at, over_ms, gap_ms: self.high_gap_ms, added_ms, aged_ms }
     }
 
     fn take(&mut self, sample: Sample, delay_ms: i64, is_by_member: bool) {
         if sample.offset != self.last.offset {
-            (self.moved_at, self.delay_ms) = (sample.at, delay_ms);
-            self.backlog_at = Some(sample.at).filter(|_| sample.behind_ms >= BEHIND_MS).or(self.backlog_at);
+            self.rewinds.take(sample, sample.offset < self.last.offset, is_by_member);
+            if !self.is_looping() {
+                (self.moved_at, self.delay_ms) = (sample.at, delay_ms);
+                self.backlog_at = Some(sample.at).filter(|_| sample.behind_ms >= BEHIND_MS).or(self.backlog_at);
+            }
+
             let is_seek_back = sample.offset < self.last.offset && !is_by_member;
             let is_over = sample.lag <= self.high.lag && ms_between(self.high.at, sample.at) > QUIET_MS;
             if self.low.behind_ms < BEHIND_MS || sample.lag <= self.low.lag || is_seek_back || is_over {
-                (self.low, self.high) = (sample, sample);
+                (self.low, self.high, self.high_gap_ms) = (sample, sample, 0);
             } else if sample.lag > self.high.lag {
+                self.high_gap_ms = self.high_gap_ms.max(ms_between(self.high.at, sample.at));
                 self.high = sample;
             }
         }
@@ -226,6 +281,19 @@ impl Window {
             self.newer = self.last;
         }
         self.last = sample;
+    }
+}
+
+impl Rewinds {
+    fn take(&mut self, sample: Sample, is_back: bool, is_by_member: bool) {
+        if sample.offset > self.highest_offset || !is_by_member {
+            (self.highest_offset, self.count) = (sample.offset, 0);
+        } else if ms_between(self.last_at, sample.at) > LOOP_MS_MAX {
+            self.count = 0;
+        }
+        if is_back && is_by_member {
+            (self.count, self.last_at) = (self.count.saturating_add(1), sample.at);
+        }
     }
 }
 
@@ -244,9 +312,12 @@ pub(super) fn ms_between(from: MonoTime, to: MonoTime) -> i64 {
 pub(super) const BEHIND_MS: i64 = 10_000;
 const WINDOW_MS: u32 = 60_000;
 const QUIET_MS: i64 = 600_000;
+const LOOP_REWINDS_MIN: u32 = 3;
+/// A member that reads on for longer after a rewind is making progress.
+const LOOP_MS_MAX: i64 = 120_000;
 const PENDING_MS: i64 = 10_000;
 const DELAY_MS_MAX: i64 = 600_000;
-/// At about 400 bytes each.
+/// At about 500 bytes each.
 const PARTITIONS_MAX: usize = 100_000;
 /// At about 200 bytes each.
 const CYCLES_MAX: usize = 100_000;
@@ -265,6 +336,7 @@ mod tests {
             settled_ms: 0,
             joined_ms: None,
             is_by_member: true,
+            is_rebalancing: false,
         };
         progress.take(MonoTime::default().plus_ms(at_s * 1_000), &position);
     }

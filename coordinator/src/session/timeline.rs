@@ -60,6 +60,7 @@ impl Session {
         let id = &commit.group_id;
         let settled_ms = ms_between(self.groups.journals().changed_at(id), now);
         let (joined_ms, is_by_member) = (self.first_cycle_ms(now, id), commit.generation_id >= 0);
+        let is_rebalancing = is_by_member && self.is_rebalancing(id);
         for offsets in commit.offsets.chunk_by(|a, b| a.topic == b.topic) {
             let name = &offsets[0].topic;
             let topic = state.topic(name).map(|topic| topic.id);
@@ -68,8 +69,16 @@ impl Session {
             for offset in offsets {
                 let log = topic.and_then(|topic| self.logs.last(topic, offset.partition));
                 let from = stored.and_then(|all| all.get(&offset.partition)).map(|one| Offset(one.offset));
-                let position =
-                    Position { group_id: id, offset, log, stored: from, settled_ms, joined_ms, is_by_member };
+                let position = Position {
+                    group_id: id,
+                    offset,
+                    log,
+                    stored: from,
+                    settled_ms,
+                    joined_ms,
+                    is_by_member,
+                    is_rebalancing,
+                };
                 let pending = self.groups.journals_mut().progress.take(now, &position);
                 if let Some(from) = from.filter(|from| from.0 >= 0 && offset.offset >= 0) {
                     // An earlier commit that is not stored yet has counted its part of a loss.
@@ -79,6 +88,12 @@ impl Session {
             }
             self.record_jumps(now, state, commit, jumps);
         }
+    }
+
+    fn is_rebalancing(&self, id: &str) -> bool {
+        let classic = || Some(self.groups.get(id)?.state_name());
+        let state = self.consumers.state_name(id).or_else(|| self.streams.state_name(id)).or_else(classic);
+        state.is_some_and(|name| name != "Stable")
     }
 
     /// Since the empty group got a member under this leadership. `None` once its cycle is known.

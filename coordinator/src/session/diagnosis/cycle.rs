@@ -9,6 +9,8 @@ use crate::session::progress::ms_between;
 pub(in crate::session) struct Cycle {
     /// `None` until a whole cycle has been seen.
     recent_ms: Option<i64>,
+    /// `recent_ms` is a first cycle, and most of it had no records.
+    is_estimate: bool,
     /// Since `recent_ms` was set.
     round_count: u32,
     /// Since the last commit of a member.
@@ -21,6 +23,8 @@ pub(in crate::session) struct Cycle {
 /// A commit that moves one partition's offset forward.
 pub(in crate::session) struct Advance {
     pub is_by_member: bool,
+    /// Members commit early when they give up partitions.
+    pub is_rebalancing: bool,
     /// The age of the oldest record that it covers.
     pub waited_ms: i64,
     /// Since the offset last changed, if this coordinator has seen that.
@@ -46,7 +50,12 @@ impl Cycle {
 
         let Some(ms) = self.measure(now, advance) else { return };
         if self.recent_ms.is_none_or(|recent_ms| ms >= recent_ms) || self.round_count > ROUNDS_KEPT {
+            self.is_estimate = ms / 2 > advance.waited_ms.max(PAUSE_MS);
             (self.recent_ms, self.round_count) = (Some(ms), 0);
+        } else if self.is_estimate && !advance.is_rebalancing {
+            // The cycle is no longer than the time between two rounds.
+            let between_ms = advance.unmoved_ms.filter(|ms| *ms >= ROUND_MS).unwrap_or(i64::MAX);
+            self.recent_ms = self.recent_ms.map(|estimate_ms| estimate_ms.min(between_ms));
         }
 
         // The partitions of one pause count once.
@@ -72,13 +81,18 @@ impl Cycle {
 
     pub fn is_expired(&self, now: MonoTime) -> bool {
         let idle_ms = self.round_at.map_or(i64::MAX, |at| ms_between(at, now));
-        idle_ms >= KEPT_MS.max(self.patience_ms(now).unwrap_or(0).saturating_mul(2))
+        // Only the cycle tells a dead consumer without membership from a seek.
+        let kept_ms = if self.has_outside_consumer() { OUTSIDE_KEPT_MS } else { KEPT_MS };
+        idle_ms >= kept_ms.max(self.patience_ms(now).unwrap_or(0).saturating_mul(2))
     }
 
     /// `None` if this coordinator may have seen only the cycle's end.
     fn measure(&self, now: MonoTime, advance: &Advance) -> Option<i64> {
         let Advance { waited_ms, unmoved_ms, joined_ms, settled_ms, .. } = *advance;
         let Some(patience_ms) = self.patience_ms(now) else {
+            if advance.is_rebalancing {
+                return None;
+            }
             // The first record may have arrived just before a sink's timer, so the whole time counts.
             let whole_ms = unmoved_ms.into_iter().chain(joined_ms).min();
             let whole_ms = whole_ms.map(|ms| ms.min(waited_ms.max(UNKNOWN_CYCLE_MS)));
@@ -106,3 +120,5 @@ const ROUNDS_KEPT: u32 = 12;
 const SEEKS_MAX: u32 = 2;
 const PAUSE_MS: i64 = 10_000;
 const KEPT_MS: i64 = 24 * 3_600_000;
+/// The default of `offsets.retention.minutes`.
+const OUTSIDE_KEPT_MS: i64 = 7 * KEPT_MS;

@@ -9,7 +9,7 @@ mod facts;
 mod overdue;
 mod rules;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{MonoTime, NodeId, Offset};
 use thalweg_proto::v1::{DiagnoseGroupsRequest, DiagnoseGroupsResponse, GroupDiagnosis, GroupEvent, GroupRecord};
@@ -111,7 +111,11 @@ impl Session {
         let (journals, membership) = (self.groups.journals(), self.membership(state, id));
         let mut events = journals.events.timeline.of_group(now, id);
         events.truncate(events.iter().position(|(_, event)| event.kind == DELETED).unwrap_or(events.len()));
-        let partitions = self.partition_facts(now, state, id, stored.offsets, &membership);
+        let mut partitions = self.partition_facts(now, state, id, stored.offsets, &membership);
+        if let Some(topics) = self.topics_during_rebalance(id, &membership) {
+            partitions.retain(|one| one.owner.is_some() || topics.contains(one.topic));
+        }
+
         let cycle = journals.progress.cycle(id);
         let facts = Facts {
             now,
@@ -142,6 +146,16 @@ impl Session {
             .or_else(|| self.streams.membership(id))
             .or_else(|| Some(self.groups.get(id)?.membership()))
             .unwrap_or_default()
+    }
+
+    /// The subscribed topics, because the assignment of a rebalancing group does not show which offsets it still uses.
+    fn topics_during_rebalance(&self, id: &str, membership: &Membership<'_>) -> Option<BTreeSet<&str>> {
+        if !membership.is_rebalancing || membership.members.is_empty() {
+            return None;
+        }
+        (self.consumers.subscribed_topics(id))
+            .or_else(|| Some(self.streams.subscription(id)?.1))
+            .or_else(|| self.groups.get(id)?.subscribed_topics())
     }
 
     /// Of the partitions in which the group has an offset or an owner, sorted.

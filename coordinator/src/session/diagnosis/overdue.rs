@@ -4,6 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_model::MonoTime;
+use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::GroupEvent;
 
 use super::cycle::{PATIENCE_MS_MIN, UNKNOWN_CYCLE_MS};
@@ -13,8 +15,13 @@ use crate::session::logs::Log;
 use crate::session::progress::{Window, ms_between};
 use crate::session::timeline::{EMPTIED, JOINED, occupied_ms};
 
-/// The members that are committing a backlog. Clients finish one partition's fetch before the next, which can take minutes.
-pub(super) type BusyReaders<'a> = BTreeSet<Option<&'a str>>;
+/// Members by id, and `None` for a consumer without membership.
+pub(super) struct Readers<'a> {
+    /// Those that are committing a backlog. Clients finish one partition's fetch before the next, which can take minutes.
+    busy: BTreeSet<Option<&'a str>>,
+    /// Those that advance any offset. A sink that flushes by size commits its quiet partitions more rarely.
+    active: BTreeSet<Option<&'a str>>,
+}
 
 /// Members have left and joined again and again, and still do.
 pub(super) struct Restarts<'a> {
@@ -25,7 +32,8 @@ pub(super) struct Restarts<'a> {
 
 impl<'a> Facts<'a> {
     /// For how long records have waited at the partition's unchanged offset, if that is overdue.
-    pub fn overdue_ms(&self, one: &PartitionFacts<'_>, log: &Log, busy: &BusyReaders<'_>) -> Option<i64> {
+    pub fn overdue_ms(&self, one: &PartitionFacts<'_>, log: &Log, readers: &Readers<'_>) -> Option<i64> {
+        let Readers { busy, active } = readers;
         let waited_ms = self.waited_ms(one, log);
         let commits_topic = one.offset.is_some() || one.topic_has_offset;
         if waited_ms < PATIENCE_MS_MIN || !commits_topic || !self.should_read(one) {
@@ -49,19 +57,32 @@ impl<'a> Facts<'a> {
             }
             (Some(_), false) => self.patience_ms(),
         };
-        (counted_ms >= allowed_ms).then_some(waited_ms)
+        let is_active = !is_restarting && one.owner.is_some() && active.contains(&one.reader());
+        let own_cycle_ms = one.commits.and_then(Window::cycle_ms);
+        let own_ms = if is_active { own_cycle_ms.map_or(UNKNOWN_CYCLE_MS, |ms| ms.saturating_add(ms / 2)) } else { 0 };
+        (counted_ms >= allowed_ms.max(own_ms)).then_some(waited_ms)
     }
 
-    pub fn busy_readers(&self) -> BusyReaders<'a> {
-        let has_backlog =
-            |commits: &Window| commits.backlog_at.is_some_and(|at| ms_between(at, self.now) < self.patience_ms());
-        self.partitions.iter().filter(|one| one.commits.is_some_and(has_backlog)).map(PartitionFacts::reader).collect()
+    pub fn readers(&self) -> Readers<'a> {
+        let is_recent = |at: MonoTime| ms_between(at, self.now) < self.patience_ms();
+        let with = |test: &dyn Fn(&Window) -> bool| {
+            self.partitions
+                .iter()
+                .filter(|one| one.commits.is_some_and(test))
+                .map(PartitionFacts::reader)
+                .collect_tree()
+        };
+        Readers {
+            busy: with(&|commits| commits.backlog_at.is_some_and(is_recent)),
+            active: with(&|commits| commits.cycle_ms().is_some() && is_recent(commits.moved_at)),
+        }
     }
 
     /// Whether the records have become older at each commit for longer than a burst lasts, and still do.
     pub fn is_losing_ground(&self, commits: &Window) -> bool {
         let (patience_ms, rise) = (self.patience_ms(), commits.rise());
-        rise.exceeds(patience_ms) && rise.over_ms >= BURST_MS && ms_between(rise.at, self.now) / 2 <= patience_ms
+        let goes_on = ms_between(rise.at, self.now) / 2 <= patience_ms.max(rise.gap_ms);
+        rise.exceeds(patience_ms) && rise.over_ms >= BURST_MS && goes_on
     }
 
     /// For how long records have waited since the offset last changed, beyond the delay at which the group reads.

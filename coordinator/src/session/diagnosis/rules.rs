@@ -71,8 +71,8 @@ impl<'a> Facts<'a> {
 
     /// The cause of an overdue offset.
     fn stalled(&self) -> Option<GroupDiagnosis> {
-        let busy = self.busy_readers();
-        let overdue = |one: &PartitionFacts<'_>, log: &Log| Some((one.lag()?, self.overdue_ms(one, log, &busy)?));
+        let readers = self.readers();
+        let overdue = |one: &PartitionFacts<'_>, log: &Log| Some((one.lag()?, self.overdue_ms(one, log, &readers)?));
         let found = worst(self.partitions.iter(), Condition::Stuck, overdue)?;
         (self.waiting_for_member()).or_else(|| self.rebalancing_repeatedly(&found, found.duration_ms)).or_else(|| {
             Some(if self.membership.members.is_empty() {
@@ -82,7 +82,8 @@ impl<'a> Facts<'a> {
             } else if found.offset < 0 {
                 renamed(found, Condition::NotCommitting)
             } else {
-                found
+                let commits = self.partition(&found.topic, found.partition).and_then(|one| one.commits);
+                self.rewound().filter(|_| commits.is_some_and(Window::is_looping)).unwrap_or(found)
             })
         })
     }

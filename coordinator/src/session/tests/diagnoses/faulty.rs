@@ -197,10 +197,10 @@ fn a_member_that_blocks_a_rebalance_is_named_at_once_and_a_problem_when_records_
 }
 
 #[test]
-fn a_partition_without_an_offset_is_a_problem_if_the_group_commits_in_others() {
+fn a_partition_without_an_offset_is_a_problem_after_ten_minutes_if_the_group_commits_in_others() {
     let mut scene = Scene::new(&[10, 10]);
     scene.join("a");
-    scene.work(90, 5, |scene, index| if index == 0 { scene.end(0) } else { -1 });
+    scene.work(760, 5, |scene, index| if index == 0 { scene.end(0) } else { -1 });
     assert_eq!(scene.assert_is("not_committing", true).partition, 1);
 }
 
@@ -229,5 +229,54 @@ fn lost_records_and_an_offset_beyond_the_end_are_problems_at_once() {
     scene.assert_is("lost_records", true);
     scene.commit(|_, _| 50_000);
     scene.pass(6);
+    scene.assert_is("beyond_end", true);
+}
+
+#[test]
+fn a_loop_of_commits_is_a_problem_on_a_quiet_topic() {
+    let mut scene = Scene::running(&[10]);
+    scene.pass(10);
+    scene.rates = vec![0];
+    for offset in [1_215, 1_220, 1_210].repeat(12) {
+        scene.work(5, 5, |_, _| offset);
+    }
+    assert!(scene.found.iter().rev().take(80).all(|one| one.is_problem));
+    scene.assert_is("rewound", true);
+
+    scene.keep_up(10, 5);
+    scene.assert_is("keeping_up", false);
+}
+
+#[test]
+fn a_wait_for_the_first_record_does_not_hide_a_later_hang() {
+    let mut scene = Scene::new(&[0]);
+    scene.join("a");
+    scene.pass(130);
+    scene.rates = vec![10];
+    scene.keep_up(30, 5);
+    scene.pass(40);
+    scene.assert_is("stuck", true);
+}
+
+#[test]
+fn a_slow_group_stays_a_problem_between_batch_writes() {
+    let mut scene = Scene::running(&[1]);
+    for _ in 0..10 {
+        scene.rates = vec![60];
+        scene.read(5, 1);
+        scene.rates = vec![0];
+        scene.read(95, 1);
+    }
+    scene.assert_problem_throughout(500, "falling_behind");
+}
+
+#[test]
+fn offsets_at_the_ends_of_their_range_overflow_nothing() {
+    let mut scene = Scene::running(&[10]);
+    for offset in [-1, i64::MAX, i64::MIN, 0, i64::MAX] {
+        scene.send_commit("a", scene.members["a"].0, vec![(0, offset)]);
+        scene.pass(7);
+        scene.leader.call(Call::Explain(ExplainRequest { group_id: GROUP.into(), ..Default::default() }));
+    }
     scene.assert_is("beyond_end", true);
 }

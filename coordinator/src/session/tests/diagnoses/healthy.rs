@@ -203,3 +203,42 @@ fn a_member_that_reads_its_partition_again_is_healthy() {
     scene.assert_is("keeping_up", false);
     scene.assert_never_a_problem();
 }
+
+#[test]
+fn a_commit_in_a_rebalance_is_not_a_sinks_first_cycle() {
+    let mut scene = Scene::new(&[10, 10]);
+    scene.join("a");
+    scene.pass(12);
+    scene.join("b");
+    scene.pass(1);
+    scene.commit(Scene::end);
+    scene.keep_up(450, 150);
+    scene.assert_never_a_problem();
+}
+
+#[test]
+fn a_sink_may_commit_a_quiet_partition_more_rarely() {
+    let mut scene = Scene::new(&[10, 1]);
+    scene.join("a");
+    scene.work(400, 5, |scene, index| if index == 0 || scene.found.len() % 100 == 0 { scene.end(index) } else { -1 });
+    scene.assert_never_a_problem();
+}
+
+#[test]
+fn a_topic_that_the_members_have_dropped_does_not_count_during_a_rebalance() {
+    let mut scene = Scene::running(&[10, 10]);
+    let topic_id = Bytes::copy_from_slice(&scene.leader.machine.state().topic("t").unwrap().id.0);
+    let logs = vec![LogBounds { topic_id, end_offset: 9, high_watermark: 9, ..LogBounds::default() }];
+    let offsets = vec![CommitOffset { topic: "t".into(), offset: 1, ..Default::default() }];
+    let (member_id, generation_id) = ("a".into(), scene.members["a"].0);
+    let commit = GroupCommit { group_id: GROUP.into(), member_id, generation_id, offsets, ..Default::default() };
+    scene.leader.call(Call::Commit(CommitRequest { groups: vec![commit] }));
+    scene.leader.call(Call::ReportBounds(BoundsReport { broker_id: 1, logs, ..BoundsReport::default() }));
+    scene.keep_up(100, 5);
+
+    scene.is_blocked = true;
+    scene.join("b");
+    scene.pass(15);
+    scene.assert_is("waiting_for_member", false);
+    scene.assert_never_a_problem();
+}
