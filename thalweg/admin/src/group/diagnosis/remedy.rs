@@ -15,6 +15,10 @@ impl Remedies<'_> {
     pub fn of(&self, condition: Condition) -> Option<String> {
         let Remedies { found, commands } = self;
         Some(match condition {
+            Condition::NotCommitting if !found.is_problem => {
+                "this is normal for a client that commits rarely or keeps its own position; otherwise read its log"
+                    .to_owned()
+            }
             Condition::WaitingForMember | Condition::Stuck | Condition::NotCommitting if found.silent_ms.is_some() => {
                 format!(
                     "that client has probably died or is cut off; restart it. Its partitions move when its session expires, or \
@@ -43,10 +47,6 @@ impl Remedies<'_> {
             Condition::NoMembers if found.is_problem => format!("start its consumers; {}", self.deletion()),
             Condition::Stuck => {
                 format!("read that client's log, and restart it if it hangs. {}", self.bad_record())
-            }
-            Condition::NotCommitting if !found.is_problem => {
-                "this is normal for a client that commits rarely or keeps its own position; otherwise read its log"
-                    .to_owned()
             }
             Condition::NotCommitting => {
                 "read that client's log; it must poll, and commit or set enable.auto.commit".to_owned()
@@ -77,8 +77,8 @@ impl Remedies<'_> {
         let Diagnosis { topic, partition, offset, .. } = self.found;
         format!(
             "If it fails on a record, that is this or a later one: {}. To skip this one, so that the group never processes \
-             it, run {}",
-            self.commands.line(&format!("topic consume {} -p {partition} -o {offset} -c 1", shell_word(topic))),
+             it, run {}. If the record shows a later offset, as after a transaction marker, seek to that offset plus one",
+            self.commands.line(&format!("topic consume {} -p {partition} -o {offset} -c 1 --json", shell_word(topic))),
             self.seek(&format!("{} --live", offset.saturating_add(1)))
         )
     }
@@ -197,6 +197,8 @@ mod tests {
         assert_remedy(Condition::RebalancingRepeatedly, &of_member(), &record, &[]);
         let silent = Diagnosis { silent_ms: Some(20_000), ..of_member() };
         assert_remedy(Condition::Stuck, &silent, &["`thalweg group remove-member g m`"], &record);
+        let rare_heartbeats = Diagnosis { is_problem: false, ..silent };
+        assert_remedy(Condition::NotCommitting, &rare_heartbeats, &["normal"], &["remove-member"]);
     }
 
     #[test]
