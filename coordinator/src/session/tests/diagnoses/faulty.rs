@@ -276,7 +276,7 @@ fn offsets_at_the_ends_of_their_range_overflow_nothing() {
     for offset in [-1, i64::MAX, i64::MIN, 0, i64::MAX] {
         scene.send_commit("a", scene.members["a"].0, vec![(0, offset)]);
         scene.pass(7);
-        scene.leader.call(Call::Explain(ExplainRequest { group_id: GROUP.into(), ..Default::default() }));
+        scene.leader.call(Call::Explain(ExplainRequest { group_id: GROUP.into() }));
     }
     scene.assert_is("beyond_end", true);
 }
