@@ -38,6 +38,8 @@ impl Aim {
         Aim { statement: "goal: broker CPU at 10,000 records/s at most 0.3x Kafka's", bound: Bound::TimesAtMost(0.3) };
     pub const STOCK_LATENCY_SCALING: Aim =
         Aim { statement: "p99 with 1,000 partitions: at most 3x that with 12", bound: Bound::TimesAtMost(3.0) };
+    pub const PIPELINES_CPU: Aim =
+        Aim { statement: "log pipelines: broker CPU at most 0.5x Kafka's", bound: Bound::TimesAtMost(0.5) };
     pub const SLOW_DISK: Aim =
         Aim { statement: "a slow disk, 1,000 partitions: at least 50 MB/s", bound: Bound::AtLeast(50.0, "MB/s") };
     pub const SLOW_DISK_GOAL: Aim =

@@ -44,7 +44,8 @@ struct Options {
     /// How often each figure is taken; the median is shown, with least and greatest.
     #[arg(long, default_value_t = 3)]
     runs: usize,
-    /// The length of a measurement with stock clients or transactions. By default, 30 for `stock` and `replicas`, else 2.
+    /// The length of a measurement with stock clients or transactions. By default, 30 for `stock` and `replicas`, 5 for
+    /// `pipelines`, else 2.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=600))]
     seconds: Option<u32>,
     /// Small sizes and almost no warm-up, to check that the experiments work.
@@ -99,7 +100,7 @@ fn main() -> Result<()> {
     machine::describe(&mut report, binary, dir.path(), &software.versions(), options.runs)?;
     let mut bench = Bench::start(binary, &options.beside, software, dir.path(), options.runs, options.quick)?;
     if !options.write.is_empty() {
-        check_fit_to_publish(&options, dir.path())?;
+        check_fit_to_publish(&options, &wanted, dir.path())?;
     }
     // A partial run does not fetch every peer, and would drop their versions.
     if options.only.is_empty() {
@@ -107,6 +108,7 @@ fn main() -> Result<()> {
     }
     bench.turn = Duration::from_secs(options.seconds.unwrap_or(2).into());
     bench.long_turn = Duration::from_secs(options.seconds.unwrap_or(LONG_TURN_S).into());
+    bench.pipeline_turn = Duration::from_secs(options.seconds.unwrap_or(5).into());
     bench.load = options.load;
     bench.defaults_only = options.defaults_only;
     bench.metadata = options.metadata;
@@ -135,14 +137,17 @@ fn main() -> Result<()> {
 }
 
 /// The node in `dir` has started.
-fn check_fit_to_publish(options: &Options, dir: &Path) -> Result<()> {
+fn check_fit_to_publish(options: &Options, wanted: &[Experiment], dir: &Path) -> Result<()> {
     ensure!(
         options.seconds.is_none_or(|seconds| seconds >= LONG_TURN_S),
         "--write needs --seconds {LONG_TURN_S} or more"
     );
     let greeting = std::fs::read_to_string(dir.join("thalweg/log")).context("--write needs --binary")?;
-    let is_debug = greeting.contains("this is a development build") || cfg!(debug_assertions);
-    ensure!(!is_debug, "--write needs release builds of the node and of this program: run `make bench`");
+    ensure!(!greeting.contains("this is a development build"), "--write needs a release build of the node");
+    ensure!(
+        !cfg!(debug_assertions) || wanted.iter().all(|one| one.has_external_load()),
+        "--write needs a release build of this program for these experiments: run `make bench`"
+    );
     machine::await_idle()
 }
 

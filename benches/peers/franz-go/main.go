@@ -56,7 +56,7 @@ func connect(options ...kgo.Opt) *kgo.Client {
 		// Finds the leaders of a new topic sooner.
 		kgo.MetadataMinAge(100 * time.Millisecond),
 	}
-	return must(kgo.NewClient(append(common, options...)...))
+	return must(kgo.NewClient(slices.Concat(common, tlsOptions(), options)...))
 }
 
 func createTopic(ctx context.Context, partitionCount int32) {

@@ -35,9 +35,8 @@ var (
 )
 
 const (
-	stockProducerCount = 4
-	stockValueBytes    = 1024
-	backlogMax         = 250_000
+	stockValueBytes = 1024
+	backlogMax      = 250_000
 )
 
 // Of franz-go producers with a rate.
@@ -211,12 +210,14 @@ func sum(offsets kadm.ListedOffsets) (total int64) {
 }
 
 func startOwnProducers(ctx context.Context) (pause func(bool), stop func()) {
-	value := make([]byte, stockValueBytes)
-	must(rand.Read(value))
+	values := [][]byte{make([]byte, stockValueBytes)}
+	must(rand.Read(values[0]))
+	if *sendsLogLines {
+		values = logLines()
+	}
 	var isPaused, isStopping atomic.Bool
 	var producers sync.WaitGroup
-	options := []kgo.Opt{kgo.SeedBrokers(*broker), kgo.DefaultProduceTopic(*topic),
-		kgo.ProducerLinger(5 * time.Millisecond), kgo.ProducerBatchCompression(kgo.NoCompression())}
+	options := producerOptions()
 	delivered := checkDelivery
 	if *recordRate > 0 {
 		options = append(options, kgo.WithHooks(onBatch(func() { batches.Add(1) })))
@@ -225,23 +226,29 @@ func startOwnProducers(ctx context.Context) (pause func(bool), stop func()) {
 			acknowledgements.add(slices.Values([]*kgo.Record{record}))
 		}
 	}
-	for range stockProducerCount {
-		client := must(kgo.NewClient(options...))
+	clients := make([]*kgo.Client, *stockProducerCount)
+	for number := range clients {
+		clients[number] = must(kgo.NewClient(options...))
+	}
+	var offset time.Duration
+	if *isSpread && *recordRate > 0 {
+		sendFirstRecords(ctx, clients, values[0])
+		offset = time.Second / time.Duration(*recordRate)
+	}
+	began := time.Now()
+	for number, client := range clients {
 		producers.Go(func() {
-			for due := time.Now(); !isStopping.Load(); {
+			for due := began.Add(time.Duration(number) * offset); !isStopping.Load(); {
 				for isPaused.Load() {
 					time.Sleep(time.Millisecond)
 				}
 				if *recordRate == 0 {
 					due = time.Now()
 				} else {
-					due = due.Add(stockProducerCount * time.Second / time.Duration(*recordRate))
+					due = due.Add(time.Duration(len(clients)) * time.Second / time.Duration(*recordRate))
 					time.Sleep(time.Until(due))
 				}
-				key := make([]byte, 16)
-				binary.BigEndian.PutUint64(key, uint64(due.UnixMicro()))
-				binary.BigEndian.PutUint64(key[8:], mathrand.Uint64())
-				client.Produce(ctx, kgo.KeySliceRecord(key, value), delivered)
+				client.Produce(ctx, recordDueAt(due, values[mathrand.IntN(len(values))]), delivered)
 			}
 			check(client.Flush(ctx))
 		})
@@ -250,6 +257,22 @@ func startOwnProducers(ctx context.Context) (pause func(bool), stop func()) {
 		isStopping.Store(true)
 		producers.Wait()
 	}
+}
+
+// sendFirstRecords returns when each client has its connections and its producer id.
+func sendFirstRecords(ctx context.Context, clients []*kgo.Client, value []byte) {
+	var sending sync.WaitGroup
+	for _, client := range clients {
+		sending.Go(func() { check(client.ProduceSync(ctx, recordDueAt(time.Now(), value)).FirstErr()) })
+	}
+	sending.Wait()
+}
+
+func recordDueAt(due time.Time, value []byte) *kgo.Record {
+	key := make([]byte, 16)
+	binary.BigEndian.PutUint64(key, uint64(due.UnixMicro()))
+	binary.BigEndian.PutUint64(key[8:], mathrand.Uint64())
+	return kgo.KeySliceRecord(key, value)
 }
 
 // The program gets the broker, the topic and the rate, and produces until its standard input ends.

@@ -9,6 +9,7 @@ mod metadata;
 mod network;
 mod pair;
 mod paper;
+mod pipelines;
 mod queue;
 mod readers;
 mod replay;
@@ -43,6 +44,7 @@ use crate::stats::Series;
 pub enum Experiment {
     Stock,
     Replicas,
+    Pipelines,
     Start,
     Readers,
     Transactions,
@@ -70,6 +72,11 @@ impl Experiment {
     /// Whether a benchmark page has a generated section of its name. These run when no experiment is named.
     pub fn is_documented(self) -> bool {
         !matches!(self, Experiment::Control | Experiment::Metadata)
+    }
+
+    /// Whether other programs make all of its load, so that the build of this one does not change its figures.
+    pub fn has_external_load(self) -> bool {
+        matches!(self, Experiment::Stock | Experiment::Replicas | Experiment::Pipelines)
     }
 
     pub fn name(self) -> String {
@@ -108,6 +115,7 @@ impl Experiment {
         match self {
             Experiment::Stock => stock::one_node(bench, pairs.get(bench, node()?, 1)?, report),
             Experiment::Replicas => stock::three_nodes(bench, pairs.get(bench, node()?, 3)?, report),
+            Experiment::Pipelines => pipelines::run(bench, node()?, report),
             Experiment::Start => start::run(bench, node()?, report),
             Experiment::Readers => readers::run(bench, pairs.get(bench, node()?, 1)?, report),
             Experiment::Transactions => {
@@ -153,6 +161,8 @@ pub struct Bench {
     pub turn: Duration,
     /// The same for the main comparison with Kafka.
     pub long_turn: Duration,
+    /// The same for `pipelines`.
+    pub pipeline_turn: Duration,
     pub quick: bool,
     /// For data directories and the files that measure the disk; on a disk.
     pub dir: PathBuf,
@@ -215,6 +225,7 @@ impl Bench {
             runs,
             turn: Duration::ZERO,
             long_turn: Duration::ZERO,
+            pipeline_turn: Duration::ZERO,
             quick,
             dir: dir.to_owned(),
             targets,
@@ -234,7 +245,7 @@ impl Bench {
 
     pub fn franz_go(&self) -> Result<FranzGo> {
         let found = self.software.get("franz-go").map_err(|reason| anyhow!("needs franz-go from --peers: {reason}"))?;
-        Ok(FranzGo { program: found.place.clone(), producer: None })
+        Ok(FranzGo { program: found.place.clone(), producer: None, ca: None })
     }
 
     /// A just-in-time compiler needs some seconds of each kind of load until it is as fast as it gets.
@@ -268,6 +279,7 @@ impl Bench {
             duration: self.scaled(self.turn),
             group_count: 0,
             read_from: None,
+            producer_flags: String::new(),
         })
     }
 

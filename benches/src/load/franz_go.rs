@@ -1,6 +1,7 @@
 //! Runs the program in `benches/peers/franz-go`: loads from an unmodified Kafka client.
 
 use std::io::{BufRead, BufReader, Read};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -12,6 +13,8 @@ pub struct FranzGo {
     pub program: String,
     /// A program that produces the stock load in place of franz-go.
     pub producer: Option<String>,
+    /// Its clients use TLS, and trust the certificate in this file.
+    pub ca: Option<PathBuf>,
 }
 
 impl FranzGo {
@@ -50,6 +53,7 @@ impl FranzGo {
     fn command(&self, target: &Target, name: &str, flags: &str) -> Command {
         let mut command = Command::new(&self.program);
         command.arg(format!("-broker={}", target.address)).args(flags.split_ascii_whitespace());
+        command.args(self.ca.iter().map(|file| format!("-ca={}", file.display())));
         command.args(self.producer.iter().map(|program| format!("-external={program}"))).arg(name);
         command
     }

@@ -24,6 +24,8 @@ pub struct StockLoad {
     pub group_count: u32,
     /// The consumers read a copy of the topic on this broker.
     pub read_from: Option<SocketAddr>,
+    /// Flags of the franz-go program that change the producers or their records, separated by spaces.
+    pub producer_flags: String,
 }
 
 /// The figures of one run.
@@ -81,7 +83,7 @@ impl StockLoad {
         let StockLoad { topic, rate, group_count, .. } = self;
         let (lead, duration) = (self.lead.as_millis(), self.duration.as_millis());
         let flags = format!("-topic={topic} -rate={rate} -lead={lead}ms -duration={duration}ms -groups={group_count}");
-        let flags = format!("{flags} -read-from={}", self.read_from.unwrap_or(target.address));
+        let flags = format!("{flags} {} -read-from={}", self.producer_flags, self.read_from.unwrap_or(target.address));
         let (figures, (cpu_percent, flushes_per_s, result)) = self.client.watch(
             (target, "stock", &flags),
             |_| Ok((Instant::now(), target.processes.cpu()?, disk_flushes(), beside()?)),

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use super::certificate::Certificate;
 use super::cluster::Cluster;
 use super::relay::Relay;
 use super::software::Found;
@@ -26,6 +27,19 @@ impl Kafka {
         Kafka::start_relayed(software, folder, node_count, settings, &[])
     }
 
+    /// One node with a second listener, for TLS, and that listener's address. The folder has no data.
+    pub fn start_with_tls(software: &Found, folder: &Path, certificate: &Certificate) -> Result<(Cluster, SocketAddr)> {
+        let addresses = ports(folder, 3)?;
+        let (client, controller, tls) = (addresses[0], addresses[1], addresses[2]);
+        // Of two lines with the same key, Kafka takes the later one.
+        let listeners = format!(
+            "listeners=PLAINTEXT://{client},SSL://{tls},CONTROLLER://{controller}\n\
+             advertised.listeners=PLAINTEXT://{client},SSL://{tls}\n\
+             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT"
+        );
+        Ok((Kafka::start_with(software, folder, 1, &[&listeners, &certificate.settings().join("\n")])?, tls))
+    }
+
     /// A node for which `relays` has an entry is reached through it by the other brokers.
     pub fn start_relayed(
         software: &Found,
@@ -35,7 +49,7 @@ impl Kafka {
         relays: &[Relay],
     ) -> Result<Cluster> {
         let addresses = ports(folder, 2 * node_count)?;
-        let (clients, controllers) = addresses.split_at(node_count);
+        let (clients, controllers) = addresses[..2 * node_count].split_at(node_count);
         let class_path = &software.place;
         if !folder.join("1/server.properties").exists() {
             let id = tool(class_path, &["random-uuid"])?;

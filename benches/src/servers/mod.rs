@@ -1,6 +1,7 @@
 //! The systems that are measured: each starts on free ports of the loopback address, with its data under a given folder.
 
 mod activemq;
+mod certificate;
 mod cluster;
 mod kafka;
 mod mirror_maker;
@@ -12,6 +13,7 @@ mod spawned;
 mod thalweg;
 
 pub use activemq::ActiveMq;
+pub use certificate::Certificate;
 pub use cluster::Cluster;
 pub use kafka::Kafka;
 pub use mirror_maker::MirrorMaker;

@@ -1,11 +1,13 @@
 //! Thalweg: a node as `thalweg dev` runs it, or three as processes of their own.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
 
+use super::certificate::Certificate;
 use super::cluster::Cluster;
 use super::relay::Relay;
 use super::spawned::{Spawned, free_addresses};
@@ -25,12 +27,24 @@ impl Thalweg {
     }
 
     /// `command` names the binary and its environment.
-    pub fn start_as(mut command: Command, folder: &Path, settings: &[&str]) -> Result<Cluster> {
+    pub fn start_as(command: Command, folder: &Path, settings: &[&str]) -> Result<Cluster> {
+        Thalweg::start_on(command, folder, settings, &free_addresses(2)?)
+    }
+
+    /// One node with a second listener, for TLS, and that listener's address.
+    pub fn start_with_tls(binary: &Path, folder: &Path, certificate: &Certificate) -> Result<(Cluster, SocketAddr)> {
+        let (addresses, settings) = (free_addresses(3)?, certificate.settings());
+        let settings = settings.each_ref().map(String::as_str);
+        Ok((Thalweg::start_on(Command::new(binary), folder, &settings, &addresses)?, addresses[2]))
+    }
+
+    /// `addresses` are for clients, for HTTP, and optionally for clients with TLS.
+    fn start_on(mut command: Command, folder: &Path, settings: &[&str], addresses: &[SocketAddr]) -> Result<Cluster> {
         fs::create_dir_all(folder)?;
-        let addresses = free_addresses(2)?;
         let (client, http) = (addresses[0], addresses[1]);
         command.arg("dev").arg("--data-dir").arg(folder.join("data"));
         command.args(["--listen", &client.to_string(), "--http", &http.to_string()]);
+        command.args(addresses.get(2).map(|tls| format!("--listen=SSL://{tls}")));
         command.args(settings.iter().flat_map(|setting| ["--set", setting]));
         let node = Spawned::start(command, &folder.join("log"))?;
         let mut cluster = Cluster::new("Thalweg", vec![node], vec![client], true);
