@@ -22,7 +22,7 @@ pub fn describe(report: &mut Report, binary: Option<&Path>, dir: &Path, peers: &
     row("binary", version.unwrap_or_else(|| "none".to_owned()));
     row("peers and clients", peers.to_owned());
     row("Java", first_line_of_errors("java", &["-version"]));
-    row("processors", format!("{} x {}", std::thread::available_parallelism()?, proc_value("cpuinfo", "model name")));
+    row("processors", processors()?);
     row("memory", proc_value("meminfo", "MemTotal"));
     row("kernel", first_line("uname", &["-sr"]));
     row("file system", first_line("findmnt", &["-no", "FSTYPE", "-T", &dir.to_string_lossy()]));
@@ -30,6 +30,23 @@ pub fn describe(report: &mut Report, binary: Option<&Path>, dir: &Path, peers: &
     row("runs for a figure with a range", runs.to_string());
     report.table(&table);
     Ok(())
+}
+
+/// The sentence that ends each section, because sections are measured at different times.
+pub fn origin(binary: &Path, build: &str) -> Result<String> {
+    let version = first_line(&binary.to_string_lossy(), &["--version"]);
+    Ok(format!("Measured with {version} on {}. Build: {build}.", processors()?))
+}
+
+/// The name of the folder, such as `release`, if `binary` is where Cargo built it.
+pub fn cargo_profile(binary: &Path) -> Option<String> {
+    let binary = binary.canonicalize().ok()?;
+    let folder = binary.parent().filter(|folder| folder.join(".cargo-lock").exists())?;
+    Some(folder.file_name()?.to_string_lossy().into_owned())
+}
+
+fn processors() -> Result<String> {
+    Ok(format!("{} x {}", std::thread::available_parallelism()?, proc_value("cpuinfo", "model name")))
 }
 
 /// The median time of a small append and its sync.

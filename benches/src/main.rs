@@ -32,6 +32,9 @@ struct Options {
     /// The thalweg binary, a release build.
     #[arg(long)]
     binary: Option<PathBuf>,
+    /// How the binary was built, such as "dist, with LTO"; each section says it. By default, its folder in Cargo's target.
+    #[arg(long, requires = "binary")]
+    build: Option<String>,
     /// Another build of thalweg, measured beside the first in the same minutes: what a change does. May be repeated.
     #[arg(long)]
     beside: Vec<PathBuf>,
@@ -96,10 +99,13 @@ fn main() -> Result<()> {
         document::rewrite(&options.write, report)
     };
     let binary = options.binary.as_deref();
+    let build = options.build.clone().or_else(|| machine::cargo_profile(binary?));
+    let origin = binary.zip(build).map(|(binary, build)| machine::origin(binary, &build)).transpose()?;
     let mut report = Report::default();
     machine::describe(&mut report, binary, dir.path(), &software.versions(), options.runs)?;
     let mut bench = Bench::start(binary, &options.beside, software, dir.path(), options.runs, options.quick)?;
     if !options.write.is_empty() {
+        ensure!(origin.is_some(), "--write needs --binary, and --build unless it is in Cargo's target folder");
         check_fit_to_publish(&options, &wanted, dir.path())?;
     }
     // A partial run does not fetch every peer, and would drop their versions.
@@ -117,6 +123,9 @@ fn main() -> Result<()> {
     for (index, experiment) in wanted.iter().enumerate() {
         let (began, name, mut report) = (Instant::now(), experiment.name(), Report::default());
         let mut result = measure(*experiment, &mut bench, &mut pairs, &mut report);
+        if let (Ok(()), Some(origin)) = (&result, &origin) {
+            report.paragraph(origin);
+        }
         if experiment.is_documented() {
             result = result.and_then(|()| write(&report));
         }
