@@ -20,7 +20,6 @@ mod slow_disk;
 mod stand_in;
 mod start;
 mod stock;
-mod throughput;
 mod tiering;
 mod transactions;
 
@@ -53,7 +52,6 @@ pub enum Experiment {
     Network,
     SlowDisk,
     Memory,
-    Throughput,
     Drain,
     Uploads,
     BucketReplay,
@@ -86,7 +84,7 @@ impl Experiment {
     /// The number of nodes of the pair that it shares with other experiments.
     pub fn shared_node_count(self) -> Option<usize> {
         use Experiment::*;
-        let uses_one = matches!(self, Stock | Readers | Transactions | Queue | Replay | Throughput);
+        let uses_one = matches!(self, Stock | Readers | Transactions | Queue | Replay);
         uses_one.then_some(1).or((self == Replicas).then_some(3))
     }
 
@@ -127,7 +125,6 @@ impl Experiment {
             Experiment::Network => network::run(bench, node()?, report),
             Experiment::SlowDisk => slow_disk::run(bench, node()?, report),
             Experiment::Memory => memory::run(bench, node()?, report),
-            Experiment::Throughput => throughput::run(bench, pairs.get(bench, node()?, 1)?, report),
             Experiment::Drain => tiering::drain::run(bench, node()?, report),
             Experiment::Uploads => tiering::uploads::run(bench, node()?, report),
             Experiment::BucketReplay => tiering::replay::run(bench, node()?, report),

@@ -1,37 +1,18 @@
 //! Fetch requests that read a partition from its start to its end.
 
 use std::io::Read;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use thalweg_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 
+use super::Topic;
 use super::connection::Frame;
 use super::input::Input;
-use super::threads::measure;
-use super::{Connection, Outcome, Target, Topic};
-
-/// Reads partition 0 over and over.
-#[derive(Clone, Copy, Debug)]
-pub struct ConsumeLoad {
-    /// Per request.
-    pub max_bytes: i32,
-    /// Each reads the whole partition.
-    pub connection_count: usize,
-    /// Exclusive; reading starts again at the log's start there.
-    pub end_offset: i64,
-    pub value_bytes_per_record: u64,
-    pub duration: Duration,
-}
-
-/// Runs the load: one request at a time on each connection, as Kafka's consumers do.
-///
-/// Every frame's length, every error code and every batch header is looked at; offsets must go up without a hole.
-pub fn consume(target: &Target, topic: &Topic, load: &ConsumeLoad) -> Result<Outcome> {
-    measure(target, 0..load.connection_count, |_| topic.connect(0), |connection| run(connection, topic, load))
-}
 
 /// Reads partition 0 from its start, 1 MiB a request, until `end_offset` or `deadline`.
+///
+/// Every frame's length, every error code and every batch header is looked at; offsets must go up without a hole.
 pub fn read_once(topic: &Topic, end_offset: i64, deadline: Instant) -> Result<()> {
     let (mut connection, mut offset) = (topic.connect(0)?, 0);
     while offset < end_offset && Instant::now() < deadline {
@@ -39,21 +20,6 @@ pub fn read_once(topic: &Topic, end_offset: i64, deadline: Instant) -> Result<()
         offset = read_answer(&mut connection.input, correlation_id, offset)?;
     }
     Ok(())
-}
-
-fn run(mut connection: Connection, topic: &Topic, load: &ConsumeLoad) -> Result<u64> {
-    let began = Instant::now();
-    let mut record_count = 0;
-    let mut offset = 0;
-    while began.elapsed() < load.duration {
-        let mut frame = Frame::encode(&request(topic, offset, load.max_bytes), VERSION)?;
-        let correlation_id = connection.send(&mut frame)?;
-        let next = read_answer(&mut connection.input, correlation_id, offset)?;
-        ensure!(next > offset, "nothing to read at {offset}, before the end {}", load.end_offset);
-        record_count += u64::try_from(next - offset)?;
-        offset = if next >= load.end_offset { 0 } else { next };
-    }
-    Ok(record_count * load.value_bytes_per_record)
 }
 
 fn request(topic: &Topic, offset: i64, max_bytes: i32) -> FetchRequest {

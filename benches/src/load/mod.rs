@@ -17,7 +17,7 @@ mod topic;
 pub use batch::Batch;
 pub use calls::{CallLoad, Called, Caller, call};
 pub use connection::Connection;
-pub use consume::{ConsumeLoad, consume, read_once};
+pub use consume::read_once;
 pub use franz_go::FranzGo;
 pub use produce::{ProduceLoad, produce};
 pub use stock::{Sample, StockLoad};
@@ -54,5 +54,4 @@ pub struct Outcome {
     pub bytes: u64,
     pub elapsed: Duration,
     pub server_cpu: Duration,
-    pub client_cpu: Duration,
 }

@@ -6,7 +6,6 @@ use std::time::Instant;
 use anyhow::{Result, anyhow};
 
 use super::{Outcome, Target};
-use crate::process::thread_cpu;
 
 /// The threads start to `run` when all have connected. Each returns the bytes of its record values.
 pub(super) fn measure<N: Send, C>(
@@ -19,8 +18,7 @@ pub(super) fn measure<N: Send, C>(
     let work = &|number| {
         let connection = connect(number);
         barrier.wait();
-        let cpu = thread_cpu();
-        anyhow::Ok((run(connection?)?, thread_cpu() - cpu))
+        run(connection?)
     };
 
     std::thread::scope(|scope| {
@@ -32,12 +30,6 @@ pub(super) fn measure<N: Send, C>(
             threads.into_iter().map(|thread| thread.join().map_err(|_| anyhow!("a client panicked"))?).collect();
 
         let (elapsed, server_cpu) = (began.elapsed(), target.processes.cpu()?.since(cpu?));
-        let mut outcome = Outcome { elapsed, server_cpu, ..Outcome::default() };
-        for result in results {
-            let (bytes, client_cpu) = result?;
-            outcome.bytes += bytes;
-            outcome.client_cpu += client_cpu;
-        }
-        Ok(outcome)
+        Ok(Outcome { bytes: results.into_iter().sum::<Result<u64>>()?, elapsed, server_cpu })
     })
 }
