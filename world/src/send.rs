@@ -1,9 +1,9 @@
 //! Sends parts, bytes or file slices, over a socket.
 //!
-//! Bytes leave by writev, file slices by sendfile straight from the page cache; a disk that the kernel does not know
-//! (the simulated one) and a stream that must see the bytes (TLS) get them copied.
+//! File slices leave by sendfile, straight from the page cache. Small slices are copied, and so are those of a disk that the
+//! kernel does not know (the simulated one) and those for a stream that must see the bytes (TLS).
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
@@ -52,38 +52,14 @@ impl Part {
     }
 }
 
-/// Sends all parts in order over a plain TCP connection.
+/// Sends all parts in order over a plain TCP connection. Small parts are copied into one write: a system call and a packet for
+/// each would cost more than the copy.
 ///
 /// File slices should be in the page cache: a cold one stalls the thread while the disk reads (see [`is_cold`]).
 ///
 /// # Errors
 /// The connection is unusable; some of the bytes may have left. `UnexpectedEof` if a file is shorter than its slice.
 pub async fn send(stream: &TcpStream, parts: &[Part]) -> io::Result<Sent> {
-    if parts.iter().filter(|part| matches!(part, Part::File(_))).nth(1).is_some() {
-        return send_gathered(stream, parts).await;
-    }
-    let mut sent = Sent::default();
-    let last = parts.iter().rposition(|part| !part.is_empty());
-    let mut index = 0;
-    while let Some(part) = parts.get(index) {
-        match part {
-            Part::Bytes(_) => {
-                let run = parts[index..].iter().take_while(|part| matches!(part, Part::Bytes(_))).count();
-                let more = last.is_some_and(|last| last >= index + run);
-                sent.total_bytes += send_bytes(stream, &parts[index..index + run], more).await?;
-                index += run;
-            }
-            Part::File(slice) => {
-                send_slice(stream, slice, &mut sent).await?;
-                index += 1;
-            }
-        }
-    }
-    Ok(sent)
-}
-
-/// For several file slices. Small ones are copied into one write: a sendfile and a packet for each would cost more than the copy.
-async fn send_gathered(stream: &TcpStream, parts: &[Part]) -> io::Result<Sent> {
     let mut sent = Sent::default();
     let mut left = &parts[..parts.iter().rposition(|part| !part.is_empty()).map_or(0, |last| last + 1)];
     while let Some(first) = left.first() {
@@ -94,9 +70,9 @@ async fn send_gathered(stream: &TcpStream, parts: &[Part]) -> io::Result<Sent> {
         let (run, rest) = left.split_at(count.max(1));
         match first {
             Part::File(slice) if count == 0 => send_slice(stream, slice, &mut sent).await?,
-            Part::Bytes(_) if count <= 1 => sent.total_bytes += send_bytes(stream, run, !rest.is_empty()).await?,
+            Part::Bytes(bytes) if count <= 1 => sent.total_bytes += send_bytes(stream, bytes, !rest.is_empty()).await?,
             _ => {
-                let gathered = [Part::Bytes(gather(run, bytes, &mut sent)?)];
+                let gathered = gather(run, bytes, &mut sent)?;
                 sent.total_bytes += send_bytes(stream, &gathered, !rest.is_empty()).await?;
             }
         }
@@ -105,7 +81,7 @@ async fn send_gathered(stream: &TcpStream, parts: &[Part]) -> io::Result<Sent> {
     Ok(sent)
 }
 
-fn gather(parts: &[Part], bytes: usize, sent: &mut Sent) -> io::Result<Bytes> {
+fn gather(parts: &[Part], bytes: usize, sent: &mut Sent) -> io::Result<Vec<u8>> {
     let mut buffer = Vec::with_capacity(bytes);
     for part in parts {
         match part {
@@ -120,7 +96,7 @@ fn gather(parts: &[Part], bytes: usize, sent: &mut Sent) -> io::Result<Bytes> {
             }
         }
     }
-    Ok(buffer.into())
+    Ok(buffer)
 }
 
 /// Sends all parts in order through anything that takes bytes, copying file slices.
@@ -178,48 +154,22 @@ pub fn warm(slice: &FileSlice) -> io::Result<()> {
     Ok(())
 }
 
-async fn send_bytes(stream: &TcpStream, parts: &[Part], more: bool) -> io::Result<u64> {
-    let total: u64 = parts.iter().map(Part::len).sum();
-    let mut done = 0;
-    while done < total {
-        done += write_from(stream, parts, done, more).await? as u64;
-    }
-    Ok(total)
-}
-
-/// One sendmsg of what is left after `done` bytes. `more` holds back a short segment until the file follows.
-async fn write_from(stream: &TcpStream, parts: &[Part], done: u64, more: bool) -> io::Result<usize> {
-    let mut slices = [IoSlice::new(&[]); SLICES_MAX];
-    let mut count = 0;
-    let mut skip = done;
-    for part in parts {
-        let Part::Bytes(bytes) = part else { continue };
-        let skipped = skip.min(bytes.len() as u64);
-        skip -= skipped;
-        let rest = &bytes[usize::try_from(skipped).unwrap_or(usize::MAX)..];
-        if rest.is_empty() {
-            continue;
-        }
-        if count == SLICES_MAX {
-            break;
-        }
-        slices[count] = IoSlice::new(rest);
-        count += 1;
-    }
+/// `more` holds back a short segment until the next part follows.
+async fn send_bytes(stream: &TcpStream, bytes: &[u8], more: bool) -> io::Result<u64> {
     let flags = if more { SendFlags::MORE | SendFlags::NOSIGNAL } else { SendFlags::NOSIGNAL };
-    stream
-        .async_io(Interest::WRITABLE, || {
-            let mut control = rustix::net::SendAncillaryBuffer::default();
-            Ok(rustix::net::sendmsg(stream.as_fd(), &slices[..count], &mut control, flags)?)
-        })
-        .await
+    let mut left = bytes;
+    while !left.is_empty() {
+        let count = stream.async_io(Interest::WRITABLE, || Ok(rustix::net::send(stream, left, flags)?)).await?;
+        left = &left[count..];
+    }
+    Ok(bytes.len() as u64)
 }
 
 async fn send_slice(stream: &TcpStream, slice: &FileSlice, sent: &mut Sent) -> io::Result<()> {
     if slice.file.fd().is_none() {
         let mut done = 0;
         while done < slice.length {
-            let chunk = [Part::Bytes(read_chunk(slice, done)?)];
+            let chunk = read_chunk(slice, done)?;
             done += send_bytes(stream, &chunk, false).await?;
         }
         sent.copied_bytes += done;
@@ -260,7 +210,6 @@ fn too_short(slice: &FileSlice) -> io::Error {
 
 const SMALL_BYTES: u64 = 16 << 10;
 const PAGE_BYTES: u64 = 4096;
-const SLICES_MAX: usize = 64;
 const SENDFILE_BYTES: usize = 1 << 20;
 const COPY_BYTES: usize = 64 << 10;
 
@@ -345,9 +294,21 @@ mod tests {
     async fn a_file_that_is_too_short_is_an_error_not_a_hang() {
         let dir = tempfile::tempdir().unwrap();
         let short = file(&RealDisk, &dir.path().join("f"), b"123");
-        let slice = FileSlice { file: short, position: 1, length: 5 };
-        let (bytes, sent) = received(vec![Part::File(slice)]).await;
-        assert_eq!(bytes, b"23");
-        assert_eq!(sent.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+        for (length, expected) in [(5, &b""[..]), (SMALL_BYTES + 1, &b"23"[..])] {
+            let slice = FileSlice { file: Arc::clone(&short), position: 1, length };
+            let (bytes, sent) = received(vec![Part::File(slice)]).await;
+            assert_eq!(bytes, expected);
+            assert_eq!(sent.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_single_small_slice_is_copied_with_the_bytes_around_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let slice = FileSlice { file: file(&RealDisk, &dir.path().join("f"), b"12345"), position: 1, length: 3 };
+        let (head, end) = (Bytes::from_static(b"head"), Bytes::from_static(b"end"));
+        let (bytes, sent) = received(vec![Part::Bytes(head), Part::File(slice), Part::Bytes(end)]).await;
+        assert_eq!(bytes, b"head234end");
+        assert_eq!(sent.unwrap(), Sent { sendfile_bytes: 0, copied_bytes: 3, total_bytes: 10 });
     }
 }

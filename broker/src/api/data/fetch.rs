@@ -6,7 +6,7 @@
 //! - Below `min_bytes` the fetch waits for at most `max_wait_ms`. The first batch is returned even if it exceeds every
 //!   limit (KIP-74).
 //! - Supports sessions (KIP-227), topic ids from version 13 (KIP-516), and current leaders from version 16 (KIP-951).
-//! - Records are sent with sendfile. Another thread first loads those that are not in the page cache.
+//! - Records are sent with sendfile, except small ranges. Another thread first loads those that are not in the page cache.
 //! - Records below the local start come from the bucket. While they are downloaded, their partition is answered empty.
 //! - From version 15 on, a request may be a follower's; see [`super::replica_fetch`]. The replica id of earlier versions
 //!   is ignored.
