@@ -4,7 +4,8 @@
 //! be woken again for the rest. Only the wake-up is postponed: a task that runs for another reason sees every change.
 
 use std::cell::RefCell;
-use std::task::Waker;
+use std::future::poll_fn;
+use std::task::{Poll, Waker};
 
 use futures_util::task::AtomicWaker;
 
@@ -38,11 +39,34 @@ pub fn wake(registered: &AtomicWaker) {
     WAKERS.with_borrow_mut(|wakers| wakers.get_or_insert_default().push(waker));
 }
 
+/// Waits until `check` has a result. The task is registered only meanwhile, so a later [`wake`] does not run it for nothing.
+///
+/// That matters most when the task causes the [`wake`] itself: tokio would poll it again, and wake another thread to do so.
+pub(super) async fn until<T>(registered: &AtomicWaker, mut check: impl FnMut() -> Option<T>) -> T {
+    struct Unregister<'a>(&'a AtomicWaker);
+    impl Drop for Unregister<'_> {
+        fn drop(&mut self) {
+            self.0.take();
+        }
+    }
+
+    let _unregister = Unregister(registered);
+    poll_fn(|context| {
+        // The second check sees a change that came just before the registration.
+        let result = check().or_else(|| {
+            registered.register(context.waker());
+            check()
+        });
+        result.map_or(Poll::Pending, Poll::Ready)
+    })
+    .await
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
-    use std::task::Wake;
+    use std::task::{Context, Wake};
 
     use super::*;
 
@@ -69,6 +93,23 @@ mod tests {
             wake(&registered);
             assert_eq!(task.0.load(Ordering::SeqCst), 0);
         });
+        assert_eq!(task.0.load(Ordering::SeqCst), 1);
+    }
+
+    #[test]
+    fn a_task_is_woken_only_while_it_waits() {
+        let (task, registered) = (Arc::new(Task::default()), AtomicWaker::new());
+        let waker = Waker::from(Arc::clone(&task));
+        let mut waiting = Box::pin(until(&registered, || None::<()>));
+        let mut poll = || waiting.as_mut().poll(&mut Context::from_waker(&waker));
+
+        assert!(poll().is_pending());
+        wake(&registered);
+        assert_eq!(task.0.load(Ordering::SeqCst), 1);
+
+        assert!(poll().is_pending());
+        drop(waiting);
+        wake(&registered);
         assert_eq!(task.0.load(Ordering::SeqCst), 1);
     }
 

@@ -200,29 +200,35 @@ impl Workers {
         is_short: bool,
         question: impl Fn(&mut PartitionWriter, Q) -> T + Send + Sync + Clone + 'static,
     ) -> Vec<Result<T, Gone>> {
-        let mut by_worker: Vec<Vec<(usize, u64, Q)>> = self.handles.iter().map(|_| Vec::new()).collect();
-        let mut answers: Vec<Result<T, Gone>> = Vec::with_capacity(asked.len());
-        for (index, (partition, asked)) in asked.into_iter().enumerate() {
-            by_worker[partition.worker].push((index, partition.number, asked));
-            answers.push(Err(Gone));
-        }
-
+        let mut answers: Vec<Result<T, Gone>> = asked.iter().map(|_| Err(Gone)).collect();
+        let mut left = Vec::from_iter(asked.into_iter().enumerate());
         let mut receivers = Vec::new();
-        for (handle, share) in self.handles.iter().zip(by_worker).filter(|(_, share)| !share.is_empty()) {
-            let (sender, receiver) = oneshot::channel();
-            let question = question.clone();
-            let task = Message::WithWriters(Box::new(move |writers| {
-                let answer =
-                    |(index, number, asked): (usize, u64, Q)| Some((index, question(writers.get_mut(&number)?, asked)));
-                let answers: Vec<(usize, T)> = wakeups::deferred(|| share.into_iter().filter_map(answer).collect());
-                // The caller may have stopped waiting.
-                let _ = sender.send(answers);
-            }));
-            if let Err(task) = if is_short { handle.try_control(task) } else { Err(task) } {
-                handle.mailbox.send(task);
+
+        wakeups::deferred(|| {
+            while let Some(worker) = left.first().map(|(_, (partition, _))| partition.worker) {
+                let share = extract(&mut left, |(_, (partition, _))| partition.worker == worker);
+                let handle = &self.handles[worker];
+                let answer_inline = |state: &mut WorkerState, share: Vec<(usize, (Arc<Partition>, Q))>| {
+                    for (index, (partition, asked)) in share {
+                        answers[index] = state.writer(&partition).map(|writer| question(writer, asked)).ok_or(Gone);
+                    }
+                };
+                let answered = if is_short { handle.try_run_inline(share, answer_inline) } else { Err(share) };
+                let Err(share) = answered else { continue };
+
+                let (sender, receiver) = oneshot::channel();
+                let question = question.clone();
+                handle.mailbox.send(Message::WithWriters(Box::new(move |writers| {
+                    let answer = |(index, (partition, asked)): (usize, (Arc<Partition>, Q))| {
+                        Some((index, question(writers.get_mut(&partition.number)?, asked)))
+                    };
+                    let answers: Vec<(usize, T)> = wakeups::deferred(|| share.into_iter().filter_map(answer).collect());
+                    // The caller may have stopped waiting.
+                    let _ = sender.send(answers);
+                })));
+                receivers.push(receiver);
             }
-            receivers.push(receiver);
-        }
+        });
 
         for receiver in receivers {
             for (index, answer) in receiver.await.unwrap_or_default() {

@@ -149,7 +149,10 @@ pub async fn handle(
     for slot in &begun.gone {
         connection.partitions.remove(slot);
     }
-    let verdicts = connection.note(services, follower, &begun.named).await;
+    let verdicts = match begun.named.is_empty() {
+        true => BTreeMap::new(),
+        false => connection.note(services, follower, &begun.named).await,
+    };
 
     let mut until = connection.pause_end().map_or(deadline, |end| end.min(deadline));
     let found = loop {

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
 use smallvec::SmallVec;
@@ -91,12 +90,7 @@ impl DelayedFetch {
 
     /// Waits for a signal, and returns the indexes of the partitions that have signalled since the last call.
     pub async fn told(&self) -> Vec<usize> {
-        std::future::poll_fn(|context: &mut Context<'_>| {
-            self.0.waker.register(context.waker());
-            let mut told = self.0.told.lock().expect("no code panics while it holds this lock");
-            if told.is_empty() { Poll::Pending } else { Poll::Ready(std::mem::take(&mut *told)) }
-        })
-        .await
+        wakeups::until(&self.0.waker, || Some(self.take_told()).filter(|told| !told.is_empty())).await
     }
 }
 

@@ -1,7 +1,6 @@
 //! Messages from partition writers to a replica fetcher.
 
 use std::sync::{Arc, MutexGuard};
-use std::task::Poll;
 
 use futures_util::task::AtomicWaker;
 use thalweg_world::sync::Mutex;
@@ -79,11 +78,7 @@ impl Events {
 
     /// Resolves when there is an event to take.
     pub async fn arrived(&self) {
-        std::future::poll_fn(|context| {
-            self.0.waker.register(context.waker());
-            if self.0.events().as_ref().is_none_or(Vec::is_empty) { Poll::Pending } else { Poll::Ready(()) }
-        })
-        .await;
+        wakeups::until(&self.0.waker, || self.0.events().as_ref()?.first().map(|_| ())).await;
     }
 }
 

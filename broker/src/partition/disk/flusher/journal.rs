@@ -13,6 +13,7 @@ use crate::machine::partition::flush_route;
 use crate::machine::partition::journal_pace::JournalPace;
 use crate::metrics::observe;
 use crate::partition::mailbox::Mailbox;
+use crate::partition::wakeups;
 
 /// Receives the outcomes of flushes, by partition number.
 pub(crate) trait FlushOwner: Send + Sync {
@@ -152,7 +153,7 @@ impl Pool {
 
             // Checked before any acknowledgement, so that a producer's next request does not count as load.
             self.journal.mailbox.take(&mut early, Some(Duration::ZERO));
-            let is_overlapped = deliver(flushes) || !early.is_empty();
+            let is_overlapped = wakeups::deferred(|| deliver(flushes)) || !early.is_empty();
             // Lowered only now, so that the same logs' next flushes are routed by the load that they were part of.
             self.journal.flush_count.fetch_sub(count, Ordering::Relaxed);
             if is_stopping {
