@@ -93,7 +93,7 @@ pub struct Partitions {
     topics: ArcSwap<HashTrieMapSync<TopicName, Arc<LocalTopic>>>,
     pub(crate) integrity: Arc<Integrity>,
     pub(crate) connectivity: Arc<Connectivity>,
-    names: ArcSwap<HashTrieMapSync<TopicId, TopicName>>,
+    by_id: ArcSwap<HashTrieMapSync<TopicId, Arc<LocalTopic>>>,
     /// Replicas that should be here and whose logs cannot be opened.
     unopened: Mutex<BTreeSet<(TopicId, PartitionIndex)>>,
 }
@@ -385,8 +385,7 @@ impl Partitions {
     }
 
     pub fn topic_by_id(&self, id: TopicId) -> Option<Arc<LocalTopic>> {
-        let names = self.names.load();
-        self.topic(names.get(&id)?.as_str()).filter(|topic| topic.id == id)
+        self.by_id.load().get(&id).map(Arc::clone)
     }
 
     pub fn partition(&self, topic: &str, index: PartitionIndex) -> Option<Arc<Partition>> {
@@ -460,16 +459,21 @@ impl Partitions {
             let topic = changed.entry((&partition.topic, id)).or_insert_with(known);
             topic.set_slot(slot, is_present.then(|| Arc::clone(partition)));
         }
-        let (mut topics, mut names) = ((**self.topics.load()).clone(), (**self.names.load()).clone());
+        let (mut topics, mut by_id) = ((**self.topics.load()).clone(), (**self.by_id.load()).clone());
         for ((name, id), topic) in changed {
             if topic.partitions().next().is_some() {
-                names.insert_mut(id, name.clone());
-                topics.insert_mut(name.clone(), Arc::new(topic));
-            } else if names.remove_mut(&id) {
+                let topic = Arc::new(topic);
+                // A name belongs to one topic at a time.
+                if let Some(replaced) = topics.get(name) {
+                    by_id.remove_mut(&replaced.id);
+                }
+                by_id.insert_mut(id, Arc::clone(&topic));
+                topics.insert_mut(name.clone(), topic);
+            } else if by_id.remove_mut(&id) {
                 topics.remove_mut(name);
             }
         }
-        self.names.store(Arc::new(names));
+        self.by_id.store(Arc::new(by_id));
         self.topics.store(Arc::new(topics));
     }
 }
