@@ -1,6 +1,7 @@
 //! What this broker knows of the replication paths to and from other brokers, readable from any thread.
 
-use std::sync::MutexGuard;
+use std::sync::{MutexGuard, OnceLock};
+use std::time::Duration;
 
 use thalweg_model::NodeId;
 use thalweg_world::sync::Mutex;
@@ -16,6 +17,8 @@ pub(crate) struct Connectivity {
     contacts: Mutex<Contacts>,
     reach: Mutex<Reach>,
     copy_times: Mutex<CopyTimes>,
+    /// The longest pause between two requests of a follower that does not count as silence.
+    pause_max: OnceLock<Duration>,
 }
 
 /// A follower's request, until it is answered or dropped.
@@ -48,8 +51,9 @@ impl Drop for OpenFetch<'_> {
     fn drop(&mut self) {
         // A pause that neither delays a write nor ends the follower's session is no reason to change the ISR.
         let properties = &self.cluster.config.properties;
-        let limit =
-            properties.read(keys::REPLICA_LAG_TIME_MAX_MS).max(properties.read(keys::BROKER_SESSION_TIMEOUT_MS));
+        let limit = *self.connectivity.pause_max.get_or_init(|| {
+            properties.read(keys::REPLICA_LAG_TIME_MAX_MS).max(properties.read(keys::BROKER_SESSION_TIMEOUT_MS))
+        });
         self.connectivity.contacts().ended(self.follower, self.cluster.clock.mono().plus(limit));
     }
 }

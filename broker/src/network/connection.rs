@@ -12,6 +12,7 @@ mod fencing;
 mod members;
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,6 +52,7 @@ use crate::machine::network::heartbeats::Heartbeats;
 use crate::machine::partition::sync_budget::RecentBytes;
 use crate::partition::worker::{Append, RequiredAcks};
 use crate::transport::frame_reader::{Frame, Input, broken};
+use crate::transport::on_wake::OnWake;
 use crate::transport::request_budget::ByteBudget;
 use crate::transport::socket::{Socket, Source, abandoned};
 
@@ -156,20 +158,26 @@ impl Connection {
         *caller.heartbeats.lock() = Heartbeats::new(rand::random(), self.services.clock.mono());
 
         let revoked = self.broker.take().zip(self.services.node_tls().cloned());
-        let revoked = OptionFuture::from(revoked.map(|(subject, tls)| Box::pin(tls.revoked(*subject))));
+        let revoked = OptionFuture::from(revoked.map(|(subject, tls)| OnWake::new(Box::pin(tls.revoked(*subject)))));
         let busy = Arc::clone(&self.throttle.busy);
         let mut withdrawals = self.services.disks.withdrawals();
         let stop = stop.child_token();
         let outcome = {
-            let outdated = fencing::stop_when_outdated(Arc::clone(&self.services), self.stamp, &stop);
-            let serving = std::pin::pin!(caller.clone().scope(stamp::scope(self.stamp, self.serve(&stop))));
+            let (services, stamp) = (Arc::clone(&self.services), self.stamp);
+            let withdrawn = pin!(async {
+                tokio::select! {
+                    biased;
+                    Ok(()) = withdrawals.changed() => {}
+                    never = fencing::stop_when_outdated(services, stamp, &stop) => match never {},
+                }
+            });
+            let serving = pin!(caller.clone().scope(stamp::scope(stamp, self.serve(&stop))));
             tokio::select! {
                 biased;
                 Some(()) = revoked => Err(Ended::Revoked),
                 outcome = busy.measure(serving) => outcome,
                 // Otherwise a request that waits for the disk keeps its client from the new leader until it times out.
-                Ok(()) = withdrawals.changed() => Err(Ended::Withdrawn),
-                never = outdated => match never {},
+                () = OnWake::new(withdrawn) => Err(Ended::Withdrawn),
             }
         };
 
@@ -201,9 +209,13 @@ impl Connection {
     async fn serve(&mut self, stop: &CancellationToken) -> Result<(), Ended> {
         let timer = tokio::time::sleep(self.idle_max);
         tokio::pin!(timer);
+        let cancelled = pin!(stop.cancelled());
+        let mut stopped = OnWake::new(cancelled);
 
         loop {
-            self.write_done().await?;
+            if self.pending.is_front_done() {
+                self.write_done().await?;
+            }
             if self.pending.is_empty()
                 && let Some(frame) = self.held.take()
             {
@@ -216,7 +228,7 @@ impl Connection {
                         self.begin(frame, &mut appends).await?;
                         self.append(appends).await?;
                     }
-                    false => self.answer_alone(frame, stop).await?,
+                    false => self.answer_alone(frame, stop, &mut stopped).await?,
                 }
                 continue;
             }
@@ -229,8 +241,9 @@ impl Connection {
             }
 
             // The timer only moves earlier here. A postponed deadline is noticed when the timer fires.
-            if self.deadline() < timer.deadline() {
-                timer.as_mut().reset(self.deadline());
+            let deadline = self.deadline();
+            if deadline < timer.deadline() {
+                timer.as_mut().reset(deadline);
             }
             tokio::select! {
                 biased;
@@ -247,15 +260,15 @@ impl Connection {
                     timer.as_mut().reset(self.deadline());
                 }
                 lost = broken(self.stream.tcp()), if !may_read => lost?,
-                () = stop.cancelled(), if !stopping => {}
+                () = &mut stopped, if !stopping => {}
             }
         }
     }
 
     /// The oldest pending request's deadline, or else the idle timeout. A connection with pending requests is not idle.
     fn deadline(&self) -> Instant {
-        let active = if self.pending.is_empty() { self.last_active } else { Instant::now() };
-        self.pending.deadline().unwrap_or(active + self.idle_max)
+        let active = || if self.pending.is_empty() { self.last_active } else { Instant::now() };
+        self.pending.deadline().unwrap_or_else(|| active() + self.idle_max)
     }
 
     fn time_is_up(&mut self) -> Result<(), Ended> {
@@ -274,17 +287,24 @@ impl Connection {
         let mut appends = Vec::new();
         let taken = self.take_with(first, &mut appends).await;
         // The started requests are appended even if a later one ends the connection.
-        self.append(appends).await?;
+        if !self.pending.is_empty() {
+            self.append(appends).await?;
+        }
         taken
     }
 
     async fn take_with(&mut self, first: Frame, appends: &mut Vec<Append>) -> Result<(), Ended> {
-        let (mut frame, began) = (first, Instant::now());
+        let (mut frame, mut began) = (first, None);
         loop {
             self.take(frame, appends).await?;
             if self.held.is_some() || !self.pending.has_room() || self.throttle.is_muted() {
                 return Ok(());
             }
+            if !self.input.may_have_more(&self.stream) {
+                return Ok(());
+            }
+
+            let began = *began.get_or_insert(self.last_active);
             let bytes: usize = appends.iter().map(|append| append.batch.len()).sum();
             if bytes >= TAKEN_TOGETHER_MAX || began.elapsed() >= TAKING_TIME_MAX {
                 return Ok(());

@@ -103,6 +103,10 @@ impl Pending {
         self.requests.push_back(Request { work: Work::Call(call), started, queued_bytes: 0 });
     }
 
+    pub(super) fn is_front_done(&mut self) -> bool {
+        self.requests.front_mut().is_some_and(|front| front.work.is_done())
+    }
+
     /// Resolves when the first request is done; never if there is none.
     pub async fn front_done(&mut self) {
         poll_fn(|context| match self.requests.front_mut() {
@@ -141,9 +145,7 @@ impl Pending {
     /// The connection must end; see [`CloseReason`].
     pub(crate) fn take_answers(&mut self, services: &Services) -> Result<Bytes, CloseReason> {
         let mut out = BytesMut::new();
-        while let Some(front) = self.requests.front_mut()
-            && front.work.is_done()
-        {
+        while self.is_front_done() {
             let Some(Request { work, started, queued_bytes }) = self.requests.pop_front() else { break };
             match work {
                 Work::Produce(produce) => {

@@ -9,6 +9,7 @@ mod sizing;
 mod validation;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ use tracing::{debug, info, warn};
 use self::entries::Entries;
 use crate::cluster::routes::{self, ConnectError};
 use crate::cluster::unreachable;
-use crate::config::keys;
+use crate::config::{Properties, keys};
 use crate::machine::partition::tombstones::RemovalMark;
 use crate::machine::replication::follower::{EpochEnd, FetchAnswer, FetchId, FetchPosition};
 use crate::machine::replication::move_pace::{AnswerTimes, Distance, MovePace};
@@ -36,6 +37,7 @@ use crate::partition::partitions::Partition;
 use crate::partition::replication::fetch_link::{Event, Events};
 use crate::partition::replication::fetch_link::{FetchCompletion, FetchLink, Next};
 use crate::partition::writer::{Copied, Fetched, PartitionWriter};
+use crate::transport::on_wake::OnWake;
 use crate::transport::peer::{Peer, PeerError};
 
 /// The fetchers of this broker, one per leader that it has ever followed.
@@ -67,8 +69,30 @@ struct ReplicaFetcher {
     /// The leader's producers wait longer than usual.
     is_leader_strained: bool,
     is_failing: bool,
-    /// `replica.fetch.backoff.ms`
+    settings: Settings,
+}
+
+/// The node's `replica.*` properties, which every request needs.
+struct Settings {
+    partition_bytes_max: usize,
+    response_bytes_max: usize,
+    wait_max: Duration,
+    /// The time limit of a request, including the leader's wait for records.
+    timeout: Duration,
     backoff_max: Duration,
+}
+
+impl Settings {
+    fn read(properties: &Properties) -> Settings {
+        let wait_max = properties.read(keys::REPLICA_FETCH_WAIT_MAX_MS);
+        Settings {
+            partition_bytes_max: properties.read(keys::REPLICA_FETCH_MAX_BYTES),
+            response_bytes_max: properties.read(keys::REPLICA_FETCH_RESPONSE_MAX_BYTES),
+            wait_max,
+            timeout: wait_max + properties.read(keys::REPLICA_SOCKET_TIMEOUT_MS),
+            backoff_max: properties.read(keys::REPLICA_FETCH_BACKOFF_MS),
+        }
+    }
 }
 
 struct InFlight {
@@ -113,8 +137,10 @@ impl ReplicaFetcherManager {
             let fetcher = ReplicaFetcher::new(leader, Arc::clone(manager), link.clone(), events);
             let stop = stop.clone();
             tasks.spawn(async move {
+                let cancelled = pin!(stop.cancelled());
                 tokio::select! {
-                    () = stop.cancelled() => {}
+                    biased;
+                    () = OnWake::new(cancelled) => {}
                     () = fetcher.run() => {}
                 }
             });
@@ -142,7 +168,7 @@ impl ReplicaFetcher {
             response_size: ResponseSize::default(),
             is_leader_strained: false,
             is_failing: false,
-            backoff_max: manager.config.properties.read(keys::REPLICA_FETCH_BACKOFF_MS),
+            settings: Settings::read(&manager.config.properties),
             manager,
         }
     }
@@ -216,7 +242,7 @@ impl ReplicaFetcher {
                 }
                 () = sleep_until(wakeup) => {
                     if deadline.is_some_and(|deadline| deadline <= Instant::now()) && may_take {
-                        return Err(PeerError::TimedOut(self.timeout()).into());
+                        return Err(PeerError::TimedOut(self.settings.timeout).into());
                     }
                 }
             }
@@ -228,7 +254,7 @@ impl ReplicaFetcher {
             Event::Ask(partition, id, position) => self.entries.ask(&partition, id, position),
             Event::Forget(number) => self.entries.forget(number),
             Event::Done(number, next) => {
-                self.entries.done(number, next, self.backoff_max);
+                self.entries.done(number, next, self.settings.backoff_max);
                 self.entries.begin_pause(number);
             }
         }
@@ -260,7 +286,7 @@ impl ReplicaFetcher {
 
         self.session_epoch = self.session_epoch.checked_add(1).unwrap_or(1);
         let sent_at = Instant::now();
-        let deadline = sent_at + self.timeout();
+        let deadline = sent_at + self.settings.timeout;
         self.in_flight.push_back(InFlight { request: number, correlation_id, sent_at, deadline });
         Ok(())
     }
@@ -273,8 +299,7 @@ impl ReplicaFetcher {
     }
 
     fn request(&mut self, number: u64) -> FetchRequest {
-        let properties = &self.manager.config.properties;
-        let bytes_max = i32::try_from(properties.read(keys::REPLICA_FETCH_MAX_BYTES)).unwrap_or(i32::MAX);
+        let bytes_max = i32::try_from(self.settings.partition_bytes_max).unwrap_or(i32::MAX);
         let is_first = self.session_epoch == 0;
 
         let mut topics: BTreeMap<_, Vec<FetchPartition>> = BTreeMap::new();
@@ -299,7 +324,7 @@ impl ReplicaFetcher {
         let broker_epoch = self.manager.image().brokers.get(&node).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
         FetchRequest {
             replica_state: ReplicaState { replica_id: node.0, replica_epoch: broker_epoch.0 },
-            max_wait_ms: i32::try_from(properties.read(keys::REPLICA_FETCH_WAIT_MAX_MS.in_ms())).unwrap_or(i32::MAX),
+            max_wait_ms: i32::try_from(self.settings.wait_max.as_millis()).unwrap_or(i32::MAX),
             min_bytes: 1,
             max_bytes: i32::try_from(self.response_bytes_max()).unwrap_or(i32::MAX),
             session_id: i32::from(!is_first),
@@ -329,7 +354,7 @@ impl ReplicaFetcher {
         let parts = || response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes: usize = parts().map(|data| data.records.as_ref().map_or(0, Bytes::len)).sum();
         // After a full response, the leader has more records at once.
-        let is_full = bytes >= self.manager.config.properties.read(keys::REPLICA_FETCH_MAX_BYTES) / 2;
+        let is_full = bytes >= self.settings.partition_bytes_max / 2;
         let is_link_busy = self.measure(&response, bytes, times);
 
         let mut tasks = Vec::with_capacity(parts().count());
@@ -399,7 +424,7 @@ impl ReplicaFetcher {
             Ok(len) => Bytes::copy_from_slice(&records[..len]),
             Err(reason) => {
                 warn!(tp = %partition.tp(), leader = %self.leader, reason, "the leader's records are not taken");
-                self.entries.done(partition.number, Next::Later, self.backoff_max);
+                self.entries.done(partition.number, Next::Later, self.settings.backoff_max);
                 return None;
             }
         };
@@ -415,12 +440,6 @@ impl ReplicaFetcher {
         self.in_flight.clear();
         self.hold = None;
         self.entries.start_over();
-    }
-
-    /// The time limit of a request, including the leader's wait for records.
-    fn timeout(&self) -> Duration {
-        let properties = &self.manager.config.properties;
-        properties.read(keys::REPLICA_FETCH_WAIT_MAX_MS) + properties.read(keys::REPLICA_SOCKET_TIMEOUT_MS)
     }
 }
 

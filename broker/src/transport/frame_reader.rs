@@ -3,6 +3,7 @@
 //! Many small frames come with one read. Those of some size stay in its memory, which is freed with the last of them; smaller ones are
 //! copied, so that none keeps much more than its own size. An idle connection holds no buffer at all.
 
+use std::cell::Cell;
 use std::io;
 use std::time::Duration;
 
@@ -54,6 +55,11 @@ pub enum InputError {
     Cut,
     #[error("nothing more of a request came for {seconds} s")]
     Stalled { seconds: u64 },
+}
+
+thread_local! {
+    /// Small requests are copied out of their read buffer, so the connections of a thread can use one in turn.
+    static SPARE_BUFFER: Cell<BytesMut> = Cell::default();
 }
 
 impl Input {
@@ -195,6 +201,11 @@ impl Input {
         broken(stream.tcp()).await
     }
 
+    /// False if nothing of another request has arrived, as far as the runtime knows.
+    pub(crate) fn may_have_more(&self, stream: &impl Source) -> bool {
+        !self.buffer.is_empty() || stream.may_have_input()
+    }
+
     /// Whether there is nothing more to take: the client sends no more and everything was taken.
     pub fn is_exhausted(&self) -> bool {
         self.ended && self.buffer.is_empty()
@@ -206,6 +217,10 @@ impl Input {
     }
 
     fn read(&mut self, stream: &impl Source, wanted: usize) -> io::Result<()> {
+        if self.buffer.capacity() == 0 && wanted == READ_BYTES_MIN {
+            self.buffer = SPARE_BUFFER.take();
+        }
+
         match stream.try_read_into(&mut self.buffer, wanted) {
             Ok(0) => self.ended = true,
             Ok(read) if read == wanted => self.read_bytes = (self.read_bytes * 2).min(READ_BYTES_MAX),
@@ -214,10 +229,17 @@ impl Input {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),
         }
-        if self.buffer.is_empty() {
-            self.buffer = BytesMut::new();
-        }
+        self.release_empty_buffer();
         Ok(())
+    }
+
+    fn release_empty_buffer(&mut self) {
+        if self.buffer.is_empty() {
+            let mut buffer = std::mem::take(&mut self.buffer);
+            if buffer.try_reclaim(READ_BYTES_MIN) && buffer.capacity() == READ_BYTES_MIN {
+                SPARE_BUFFER.set(buffer);
+            }
+        }
     }
 
     /// Takes the whole frame of `size` bytes off the front.
@@ -235,8 +257,8 @@ impl Input {
             // What follows it must not keep its memory, and neither will what is read ahead of the next one.
             self.read_bytes = self.read_bytes.min(READ_BEFORE_LARGE_MAX);
             self.buffer = BytesMut::from(&self.buffer[..]);
-        } else if self.buffer.is_empty() {
-            self.buffer = BytesMut::new();
+        } else {
+            self.release_empty_buffer();
         }
         Frame { bytes, share }
     }

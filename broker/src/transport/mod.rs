@@ -3,6 +3,7 @@
 pub(crate) mod certificates;
 pub(crate) mod crypto_pool;
 pub mod frame_reader;
+pub(crate) mod on_wake;
 pub mod open_files;
 pub mod peer;
 pub mod request_budget;

@@ -116,7 +116,7 @@ impl Peer {
     pub async fn send<Q: Request>(&mut self, version: i16, client_id: &str, request: &Q) -> Result<i32, PeerError> {
         let id = self.next_id;
         self.next_id = self.next_id.wrapping_add(1);
-        let mut out = BytesMut::new();
+        let mut out = BytesMut::with_capacity(REQUEST_BYTES_USUAL);
         header::encode_request(&mut out, version, id, Some(client_id), request)?;
         self.stream.send(&[Part::Bytes(out.freeze())]).await?;
         Ok(id)
@@ -149,5 +149,7 @@ impl fmt::Debug for Peer {
     }
 }
 
+/// A fetch for about twenty partitions.
+const REQUEST_BYTES_USUAL: usize = 1_000;
 /// Of the leader's machine. Followers that wait for longer hold up everybody who waits for them.
 const SILENCE_MAX: Duration = Duration::from_secs(4);

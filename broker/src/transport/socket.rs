@@ -1,5 +1,6 @@
 //! A client's TCP connection, plain or with TLS.
 
+use std::future::poll_fn;
 use std::io;
 use std::time::Duration;
 
@@ -13,7 +14,9 @@ use super::tls::TlsSession;
 /// What frames are read from.
 pub(crate) trait Source: Sync {
     fn tcp(&self) -> &TcpStream;
-    /// Resolves when [`Source::try_read_into`] may have something. Cancellation loses nothing.
+    /// Whether [`Source::try_read_into`] may have something. Makes no system call.
+    fn may_have_input(&self) -> bool;
+    /// Resolves when it may. Only one task may wait at a time. Cancellation loses nothing.
     fn wait_readable(&self) -> impl Future<Output = io::Result<()>> + Send;
     /// Appends at most `wanted` bytes. 0 at the end of input, `WouldBlock` if nothing has arrived.
     fn try_read_into(&self, buffer: &mut BytesMut, wanted: usize) -> io::Result<usize>;
@@ -24,14 +27,32 @@ impl Source for TcpStream {
         self
     }
 
+    fn may_have_input(&self) -> bool {
+        self.try_io(Interest::READABLE, || Ok(())).is_ok()
+    }
+
     fn wait_readable(&self) -> impl Future<Output = io::Result<()>> + Send {
-        self.readable()
+        poll_fn(|context| self.poll_read_ready(context))
     }
 
     fn try_read_into(&self, buffer: &mut BytesMut, wanted: usize) -> io::Result<usize> {
         buffer.reserve(wanted);
-        self.try_read_buf(&mut buffer.limit(wanted))
+        try_receive(self, &mut buffer.limit(wanted))
     }
+}
+
+/// As [`TcpStream::try_read_buf`], and saves the further read that would find the socket empty.
+///
+/// A short read has drained a stream, so epoll reports the next bytes (epoll(7)). tokio's `AsyncRead` relies on the same. The end of
+/// the input has its own readiness, which is never cleared.
+pub(super) fn try_receive(tcp: &TcpStream, buffer: &mut impl BufMut) -> io::Result<usize> {
+    let (room, mut count) = (buffer.chunk_mut().len(), 0);
+    // `WouldBlock` clears only the readiness from before the read, so an event that arrives meanwhile stays.
+    let outcome = tcp.try_io(Interest::READABLE, || {
+        count = tcp.try_read_buf(buffer)?;
+        if 0 < count && count < room { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(count) }
+    });
+    if count > 0 { Ok(count) } else { outcome }
 }
 
 /// Resolves when the peer has closed the connection, even if input is unread. It first looks after a second, so a client that only
@@ -96,6 +117,10 @@ impl Source for Socket {
         &self.tcp
     }
 
+    fn may_have_input(&self) -> bool {
+        self.tcp.may_have_input() || self.tls.as_ref().is_some_and(|tls| tls.has_input())
+    }
+
     async fn wait_readable(&self) -> io::Result<()> {
         if let Some(tls) = &self.tls {
             // Records without data must not keep the thread from other connections.
@@ -104,7 +129,7 @@ impl Source for Socket {
                 return Ok(());
             }
         }
-        self.tcp.readable().await
+        self.tcp.wait_readable().await
     }
 
     fn try_read_into(&self, buffer: &mut BytesMut, wanted: usize) -> io::Result<usize> {
@@ -124,3 +149,39 @@ impl Drop for Socket {
 }
 
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    async fn read(stream: &TcpStream, wanted: usize) -> BytesMut {
+        let mut buffer = BytesMut::new();
+        loop {
+            stream.wait_readable().await.unwrap();
+            match stream.try_read_into(&mut buffer, wanted) {
+                Ok(_) => return buffer,
+                Err(error) => assert_eq!(error.kind(), io::ErrorKind::WouldBlock),
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_short_read_ends_the_readiness_and_hides_neither_later_bytes_nor_the_end() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (stream, _) = listener.accept().await.unwrap();
+
+        client.write_all(b"abcde").await.unwrap();
+        assert_eq!(read(&stream, 3).await, "abc");
+        assert!(stream.may_have_input());
+        assert_eq!(read(&stream, 3).await, "de");
+        assert!(!stream.may_have_input());
+
+        client.write_all(b"f").await.unwrap();
+        drop(client);
+        assert_eq!(read(&stream, 3).await, "f");
+        assert_eq!(read(&stream, 3).await, "");
+    }
+}

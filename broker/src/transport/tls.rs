@@ -13,6 +13,7 @@ use thalweg_world::sync::Mutex;
 use tokio::net::TcpStream;
 
 use super::crypto_pool::CryptoPool;
+use super::socket::try_receive;
 
 /// Used by one task, so the lock is never contended.
 pub(crate) struct TlsSession(Mutex<State>);
@@ -187,7 +188,7 @@ impl State {
     /// Fills `ciphertext`, which must be empty.
     fn receive(&mut self, tcp: &TcpStream, bytes_max: usize) -> io::Result<usize> {
         let mut received = Vec::with_capacity(bytes_max);
-        let count = tcp.try_read_buf(&mut received)?;
+        let count = try_receive(tcp, &mut received)?;
         self.ciphertext = received.into();
         Ok(count)
     }

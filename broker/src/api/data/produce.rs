@@ -285,6 +285,7 @@ impl PendingProduce {
                 }),
             };
         }
+        out.reserve((1 + self.topics.len() + outcomes.len()) * RESPONSE_ENTRY_BYTES);
         let response = quotas::throttled(respond(services, &self.cx, self.topics, outcomes), self.muted_until);
         header::encode_response(out, self.cx.version(), self.cx.header.correlation_id, &response)
             .map_err(|source| CloseReason::Unwritable { api: Api::Produce, source })
@@ -443,6 +444,8 @@ const INLINE_BYTES_MAX: usize = 32 << 10;
 const INLINE_UNPACKED_BYTES_MAX: usize = 256 << 10;
 /// The inline decompression time of all batches of a request.
 const INLINE_TIME_MAX: Duration = Duration::from_micros(500);
+/// Enough for the header, for a topic with an id, or for a partition without an error.
+const RESPONSE_ENTRY_BYTES: usize = 40;
 /// A larger request may consist of partitions that are refused.
 const RESERVED_APPENDS_MAX: usize = 1_024;
 /// For a request without a timeout. Kafka answers such a request after its local append, which here includes a sync.

@@ -20,8 +20,13 @@ use crate::transport::frame_reader::{Frame, broken};
 use crate::transport::socket::Source;
 
 impl Connection {
-    /// Handles a request that cannot be pipelined, and sends its response.
-    pub(super) async fn answer_alone(&mut self, frame: Frame, stop: &CancellationToken) -> Result<(), Ended> {
+    /// Handles a request that cannot be pipelined, and sends its response. `stopped` resolves when `stop` is cancelled.
+    pub(super) async fn answer_alone(
+        &mut self,
+        frame: Frame,
+        stop: &CancellationToken,
+        stopped: &mut (impl Future<Output = ()> + Unpin),
+    ) -> Result<(), Ended> {
         let Frame { bytes, share } = frame;
         let is_renewal = |session: &Session| session.mechanism.is_some() && key(&bytes) == Some(Api::SaslHandshake);
         if let Some(previous) = self.session.take_if(|session| is_renewal(session)) {
@@ -88,7 +93,7 @@ impl Connection {
                     }
                     lost = broken(self.stream.tcp()), if self.input.has_ended() => lost?,
                     () = budget.reclaimed(Some(&share)), if may_park => return Err(Ended::Reclaimed),
-                    () = stop.cancelled(), if may_park => return Ok(()),
+                    () = &mut *stopped, if may_park => return Ok(()),
                 }
             }
         };

@@ -5,12 +5,11 @@ use thalweg_wire::messages::FetchResponse;
 use thalweg_wire::obstacles::Resource;
 
 use super::ReplicaFetcher;
-use crate::config::keys;
 use crate::machine::replication::timed_size::ResponseTimes;
 
 impl ReplicaFetcher {
     pub(super) fn response_bytes_max(&self) -> usize {
-        self.response_size.bytes().min(self.manager.config.properties.read(keys::REPLICA_FETCH_RESPONSE_MAX_BYTES))
+        self.response_size.bytes().min(self.settings.response_bytes_max)
     }
 
     /// Takes a response with so many `bytes` of records. Returns whether the link was its bottleneck.
