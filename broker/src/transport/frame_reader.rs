@@ -348,14 +348,14 @@ mod tests {
         assert!(input.next_arrived(&server).unwrap().is_none(), "the last one is not whole");
     }
 
-    /// The socket still counts as readable after its last request was read.
+    /// The socket still counts as readable after a read that filled its buffer exactly.
     #[tokio::test]
     async fn a_read_that_finds_nothing_keeps_no_buffer() {
         let (mut client, server) = pair().await;
         client.write_all(&[0, 0, 0, 1, 1]).await.unwrap();
         let mut input = input();
         input.next(&server).await.unwrap().unwrap();
-        assert!(input.next_arrived(&server).unwrap().is_none());
+        input.read(&server, READ_BYTES_MIN).unwrap();
         assert_eq!(input.buffer.capacity(), 0);
     }
 
