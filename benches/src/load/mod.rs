@@ -52,6 +52,5 @@ pub struct Limits {
 pub struct Outcome {
     /// Of record values: without batch headers and record framing.
     pub bytes: u64,
-    pub elapsed: Duration,
     pub server_cpu: Duration,
 }

@@ -1,7 +1,6 @@
 //! Runs a load with a thread for each connection, and adds up their work.
 
 use std::sync::Barrier;
-use std::time::Instant;
 
 use anyhow::{Result, anyhow};
 
@@ -24,12 +23,11 @@ pub(super) fn measure<N: Send, C>(
     std::thread::scope(|scope| {
         let threads: Vec<_> = numbers.map(|number| scope.spawn(move || work(number))).collect();
         let cpu = target.processes.cpu();
-        let began = Instant::now();
         barrier.wait();
         let results: Vec<_> =
             threads.into_iter().map(|thread| thread.join().map_err(|_| anyhow!("a client panicked"))?).collect();
 
-        let (elapsed, server_cpu) = (began.elapsed(), target.processes.cpu()?.since(cpu?));
-        Ok(Outcome { bytes: results.into_iter().sum::<Result<u64>>()?, elapsed, server_cpu })
+        let server_cpu = target.processes.cpu()?.since(cpu?);
+        Ok(Outcome { bytes: results.into_iter().sum::<Result<u64>>()?, server_cpu })
     })
 }
