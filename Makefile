@@ -391,4 +391,5 @@ bench-client: test-packages
 	tests/clients/bench
 
 count: all-packages sim-build
+	cargo build --profile count -p thalweg
 	benches/instructions
