@@ -44,7 +44,8 @@ impl Source for TcpStream {
 /// As [`TcpStream::try_read_buf`], and saves the further read that would find the socket empty.
 ///
 /// A short read has drained a stream, so epoll reports the next bytes (epoll(7)). tokio's `AsyncRead` relies on the same. The end of
-/// the input has its own readiness, which is never cleared.
+/// the input has its own readiness, which is never cleared. Urgent data (`MSG_OOB`) also shortens a read, so a client that sends
+/// some may wait until its next bytes. No Kafka client is known to do that.
 pub(super) fn try_receive(tcp: &TcpStream, buffer: &mut impl BufMut) -> io::Result<usize> {
     let (room, mut count) = (buffer.chunk_mut().len(), 0);
     // `WouldBlock` clears only the readiness from before the read, so an event that arrives meanwhile stays.
