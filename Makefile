@@ -19,7 +19,7 @@ ifdef MAKE_TERMERR
 .NOTPARALLEL:
 endif
 .PHONY: help packages test-packages all-packages build release run install dist test-install test-upgrade test-alerts accidents
-.PHONY: test test-slow test-jobs test-kafka chaos compat compat-full apps lint verify fix docs sim fuzz bench bench-full count
+.PHONY: test test-slow test-jobs test-kafka chaos compat compat-full apps lint verify fix docs sim fuzz bench count
 
 PREFIX ?= /usr/local
 FUZZ_SECONDS ?= 60
@@ -339,13 +339,10 @@ check-macos: packages
 deny: packages
 	tests/harness/from-conda cargo-deny=0.19.0 cargo-deny check --hide-inclusion-graph licenses bans sources $(OR_SKIP)
 
-# These need micromamba. tests/tables/run describes the SCENARIOS.
-.PHONY: test-tables bench-tables
+# Needs micromamba. tests/tables/run describes the SCENARIOS.
+.PHONY: test-tables
 test-tables: build
 	tests/tables/run $(SCENARIOS) $(OR_SKIP)
-
-bench-tables: $(RELEASE_BUILD)
-	THALWEG_BIN="$(RELEASE_BIN)" tests/tables/run --exec tests/tables/bench.py
 
 # Runs the manual's commands and programs as pasted, each page in a network namespace.
 .PHONY: test-manual
@@ -357,13 +354,10 @@ test-manual: test-packages build
 test-hosts: all-packages build
 	tests/manual/on-hosts $(OR_SKIP)
 
-# These need Chromium and chromedriver.
-.PHONY: test-console bench-console
+# Needs Chromium and chromedriver.
+.PHONY: test-console
 test-console: build
 	tests/console/run
-
-bench-console: $(RELEASE_BUILD)
-	THALWEG_BIN=$(RELEASE_BIN) tests/console/run bench
 
 # Needs root and micromamba. Installs Docker and Kubernetes into the user's cache, once. SCENARIOS=compose runs only those.
 .PHONY: test-containers
@@ -392,10 +386,10 @@ fuzz:
 	fuzz/run $(FUZZ_SECONDS) $(OR_SKIP)
 
 # Peers that cannot be had (no JDK, no Debian) are reported as not run.
-bench bench-full: release
-	cargo build --release $(UNIT_FLAGS) -p thalweg-benches --bin thalweg-bench
-	$(TARGET)/release/thalweg-bench --binary $(RELEASE_BIN) --peers benches/peers \
-	    --write docs/reference/benchmarks.md --write docs/internals/measurements.md $(if $(filter bench-full,$@),--all)
+# Naming both packages gives the harness the features of the release build, so that it compiles no dependency again.
+bench: release
+	cargo build --release $(UNIT_FLAGS) -p thalweg -p thalweg-benches --bin thalweg-bench
+	$(TARGET)/release/thalweg-bench --binary $(RELEASE_BIN) --peers benches/peers --write docs/reference/benchmarks.md
 
 # Needs Rust 1.95, a JDK and Maven.
 .PHONY: bench-client

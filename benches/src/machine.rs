@@ -14,12 +14,20 @@ use crate::report::{Report, Table};
 use crate::stats::{number, quantile};
 
 /// Adds the section about the machine and the versions.
-pub fn describe(report: &mut Report, binary: Option<&Path>, dir: &Path, peers: &str, runs: usize) -> Result<()> {
+pub fn describe(
+    report: &mut Report,
+    binary: Option<&Path>,
+    build: Option<&str>,
+    dir: &Path,
+    peers: &str,
+    runs: usize,
+) -> Result<()> {
     report.section("machine", "Machine and versions");
     let mut table = Table::new(&["what", "value"]);
     let mut row = |what: &str, value: String| table.row(vec![what.to_owned(), value]);
     let version = binary.map(|binary| first_line(&binary.to_string_lossy(), &["--version"]));
     row("binary", version.unwrap_or_else(|| "none".to_owned()));
+    row("build", build.unwrap_or("unknown").to_owned());
     row("peers and clients", peers.to_owned());
     row("Java", first_line_of_errors("java", &["-version"]));
     row("processors", processors()?);
@@ -32,7 +40,7 @@ pub fn describe(report: &mut Report, binary: Option<&Path>, dir: &Path, peers: &
     Ok(())
 }
 
-/// The sentence that ends each section, because sections are measured at different times.
+/// The sentence that ends a section which was measured apart from the others.
 pub fn origin(binary: &Path, build: &str) -> Result<String> {
     let version = first_line(&binary.to_string_lossy(), &["--version"]);
     Ok(format!("Measured with {version} on {}. Build: {build}.", processors()?))

@@ -1,7 +1,6 @@
 //! Measures a Thalweg node beside Apache Kafka and other peers, which it starts.
 
 mod aims;
-mod answerer;
 mod chart;
 mod document;
 mod experiments;
@@ -32,18 +31,12 @@ struct Options {
     /// The thalweg binary, a release build.
     #[arg(long)]
     binary: Option<PathBuf>,
-    /// How the binary was built, such as "dist, with LTO"; each section says it. By default, its folder in Cargo's target.
+    /// How the binary was built, such as "dist, with LTO", for the page. By default, its folder in Cargo's target.
     #[arg(long, requires = "binary")]
     build: Option<String>,
-    /// Another build of thalweg, measured beside the first in the same minutes: what a change does. May be repeated.
-    #[arg(long)]
-    beside: Vec<PathBuf>,
     /// Only loads whose description holds this, where an experiment has several.
     #[arg(long, conflicts_with = "write")]
     load: Option<String>,
-    /// Leaves the Kafka that syncs out of `stock` and `replicas`.
-    #[arg(long, conflicts_with = "write")]
-    defaults_only: bool,
     /// How often each figure is taken; the median is shown, with least and greatest.
     #[arg(long, default_value_t = 3)]
     runs: usize,
@@ -57,18 +50,15 @@ struct Options {
     /// The folder benches/peers, which provides the peers and the stock clients.
     #[arg(long)]
     peers: Option<PathBuf>,
-    /// Only these experiments. May be repeated. By default, those that the documents have.
+    /// Only these experiments. May be repeated.
     #[arg(long)]
     only: Vec<Experiment>,
-    /// Every experiment.
-    #[arg(long, conflicts_with = "only")]
-    all: bool,
     /// Where data goes while measuring; must be on a disk.
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     dir: PathBuf,
-    /// Replaces the sections of these documents, each as soon as it is measured. Experiments without one are only printed.
+    /// Replaces the sections of this page, each as soon as it is measured.
     #[arg(long)]
-    write: Vec<PathBuf>,
+    write: Option<PathBuf>,
     #[command(flatten)]
     metadata: experiments::MetadataSize,
 }
@@ -81,9 +71,7 @@ fn main() -> Result<()> {
         options.dir.display()
     );
     machine::raise_file_limit()?;
-    let is_wanted = |one: &Experiment| {
-        options.all || options.only.contains(one) || (options.only.is_empty() && one.is_documented())
-    };
+    let is_wanted = |one: &Experiment| options.only.is_empty() || options.only.contains(one);
     let wanted: Vec<Experiment> = Experiment::value_variants().iter().copied().filter(is_wanted).collect();
     let dir = tempfile::Builder::new().prefix("thalweg-bench-").tempdir_in(&options.dir)?;
     let software = match &options.peers {
@@ -91,45 +79,42 @@ fn main() -> Result<()> {
         Some(folder) => Software::fetch(folder, &Experiment::software(&wanted)),
     };
     let write = |report: &Report| -> Result<()> {
-        if options.write.is_empty() {
-            return Ok(());
-        }
+        let Some(page) = &options.write else { return Ok(()) };
         ensure!(report.failed_rows.is_empty(), "a table with missing rows is not written");
         machine::await_idle()?;
-        document::rewrite(&options.write, report)
+        document::rewrite(page, report)
     };
     let binary = options.binary.as_deref();
     let build = options.build.clone().or_else(|| machine::cargo_profile(binary?));
-    let origin = binary.zip(build).map(|(binary, build)| machine::origin(binary, &build)).transpose()?;
+    let built = binary.zip(build.as_deref());
     let mut report = Report::default();
-    machine::describe(&mut report, binary, dir.path(), &software.versions(), options.runs)?;
-    let mut bench = Bench::start(binary, &options.beside, software, dir.path(), options.runs, options.quick)?;
-    if !options.write.is_empty() {
-        ensure!(origin.is_some(), "--write needs --binary, and --build unless it is in Cargo's target folder");
+    machine::describe(&mut report, binary, build.as_deref(), dir.path(), &software.versions(), options.runs)?;
+    let mut bench = Bench::start(binary, software, dir.path(), options.runs, options.quick)?;
+    if options.write.is_some() {
+        ensure!(built.is_some(), "--write needs --binary, and --build unless it is in Cargo's target folder");
         check_fit_to_publish(&options, &wanted, dir.path())?;
     }
-    // A partial run does not fetch every peer, and would drop their versions.
-    if options.only.is_empty() {
+    // A partial run leaves the page's section about the machine alone, so each of its sections names its own machine.
+    let origin = if options.only.is_empty() {
         write(&report)?;
-    }
+        None
+    } else {
+        built.map(|(binary, build)| machine::origin(binary, build)).transpose()?
+    };
     bench.turn = Duration::from_secs(options.seconds.unwrap_or(2).into());
     bench.long_turn = Duration::from_secs(options.seconds.unwrap_or(LONG_TURN_S).into());
     bench.pipeline_turn = Duration::from_secs(options.seconds.unwrap_or(5).into());
     bench.load = options.load;
-    bench.defaults_only = options.defaults_only;
     bench.metadata = options.metadata;
 
     let (mut pairs, mut judged, mut failed) = (Pairs::default(), Judged::default(), Vec::new());
     for (index, experiment) in wanted.iter().enumerate() {
         let (began, name, mut report) = (Instant::now(), experiment.name(), Report::default());
-        let mut result = measure(*experiment, &mut bench, &mut pairs, &mut report);
+        let result = measure(*experiment, &mut bench, &mut pairs, &mut report);
         if let (Ok(()), Some(origin)) = (&result, &origin) {
             report.paragraph(origin);
         }
-        if experiment.is_documented() {
-            result = result.and_then(|()| write(&report));
-        }
-        if let Err(error) = result {
+        if let Err(error) = result.and_then(|()| write(&report)) {
             progress(&format!("the experiment {name} failed: {error:?}"));
             failed.push(name.clone());
         }

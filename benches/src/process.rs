@@ -36,12 +36,6 @@ impl Process {
         Ok(Memory { resident: bytes("VmRSS")?, anonymous: bytes("RssAnon")?, peak: bytes("VmHWM")? })
     }
 
-    /// Bytes that it caused to be read from a disk.
-    pub fn disk_read_bytes(self) -> Result<u64> {
-        let text = self.read("io")?;
-        Ok(text.lines().find_map(|line| line.strip_prefix("read_bytes: ")).context("no read_bytes")?.parse()?)
-    }
-
     pub fn read(self, file: &str) -> Result<String> {
         let path = format!("/proc/{}/{file}", self.pid);
         fs::read_to_string(&path).with_context(|| format!("cannot read {path}: has the process ended?"))

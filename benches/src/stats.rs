@@ -68,11 +68,6 @@ pub fn mb_per_s(bytes: u64, seconds: f64) -> f64 {
     bytes as f64 / 1e6 / seconds
 }
 
-/// CPU seconds spent on each 10^9 bytes.
-pub fn cpu_s_per_gb(cpu_seconds: f64, bytes: u64) -> f64 {
-    cpu_seconds / (bytes as f64 / 1e9)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/binary"
-	"flag"
 	"fmt"
 	"log"
 	"sync"
@@ -25,8 +24,6 @@ const (
 	// Three heartbeat intervals, in which the workers get their partitions.
 	joinTime = 3 * time.Second
 )
-
-var retryEvery = flag.Int64("retry-every", 0, "share-queue: release each nth job of a partition once")
 
 // shareQueue fills a topic and prints how many jobs a second a share group acknowledges.
 func shareQueue(ctx context.Context) {
@@ -57,13 +54,7 @@ func shareQueue(ctx context.Context) {
 			if running.Err() == nil {
 				check(fetches.Err())
 			}
-			fetches.EachRecord(func(record *kgo.Record) {
-				if *retryEvery > 0 && record.Offset%*retryEvery == 0 && record.DeliveryCount() == 1 {
-					record.Ack(kgo.AckRelease)
-				} else {
-					process(record.Value)
-				}
-			})
+			fetches.EachRecord(func(record *kgo.Record) { process(record.Value) })
 			client.MarkAcks(kgo.AckAccept)
 		}
 		check(client.FlushAcks(ctx))

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -29,8 +28,6 @@ var (
 	recordRate    = flag.Int("rate", 0, "stock: records a second of all producers; 0 for no limit")
 	lead          = flag.Duration("lead", time.Second, "stock: how long records flow before the measurement")
 	windowCount   = flag.Int("windows", 1, "stock: measurements in a row, each of -duration")
-	groupCount    = flag.Int("groups", 0, "stock: consumer groups of one member, in place of the consumer without a group")
-	readFrom      = flag.String("read-from", "", "stock: the broker with the copy of the topic that consumers read (default: -broker)")
 	external      = flag.String("external", "", "stock: a program that produces in place of franz-go")
 )
 
@@ -62,7 +59,7 @@ func remove(ctx context.Context) {
 	must(kadm.NewClient(connect()).DeleteTopic(ctx, *topic))
 }
 
-// stock runs producers and consumers. It prints "begin", then a line for each window: the records consumed a second, their
+// stock runs producers and a consumer. It prints "begin", then a line for each window: the records consumed a second, their
 // p50 and p99 latency in ms, and for franz-go producers with a rate the p99 until the acknowledgement and the batches a second.
 // The line ends with the p99.9 latency and the fewest records that were consumed in one second.
 // A key starts with the time at which its record was due, in Unix microseconds.
@@ -72,19 +69,18 @@ func stock(ctx context.Context) {
 	var deliveries latencies
 	var consumed atomic.Int64
 	var flowing sync.WaitGroup
-	for _, consumer := range consumers(ends) {
-		flowing.Add(1)
-		noteFlowing := sync.OnceFunc(flowing.Done)
-		go func() {
-			for {
-				fetches := consumer.PollFetches(ctx)
-				check(fetches.Err())
-				noteFlowing()
-				deliveries.add(fetches.RecordsAll())
-				consumed.Add(int64(fetches.NumRecords()))
-			}
-		}()
-	}
+	flowing.Add(1)
+	noteFlowing := sync.OnceFunc(flowing.Done)
+	consumer := connect(kgo.ConsumePartitions(ends.Offsets().KOffsets()))
+	go func() {
+		for {
+			fetches := consumer.PollFetches(ctx)
+			check(fetches.Err())
+			noteFlowing()
+			deliveries.add(fetches.RecordsAll())
+			consumed.Add(int64(fetches.NumRecords()))
+		}
+	}()
 	start := startOwnProducers
 	if *external != "" {
 		start = startExternalProducers
@@ -124,7 +120,7 @@ func stock(ctx context.Context) {
 // limitBacklog pauses the producers while the consumer is far behind, so that retention deletes no unread record.
 // position is the sum of the consumer's offsets. The result replaces stop.
 func limitBacklog(ctx context.Context, position func() int64, pause func(bool), stop func()) func() {
-	admin := kadm.NewClient(connectReader())
+	admin := kadm.NewClient(connect())
 	var isStopping atomic.Bool
 	var limiter sync.WaitGroup
 	limiter.Go(func() {
@@ -160,22 +156,6 @@ func lowestRate(count *atomic.Int64) float64 {
 	return lowest
 }
 
-func consumers(ends kadm.ListedOffsets) (clients []*kgo.Client) {
-	if *groupCount == 0 {
-		return []*kgo.Client{connectReader(kgo.ConsumePartitions(ends.Offsets().KOffsets()))}
-	}
-	for number := range *groupCount {
-		// New groups, which wait for no member of an earlier run.
-		group := kgo.ConsumerGroup(fmt.Sprintf("%s-%d-%d", *topic, os.Getpid(), number))
-		clients = append(clients, connectReader(group, kgo.ConsumeTopics(*topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd())))
-	}
-	return clients
-}
-
-func connectReader(options ...kgo.Opt) *kgo.Client {
-	return connect(append(options, kgo.SeedBrokers(cmp.Or(*readFrom, *broker)))...)
-}
-
 // latencies collects the times since records were due.
 type latencies struct {
 	lock  sync.Mutex
@@ -199,7 +179,7 @@ func (l *latencies) take() (taken []time.Duration) {
 }
 
 func endOffsets(ctx context.Context) kadm.ListedOffsets {
-	ends := must(kadm.NewClient(connectReader()).ListEndOffsets(ctx, *topic))
+	ends := must(kadm.NewClient(connect()).ListEndOffsets(ctx, *topic))
 	check(ends.Error())
 	return ends
 }

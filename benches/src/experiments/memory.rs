@@ -50,7 +50,7 @@ fn partitions(target: &Target, count: usize) -> Result<(f64, f64)> {
         partitions_per_request: wanted.partition_count.min(PARTITIONS_PER_REQUEST),
         ..ProduceLoad::one_request_each(&batch, wanted.partition_count)
     };
-    topic.await_writable(target, &load)?;
+    topic.await_writable(&load)?;
     let written = settled(target)?;
     let each = |after: u64| (after as f64 - before as f64) / 1024.0 / count as f64;
     Ok((each(empty), each(written)))

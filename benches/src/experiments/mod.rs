@@ -1,26 +1,14 @@
-//! One file per experiment. Each alternates its sides within a run, so that a change of the machine's mood in the
-//! middle hits all of them alike.
+//! One file for each experiment. Each alternates its sides within a run, so that a change in the machine's speed affects all alike.
 
-mod cli;
-mod control;
-mod link;
 mod memory;
 mod metadata;
-mod network;
 mod pair;
 mod paper;
 mod pipelines;
 mod queue;
-mod readers;
-mod replay;
-mod retention_groups;
-mod retries;
-mod schemas;
-mod slow_disk;
 mod stand_in;
 mod start;
 mod stock;
-mod tiering;
 mod transactions;
 
 use std::path::{Path, PathBuf};
@@ -42,36 +30,17 @@ use crate::stats::Series;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Experiment {
     Stock,
+    Transactions,
+    Queue,
     Replicas,
     Pipelines,
     Start,
-    Readers,
-    Transactions,
-    Queue,
-    Replay,
-    Network,
-    SlowDisk,
     Memory,
-    Drain,
-    Uploads,
-    BucketReplay,
-    Objects,
-    Link,
-    Schemas,
     Paper,
-    Control,
-    RetentionGroups,
     Metadata,
-    Retries,
-    Validation,
 }
 
 impl Experiment {
-    /// Whether a benchmark page has a generated section of its name. These run when no experiment is named.
-    pub fn is_documented(self) -> bool {
-        !matches!(self, Experiment::Control | Experiment::Metadata)
-    }
-
     /// Whether other programs make all of its load, so that the build of this one does not change its figures.
     pub fn has_external_load(self) -> bool {
         matches!(self, Experiment::Stock | Experiment::Replicas | Experiment::Pipelines)
@@ -84,7 +53,7 @@ impl Experiment {
     /// The number of nodes of the pair that it shares with other experiments.
     pub fn shared_node_count(self) -> Option<usize> {
         use Experiment::*;
-        let uses_one = matches!(self, Stock | Readers | Transactions | Queue | Replay);
+        let uses_one = matches!(self, Stock | Transactions | Queue);
         uses_one.then_some(1).or((self == Replicas).then_some(3))
     }
 
@@ -99,12 +68,6 @@ impl Experiment {
         } else if wanted.contains(&Experiment::Queue) {
             names.push("rabbitmq");
         }
-        if wanted.contains(&Experiment::Link) {
-            names.push("mirror-maker");
-        }
-        if wanted.contains(&Experiment::SlowDisk) {
-            names.push("slow-sync");
-        }
         names
     }
 
@@ -115,27 +78,13 @@ impl Experiment {
             Experiment::Replicas => stock::three_nodes(bench, pairs.get(bench, node()?, 3)?, report),
             Experiment::Pipelines => pipelines::run(bench, node()?, report),
             Experiment::Start => start::run(bench, node()?, report),
-            Experiment::Readers => readers::run(bench, pairs.get(bench, node()?, 1)?, report),
             Experiment::Transactions => {
                 let node_count = if bench.load.as_deref() == Some("3 nodes") { 3 } else { 1 };
                 transactions::run(bench, pairs.get(bench, node()?, node_count)?, report)
             }
             Experiment::Queue => queue::run(bench, pairs.get(bench, node()?, 1)?, report),
-            Experiment::Replay => replay::run(bench, pairs.get(bench, node()?, 1)?, report),
-            Experiment::Network => network::run(bench, node()?, report),
-            Experiment::SlowDisk => slow_disk::run(bench, node()?, report),
             Experiment::Memory => memory::run(bench, node()?, report),
-            Experiment::Drain => tiering::drain::run(bench, node()?, report),
-            Experiment::Uploads => tiering::uploads::run(bench, node()?, report),
-            Experiment::BucketReplay => tiering::replay::run(bench, node()?, report),
-            Experiment::Objects => tiering::objects::run(bench, node()?, report),
-            Experiment::Link => link::run(bench, node()?, report),
-            Experiment::Schemas => schemas::run(bench, node()?, report),
-            Experiment::Retries => retries::run(bench, node()?, report),
-            Experiment::Validation => schemas::validation::run(bench, node()?, report),
             Experiment::Paper => paper::run(bench, report),
-            Experiment::Control => control::run(bench, node()?, report),
-            Experiment::RetentionGroups => retention_groups::run(bench, node()?, report),
             Experiment::Metadata => metadata::run(bench, node()?, report),
         }
     }
@@ -146,11 +95,8 @@ impl Experiment {
 pub struct Bench {
     pub node: Option<Node>,
     pub kafka: Option<Cluster>,
-    pub others: Vec<Other>,
     /// Only loads whose description holds this.
     pub load: Option<String>,
-    /// No side changes a topic's settings.
-    pub defaults_only: bool,
     pub metadata: MetadataSize,
     pub software: Software,
     pub runs: usize,
@@ -167,14 +113,6 @@ pub struct Bench {
     pub targets: Vec<Target>,
 }
 
-/// A node of another build of Thalweg, to be compared with.
-#[derive(Debug)]
-pub struct Other {
-    pub name: String,
-    pub binary: PathBuf,
-    pub cluster: Cluster,
-}
-
 /// The Thalweg node that the loads go to.
 #[derive(Debug)]
 pub struct Node {
@@ -184,14 +122,7 @@ pub struct Node {
 
 impl Bench {
     /// Starts the node.
-    pub fn start(
-        binary: Option<&Path>,
-        beside: &[PathBuf],
-        software: Software,
-        dir: &Path,
-        runs: usize,
-        quick: bool,
-    ) -> Result<Bench> {
+    pub fn start(binary: Option<&Path>, software: Software, dir: &Path, runs: usize, quick: bool) -> Result<Bench> {
         let mut targets = Vec::new();
         let node = match binary {
             None => None,
@@ -203,20 +134,10 @@ impl Bench {
                 Some(Node { binary, cluster })
             }
         };
-        let mut others = Vec::new();
-        for (number, binary) in beside.iter().enumerate() {
-            let binary = binary.canonicalize().with_context(|| format!("no binary at {}", binary.display()))?;
-            let name = format!("beside {}", number + 1);
-            let cluster = Thalweg::start(&binary, &dir.join(&name))?;
-            targets.push(Target { name: name.clone(), ..cluster.target() });
-            others.push(Other { name, binary, cluster });
-        }
         Ok(Bench {
             node,
             kafka: None,
-            others,
             load: None,
-            defaults_only: false,
             metadata: MetadataSize::default(),
             software,
             runs,
@@ -255,7 +176,7 @@ impl Bench {
                 let topic = Topic::create(target, "bench-warm", Wanted::single(Durability::Replicated), &batch)?;
                 let limits = Limits { duration, bytes: 2 << 30 };
                 let load = ProduceLoad { in_flight: 16, limits, ..ProduceLoad::one_request_each(&batch, 1) };
-                produce(target, &topic, &load)?;
+                produce(&topic, &load)?;
                 topic.delete(target)?;
             }
         }
@@ -274,8 +195,6 @@ impl Bench {
             rate,
             lead,
             duration: self.scaled(self.turn),
-            group_count: 0,
-            read_from: None,
             producer_flags: String::new(),
         })
     }
@@ -306,27 +225,13 @@ impl Bench {
         self.load.as_ref().is_none_or(|wanted| load.contains(wanted))
     }
 
-    /// How long one run of a load lasts at most.
-    pub fn limits(&self) -> Limits {
-        if self.quick {
-            Limits { duration: Duration::from_millis(500), bytes: 256 << 20 }
-        } else {
-            Limits { duration: Duration::from_secs(1), bytes: 1 << 30 }
-        }
-    }
-
     pub fn stop(self) -> Result<()> {
-        let others = self.others.into_iter().map(|other| other.cluster);
-        let clusters = self.node.map(|node| node.cluster).into_iter().chain(self.kafka).chain(others);
+        let clusters = self.node.map(|node| node.cluster).into_iter().chain(self.kafka);
         clusters.into_iter().try_for_each(Cluster::stop)
     }
 }
 
-/// Measures each side of a run, another one first each time. Before each, the disks become idle and memory is touched.
-fn in_turn<S>(run: usize, sides: impl IntoIterator<Item = S>, measure: impl FnMut(S) -> Result<()>) -> Result<()> {
-    in_turn_writing(TOP_RATE_BYTES, run, sides, measure)
-}
-
+/// Measures each side of a run, another one first each time. Before each, the disks become idle and `bytes` of memory are touched.
 fn in_turn_writing<S>(
     bytes: usize,
     run: usize,

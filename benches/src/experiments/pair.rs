@@ -10,7 +10,7 @@ use super::{Bench, Experiment, FIXED_RATE, Node};
 use crate::load::{StockLoad, Target};
 use crate::machine::{settle_disks, touch_memory};
 use crate::report::progress;
-use crate::servers::{Cluster, Kafka, Relay, Thalweg};
+use crate::servers::{Cluster, Kafka, Thalweg};
 use crate::stats::number;
 
 /// The pairs that are running.
@@ -23,7 +23,7 @@ impl Pairs {
         self.0.retain_mut(|pair| pair.clusters.iter_mut().all(Cluster::is_running));
         let index = self.0.iter().position(|pair| pair.node_count == node_count).unwrap_or(self.0.len());
         if index == self.0.len() {
-            let mut pair = Pair::start(bench, node, node_count, [&[], &[]])?;
+            let mut pair = Pair::start(bench, node, node_count)?;
             pair.warm(bench)?;
             self.0.push(pair);
         }
@@ -48,17 +48,16 @@ pub struct Pair {
 }
 
 impl Pair {
-    /// `relays` has Thalweg's, then Kafka's.
-    pub fn start(bench: &Bench, node: &Node, node_count: usize, relays: [&[Relay]; 2]) -> Result<Pair> {
+    pub fn start(bench: &Bench, node: &Node, node_count: usize) -> Result<Pair> {
         let folder = tempfile::tempdir_in(&bench.dir)?;
         let home = folder.path().join("thalweg");
         let mut clusters = vec![match node_count {
             1 => Thalweg::start_with(&node.binary, &home, &SETTINGS)?,
-            _ => Thalweg::start_relayed(&node.binary, &home, &SETTINGS, relays[0])?,
+            _ => Thalweg::start_three(&node.binary, &home, &SETTINGS)?,
         }];
         if let Ok(kafka) = bench.software.get("kafka") {
             progress("starting Kafka");
-            clusters.push(Kafka::start_relayed(kafka, &folder.path().join("kafka"), node_count, &SETTINGS, relays[1])?);
+            clusters.push(Kafka::start_with(kafka, &folder.path().join("kafka"), node_count, &SETTINGS)?);
         }
         Ok(Pair { clusters, node_count, warm_up: String::new(), folder })
     }

@@ -10,7 +10,6 @@ use thalweg_proto::v1;
 use thalweg_proto::v1::lags_client::LagsClient;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::registry_client::RegistryClient;
-use thalweg_proto::v1::tiering_client::TieringClient;
 use tokio::task::JoinHandle;
 
 /// Its tasks end with the runtime.
@@ -73,14 +72,6 @@ impl StandIn {
                 return Ok(count);
             }
         }
-    }
-
-    /// Commits uploads as the partitions' leader.
-    pub async fn commit_heads(&self, changes: Vec<v1::HeadChange>) -> Result<()> {
-        let request = &v1::HeadChanges { broker_id: self.id, broker_epoch: self.epoch, changes };
-        let call = |channel| async move { TieringClient::new(channel).commit_heads(request.clone()).await };
-        let response = self.client.call(PATIENCE, call).await?;
-        response.error.iter().chain(&response.results).try_for_each(|error| check(Some(error)))
     }
 
     /// Asks what a scrape of `/metrics/topic` asks. Returns the number of offsets.

@@ -7,7 +7,7 @@ use anyhow::{Result, anyhow};
 use super::pair::Pair;
 use super::{Bench, FIXED_RATE, series};
 use crate::aims::Aim;
-use crate::load::{Sample, Target};
+use crate::load::Sample;
 use crate::machine::write_synced;
 use crate::report::{Report, Table};
 use crate::stats::{Series, mb_per_s};
@@ -16,11 +16,11 @@ pub fn one_node(bench: &Bench, pair: &Pair, report: &mut Report) -> Result<()> {
     report.section("stock", "Stock clients on one node");
     report.paragraph(&format!(
         "The [stock load](#method) runs for {} s without a limit, and as long at 10,000 records a second. The top rate and its \
-         worst second are in 1000 records a second. Latency and CPU belong to the fixed rate. *Syncing* is `flush.messages=1`. \
+         worst second are in 1000 records a second. Latency and CPU belong to the fixed rate. \
          A system marked † did not keep up with the fixed rate, so its latency includes a growing backlog.",
         bench.scaled(bench.long_turn).as_secs()
     ));
-    let rows = [("franz-go", 12), ("franz-go", 100), ("franz-go", 1000), ("java", 100), ("librdkafka", 100)];
+    let rows = [("franz-go", 12), ("franz-go", 1000), ("java", 100), ("librdkafka", 100)];
     compare(bench, pair, &rows, report)
 }
 
@@ -30,23 +30,11 @@ pub fn three_nodes(bench: &Bench, pair: &Pair, report: &mut Report) -> Result<()
         "The same measurement on three nodes, which share the cores and the disk. CPU is the sum of the three. When the \
          cores are busy, latency is mostly the wait for one.",
     );
-    compare(bench, pair, &[("franz-go", 12), ("franz-go", 300)], report)
+    compare(bench, pair, &[("franz-go", 100)], report)
 }
 
 /// The producer library and the number of partitions.
 type Row = (&'static str, u32);
-
-/// A system, and the topic setting in which it differs from its defaults.
-type Side = (Target, Option<&'static str>);
-
-/// Thalweg comes first, then Kafka on its defaults.
-fn sides(bench: &Bench, pair: &Pair, (producer, _): Row) -> Vec<Side> {
-    let mut sides: Vec<Side> = pair.targets().into_iter().map(|target| (target, None)).collect();
-    if let Some((kafka, _)) = sides.get(1).filter(|_| producer == "franz-go" && !bench.defaults_only) {
-        sides.push((Target { name: "Kafka, syncing".to_owned(), ..kafka.clone() }, Some("flush.messages=1")));
-    }
-    sides
-}
 
 fn compare(bench: &Bench, pair: &Pair, rows: &[Row], report: &mut Report) -> Result<()> {
     let name = |(producer, partitions): Row| format!("{producer}, {} x {partitions}", pair.node_count);
@@ -60,7 +48,7 @@ fn compare(bench: &Bench, pair: &Pair, rows: &[Row], report: &mut Report) -> Res
     let (mut table, mut with_few) = (Table::new(&HEADER), None);
     for ((&row, fixed), top) in rows.iter().zip(fixed).zip(top) {
         let mut medians = Vec::new();
-        for (((target, _), fixed), top) in sides(bench, pair, row).into_iter().zip(fixed).zip(top) {
+        for ((target, fixed), top) in pair.targets().into_iter().zip(fixed).zip(top) {
             let figures = [
                 series(&top, |run| run.records_per_s / 1000.0),
                 series(&top, |run| run.worst_second_records / 1000.0),
@@ -75,7 +63,7 @@ fn compare(bench: &Bench, pair: &Pair, rows: &[Row], report: &mut Report) -> Res
             table.row([load, system].into_iter().chain(figures.iter().map(Series::show)).collect());
             medians.push(figures.map(|figure| figure.median()));
         }
-        let [ours, kafka, ..] = medians[..] else { continue };
+        let [ours, kafka] = medians[..] else { continue };
         let [rate, _, _, p99, p999, cpu] = std::array::from_fn(|column| ours[column] / kafka[column]);
         report.judge(&Aim::STOCK_RATE, &name(row), rate);
         report.judge(&Aim::STOCK_RATE_GOAL, &name(row), rate);
@@ -103,18 +91,17 @@ fn compare(bench: &Bench, pair: &Pair, rows: &[Row], report: &mut Report) -> Res
 }
 
 /// The runs of each side. A `rate` of 0 means no limit.
-fn measure(bench: &Bench, pair: &Pair, row @ (producer, partitions): Row, rate: u32) -> Result<Vec<Vec<Sample>>> {
+fn measure(bench: &Bench, pair: &Pair, (producer, partitions): Row, rate: u32) -> Result<Vec<Vec<Sample>>> {
     let kept_bytes = if rate == 0 { TOP_RATE_KEPT_BYTES / pair.node_count } else { FIXED_RATE_KEPT_BYTES };
     let segment_bytes = (kept_bytes / partitions as usize).max(SEGMENT_BYTES_MIN);
     // Retention deletes whole segments, so a log grows to twice its limit.
     let touched_bytes = if bench.quick { 0 } else { 2 * kept_bytes * pair.node_count };
     let mut turn = 0;
-    bench.turns(touched_bytes, &sides(bench, pair, row), |(target, setting)| {
+    bench.turns(touched_bytes, &pair.targets(), |target| {
         turn += 1;
         let mut load = bench.stock_load(&format!("{producer}-{partitions}-{rate}-{turn}"), rate)?;
         load.duration = bench.scaled(bench.long_turn);
         load.settings = vec![format!("segment.bytes={segment_bytes}"), format!("retention.bytes={segment_bytes}")];
-        load.settings.extend(setting.map(str::to_owned));
         if producer != "franz-go" {
             load.client.producer = Some(bench.software.get(producer).map_err(|reason| anyhow!(reason))?.place.clone());
         }

@@ -5,7 +5,7 @@ use std::io::Read;
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 
-/// Reads off a socket (or what stands for one) in large pieces; lets most bytes go by without a second look.
+/// Reads off a socket (or what stands for one) in large pieces.
 #[derive(Debug)]
 pub struct Input<S> {
     stream: S,
@@ -36,19 +36,6 @@ impl<S: Read> Input<S> {
             self.start += 1;
         }
         Ok(bytes)
-    }
-
-    /// Takes `count` bytes off the socket and forgets them.
-    pub fn skip(&mut self, mut count: usize) -> Result<()> {
-        loop {
-            let buffered = (self.end - self.start).min(count);
-            self.start += buffered;
-            count -= buffered;
-            if count == 0 {
-                return Ok(());
-            }
-            self.fill()?;
-        }
     }
 
     /// The next frame, whole; for answers without records.

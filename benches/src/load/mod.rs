@@ -2,12 +2,9 @@
 //! and not the client is what is measured.
 
 mod batch;
-mod calls;
 pub mod client;
 mod connection;
-mod consume;
 mod franz_go;
-pub mod group;
 mod input;
 mod produce;
 mod stock;
@@ -15,9 +12,7 @@ mod threads;
 mod topic;
 
 pub use batch::Batch;
-pub use calls::{CallLoad, Called, Caller, call};
 pub use connection::Connection;
-pub use consume::read_once;
 pub use franz_go::FranzGo;
 pub use produce::{ProduceLoad, produce};
 pub use stock::{Sample, StockLoad};
@@ -45,12 +40,4 @@ pub struct Limits {
     pub duration: Duration,
     /// Of record values, over all connections.
     pub bytes: u64,
-}
-
-/// What one run of a load came to.
-#[derive(Clone, Debug, Default)]
-pub struct Outcome {
-    /// Of record values: without batch headers and record framing.
-    pub bytes: u64,
-    pub server_cpu: Duration,
 }

@@ -8,8 +8,8 @@ use thalweg_wire::Message;
 use thalweg_wire::messages::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
 
 use super::connection::Frame;
-use super::threads::measure;
-use super::{Batch, Connection, Limits, Outcome, Target, Topic};
+use super::threads::run_each;
+use super::{Batch, Connection, Limits, Topic};
 
 /// One batch, sent again and again.
 #[derive(Clone, Debug)]
@@ -50,9 +50,9 @@ impl ProduceLoad {
 }
 
 /// Runs the load; every request must be acknowledged at the next offset.
-pub fn produce(target: &Target, topic: &Topic, load: &ProduceLoad) -> Result<Outcome> {
+pub fn produce(topic: &Topic, load: &ProduceLoad) -> Result<()> {
     let connect = |connection| Producer::new(topic, connection * load.partitions_per_request, load);
-    measure(target, 0..load.connection_count(), connect, |producer| producer.run(load))
+    run_each(0..load.connection_count(), connect, |producer| producer.run(load))
 }
 
 struct Producer {
@@ -76,7 +76,7 @@ impl Producer {
         Ok(Producer { connection: topic.connect(first)?, frame, sent: VecDeque::new(), next_offset: None })
     }
 
-    fn run(mut self, load: &ProduceLoad) -> Result<u64> {
+    fn run(mut self, load: &ProduceLoad) -> Result<()> {
         let began = Instant::now();
         let share_of_bytes = load.limits.bytes / u64::from(load.connection_count().unsigned_abs());
         let request_count_max = (share_of_bytes / load.batch.value_bytes / load.batches_per_request()).max(1);
@@ -93,8 +93,7 @@ impl Producer {
             let Some(correlation_id) = self.sent.pop_front() else { break };
             self.take_answer(correlation_id, load.batch.record_count)?;
         }
-
-        Ok(request_count * load.batches_per_request() * load.batch.value_bytes)
+        Ok(())
     }
 
     fn take_answer(&mut self, correlation_id: i32, record_count: u64) -> Result<()> {

@@ -1,6 +1,5 @@
-//! The stock load: four producers with default settings, keyed records of 1 KiB, and consumers at the tail.
+//! The stock load: four producers with default settings, keyed records of 1 KiB, and a consumer at the tail.
 
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -20,10 +19,6 @@ pub struct StockLoad {
     /// How long records flow before the measurement.
     pub lead: Duration,
     pub duration: Duration,
-    /// With 0, one consumer reads without a group.
-    pub group_count: u32,
-    /// The consumers read a copy of the topic on this broker.
-    pub read_from: Option<SocketAddr>,
     /// Flags of the franz-go program that change the producers or their records, separated by spaces.
     pub producer_flags: String,
 }
@@ -31,15 +26,12 @@ pub struct StockLoad {
 /// The figures of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
-    /// Of all consumers.
     pub records_per_s: f64,
     pub worst_second_records: f64,
     /// From the time a record was due until a consumer has it.
     pub p50_ms: f64,
     pub p99_ms: f64,
     pub p999_ms: f64,
-    /// Known only for franz-go producers with a rate.
-    pub acknowledged_p99_ms: f64,
     /// Of one core, for all nodes.
     pub cpu_percent: f64,
 }
@@ -75,32 +67,24 @@ impl StockLoad {
     }
 
     pub fn measure(&self, target: &Target) -> Result<Sample> {
-        self.measure_beside(target, || Ok(())).map(|(sample, ())| sample)
-    }
-
-    /// Calls `beside` when the measurement begins; it should return after [`StockLoad::duration`].
-    pub fn measure_beside<T>(&self, target: &Target, beside: impl FnOnce() -> Result<T>) -> Result<(Sample, T)> {
-        let StockLoad { topic, rate, group_count, .. } = self;
+        let StockLoad { topic, rate, producer_flags, .. } = self;
         let (lead, duration) = (self.lead.as_millis(), self.duration.as_millis());
-        let flags = format!("-topic={topic} -rate={rate} -lead={lead}ms -duration={duration}ms -groups={group_count}");
-        let flags = format!("{flags} {} -read-from={}", self.producer_flags, self.read_from.unwrap_or(target.address));
-        let (figures, (cpu_percent, flushes_per_s, result)) = self.client.watch(
+        let flags = format!("-topic={topic} -rate={rate} -lead={lead}ms -duration={duration}ms {producer_flags}");
+        let (figures, (cpu_percent, flushes_per_s)) = self.client.watch(
             (target, "stock", &flags),
-            |_| Ok((Instant::now(), target.processes.cpu()?, disk_flushes(), beside()?)),
-            |(began, cpu, flushes, result)| {
+            |_| Ok((Instant::now(), target.processes.cpu()?, disk_flushes())),
+            |(began, cpu, flushes)| {
                 let (cpu, took) = (target.processes.cpu()?.since(cpu), began.elapsed());
-                Ok((100.0 * cpu.div_duration_f64(took), (disk_flushes() - flushes) as f64 / took.as_secs_f64(), result))
+                Ok((100.0 * cpu.div_duration_f64(took), (disk_flushes() - flushes) as f64 / took.as_secs_f64()))
             },
         )?;
-        let [records_per_s, p50_ms, p99_ms, acknowledged_p99_ms, _batches_per_s, p999_ms, worst_second_records] =
+
+        let [records_per_s, p50_ms, p99_ms, _acknowledged_p99_ms, _batches_per_s, p999_ms, worst_second_records] =
             figures;
         progress(&format!(
             "{topic} on {}: {records_per_s} records/s, p99 {p99_ms} ms, CPU {cpu_percent:.1} %, {flushes_per_s:.0} disk flushes/s",
             target.name
         ));
-        Ok((
-            Sample { records_per_s, worst_second_records, p50_ms, p99_ms, p999_ms, acknowledged_p99_ms, cpu_percent },
-            result,
-        ))
+        Ok(Sample { records_per_s, worst_second_records, p50_ms, p99_ms, p999_ms, cpu_percent })
     }
 }

@@ -42,7 +42,7 @@ impl Topic {
     pub fn create(target: &Target, name: &str, wanted: Wanted, batch: &Batch) -> Result<Topic> {
         let mut topic = Topic::create_unwritten(target, name, wanted)?;
         topic.await_leaders(target, wanted.partition_count)?;
-        topic.await_writable(target, &ProduceLoad::one_request_each(batch, wanted.partition_count))?;
+        topic.await_writable(&ProduceLoad::one_request_each(batch, wanted.partition_count))?;
         Ok(topic)
     }
 
@@ -98,29 +98,18 @@ impl Topic {
 
     /// The end of partition 0, exclusive.
     pub fn end_offset(&self) -> Result<i64> {
-        self.sum_end_offsets(1)
-    }
-
-    /// Of all partitions, which must have one leader.
-    pub fn end_offset_sum(&self) -> Result<i64> {
-        self.sum_end_offsets(i32::try_from(self.leaders.len())?)
-    }
-
-    fn sum_end_offsets(&self, partition_count: i32) -> Result<i64> {
-        let partition = |partition_index| ListOffsetsPartition {
-            partition_index,
-            timestamp: LATEST,
-            ..ListOffsetsPartition::default()
-        };
-        let topic =
-            ListOffsetsTopic { name: self.name.clone(), partitions: (0..partition_count).map(partition).collect() };
+        let partition =
+            ListOffsetsPartition { partition_index: 0, timestamp: LATEST, ..ListOffsetsPartition::default() };
+        let topic = ListOffsetsTopic { name: self.name.clone(), partitions: vec![partition] };
         let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..ListOffsetsRequest::default() };
         let answer = Connection::open(self.leader(0)?)?.call(&request, 6)?;
-        let partitions = &answer.topics.first().context("an empty answer to ListOffsets")?.partitions;
-        partitions.iter().try_fold(0, |sum, partition| {
-            ensure!(partition.error_code == 0, "ListOffsets failed with error {}", partition.error_code);
-            Ok(sum + partition.offset)
-        })
+        let partition = answer
+            .topics
+            .first()
+            .and_then(|topic| topic.partitions.first())
+            .context("an empty answer to ListOffsets")?;
+        ensure!(partition.error_code == 0, "ListOffsets failed with error {}", partition.error_code);
+        Ok(partition.offset)
     }
 
     pub fn delete(self, target: &Target) -> Result<()> {
@@ -147,10 +136,10 @@ impl Topic {
     }
 
     /// Writes until all that `load` asks for is taken: Kafka answers "not the leader" for a moment after it named one.
-    pub fn await_writable(&self, target: &Target, load: &ProduceLoad) -> Result<()> {
+    pub fn await_writable(&self, load: &ProduceLoad) -> Result<()> {
         let began = Instant::now();
         loop {
-            match produce(target, self, load) {
+            match produce(self, load) {
                 Ok(_) => return Ok(()),
                 Err(error) if began.elapsed() > LEADER_WITHIN => bail!("{} takes no records: {error:#}", self.name),
                 Err(_) => std::thread::sleep(Duration::from_millis(20)),

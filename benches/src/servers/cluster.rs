@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use thalweg_wire::messages::metadata::MetadataRequest;
 
 use super::spawned::Spawned;
@@ -47,11 +47,6 @@ impl Cluster {
 
     pub fn processes(&self) -> Processes {
         Processes(self.nodes.iter().map(Spawned::process).collect())
-    }
-
-    /// Node ids start at 1.
-    pub fn node(&mut self, id: usize) -> Result<&mut Spawned> {
-        self.nodes.get_mut(id.wrapping_sub(1)).with_context(|| format!("{} has no node {id}", self.name))
     }
 
     pub fn is_running(&mut self) -> bool {

@@ -9,7 +9,6 @@ use anyhow::{Context, Result, ensure};
 
 use super::certificate::Certificate;
 use super::cluster::Cluster;
-use super::relay::Relay;
 use super::software::Found;
 use super::spawned::{Spawned, free_addresses};
 
@@ -24,30 +23,6 @@ impl Kafka {
 
     /// With more properties, each `key=value`. They apply only to a folder without data.
     pub fn start_with(software: &Found, folder: &Path, node_count: usize, settings: &[&str]) -> Result<Cluster> {
-        Kafka::start_relayed(software, folder, node_count, settings, &[])
-    }
-
-    /// One node with a second listener, for TLS, and that listener's address. The folder has no data.
-    pub fn start_with_tls(software: &Found, folder: &Path, certificate: &Certificate) -> Result<(Cluster, SocketAddr)> {
-        let addresses = ports(folder, 3)?;
-        let (client, controller, tls) = (addresses[0], addresses[1], addresses[2]);
-        // Of two lines with the same key, Kafka takes the later one.
-        let listeners = format!(
-            "listeners=PLAINTEXT://{client},SSL://{tls},CONTROLLER://{controller}\n\
-             advertised.listeners=PLAINTEXT://{client},SSL://{tls}\n\
-             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT"
-        );
-        Ok((Kafka::start_with(software, folder, 1, &[&listeners, &certificate.settings().join("\n")])?, tls))
-    }
-
-    /// A node for which `relays` has an entry is reached through it by the other brokers.
-    pub fn start_relayed(
-        software: &Found,
-        folder: &Path,
-        node_count: usize,
-        settings: &[&str],
-        relays: &[Relay],
-    ) -> Result<Cluster> {
         let addresses = ports(folder, 2 * node_count)?;
         let (clients, controllers) = addresses[..2 * node_count].split_at(node_count);
         let class_path = &software.place;
@@ -58,7 +33,7 @@ impl Kafka {
                 let home = folder.join(node.to_string());
                 fs::create_dir_all(&home)?;
                 let file = home.join("server.properties");
-                let text = properties(&home, node, clients[node - 1], controllers, relays.get(node - 1));
+                let text = properties(&home, node, clients[node - 1], controllers);
                 fs::write(&file, text + &settings.join("\n"))?;
                 tool(class_path, &["format", "-t", &id, "-c", &file.to_string_lossy()])?;
             }
@@ -74,6 +49,19 @@ impl Kafka {
         cluster.await_ready()?;
         Ok(cluster)
     }
+
+    /// One node with a second listener, for TLS, and that listener's address. The folder has no data.
+    pub fn start_with_tls(software: &Found, folder: &Path, certificate: &Certificate) -> Result<(Cluster, SocketAddr)> {
+        let addresses = ports(folder, 3)?;
+        let (client, controller, tls) = (addresses[0], addresses[1], addresses[2]);
+        // Of two lines with the same key, Kafka takes the later one.
+        let listeners = format!(
+            "listeners=PLAINTEXT://{client},SSL://{tls},CONTROLLER://{controller}\n\
+             advertised.listeners=PLAINTEXT://{client},SSL://{tls}\n\
+             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT"
+        );
+        Ok((Kafka::start_with(software, folder, 1, &[&listeners, &certificate.settings().join("\n")])?, tls))
+    }
 }
 
 /// The addresses of an earlier start on this folder, or free ones.
@@ -88,25 +76,15 @@ fn ports(folder: &Path, count: usize) -> Result<Vec<SocketAddr>> {
     Ok(addresses)
 }
 
-fn properties(
-    home: &Path,
-    node: usize,
-    client: SocketAddr,
-    controllers: &[SocketAddr],
-    relay: Option<&Relay>,
-) -> String {
+fn properties(home: &Path, node: usize, client: SocketAddr, controllers: &[SocketAddr]) -> String {
     let voters: Vec<String> =
         controllers.iter().enumerate().map(|(index, address)| format!("{}@{address}", index + 1)).collect();
     let (replicas, in_sync) = if controllers.len() == 1 { (1, 1) } else { (3, 2) };
-    let (internal, advertised) = relay.map_or_else(Default::default, |relay| {
-        let advertised = format!(",INTERNAL://{}\ninter.broker.listener.name=INTERNAL", relay.address);
-        (format!(",INTERNAL://{}", relay.server), advertised)
-    });
     format!(
         "process.roles=broker,controller\nnode.id={node}\ncontroller.quorum.voters={}\n\
-         listeners=PLAINTEXT://{client},CONTROLLER://{}{internal}\nadvertised.listeners=PLAINTEXT://{client}{advertised}\n\
+         listeners=PLAINTEXT://{client},CONTROLLER://{}\nadvertised.listeners=PLAINTEXT://{client}\n\
          controller.listener.names=CONTROLLER\n\
-         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,INTERNAL:PLAINTEXT\nlog.dirs={}\n\
+         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\nlog.dirs={}\n\
          offsets.topic.replication.factor={replicas}\ntransaction.state.log.replication.factor={replicas}\n\
          transaction.state.log.min.isr={in_sync}\nshare.coordinator.state.topic.replication.factor={replicas}\n\
          share.coordinator.state.topic.min.isr={in_sync}\ngroup.initial.rebalance.delay.ms=0\n\
@@ -128,6 +106,6 @@ fn tool(class_path: &str, arguments: &[&str]) -> Result<String> {
 }
 
 /// As Kafka's own start script sets it, with the collector's settings that it recommends.
-pub(super) const HEAP: [&str; 5] =
+const HEAP: [&str; 5] =
     ["-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"];
-pub(super) const QUIET: [&str; 1] = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"];
+const QUIET: [&str; 1] = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"];

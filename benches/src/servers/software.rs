@@ -39,7 +39,7 @@ impl Software {
 
     /// What is there, for the report.
     pub fn versions(&self) -> String {
-        let shown = self.found.iter().filter(|(name, _)| **name != "slow-sync").map(|(name, found)| match found {
+        let shown = self.found.iter().map(|(name, found)| match found {
             Ok(found) => format!("{name} {}", found.version),
             Err(reason) => format!("{name} not run ({reason})"),
         });

@@ -17,7 +17,6 @@ use crate::process::Process;
 /// It leads a process group of its own, whose members all end with this program, however that ends.
 #[derive(Debug)]
 pub struct Spawned {
-    command: Box<Command>,
     child: Child,
     log: PathBuf,
     began: Instant,
@@ -35,7 +34,7 @@ impl Spawned {
         let began = Instant::now();
         let mut child = command.spawn().with_context(|| format!("cannot start {:?}", command.get_program()))?;
         match Guard::of_group(child.id()) {
-            Ok(guard) => Ok(Spawned { command: Box::new(command), child, log: log.to_owned(), began, _guard: guard }),
+            Ok(guard) => Ok(Spawned { child, log: log.to_owned(), began, _guard: guard }),
             Err(error) => {
                 child.kill()?;
                 child.wait()?;
@@ -75,13 +74,6 @@ impl Spawned {
     pub fn stop(mut self) -> Result<()> {
         self.signal(Signal::TERM)?;
         self.await_end()
-    }
-
-    /// Waits until the process has ended, and runs its command again.
-    pub fn start_again(&mut self) -> Result<()> {
-        self.await_end()?;
-        *self = Spawned::start(std::mem::replace(&mut *self.command, Command::new("")), &self.log)?;
-        Ok(())
     }
 
     pub fn is_running(&mut self) -> bool {

@@ -9,7 +9,6 @@ use anyhow::Result;
 
 use super::certificate::Certificate;
 use super::cluster::Cluster;
-use super::relay::Relay;
 use super::spawned::{Spawned, free_addresses};
 
 #[derive(Debug)]
@@ -23,25 +22,21 @@ impl Thalweg {
 
     /// With more properties, each `key=value`.
     pub fn start_with(binary: &Path, folder: &Path, settings: &[&str]) -> Result<Cluster> {
-        Thalweg::start_as(Command::new(binary), folder, settings)
-    }
-
-    /// `command` names the binary and its environment.
-    pub fn start_as(command: Command, folder: &Path, settings: &[&str]) -> Result<Cluster> {
-        Thalweg::start_on(command, folder, settings, &free_addresses(2)?)
+        Thalweg::start_on(binary, folder, settings, &free_addresses(2)?)
     }
 
     /// One node with a second listener, for TLS, and that listener's address.
     pub fn start_with_tls(binary: &Path, folder: &Path, certificate: &Certificate) -> Result<(Cluster, SocketAddr)> {
         let (addresses, settings) = (free_addresses(3)?, certificate.settings());
         let settings = settings.each_ref().map(String::as_str);
-        Ok((Thalweg::start_on(Command::new(binary), folder, &settings, &addresses)?, addresses[2]))
+        Ok((Thalweg::start_on(binary, folder, &settings, &addresses)?, addresses[2]))
     }
 
     /// `addresses` are for clients, for HTTP, and optionally for clients with TLS.
-    fn start_on(mut command: Command, folder: &Path, settings: &[&str], addresses: &[SocketAddr]) -> Result<Cluster> {
+    fn start_on(binary: &Path, folder: &Path, settings: &[&str], addresses: &[SocketAddr]) -> Result<Cluster> {
         fs::create_dir_all(folder)?;
         let (client, http) = (addresses[0], addresses[1]);
+        let mut command = Command::new(binary);
         command.arg("dev").arg("--data-dir").arg(folder.join("data"));
         command.args(["--listen", &client.to_string(), "--http", &http.to_string()]);
         command.args(addresses.get(2).map(|tls| format!("--listen=SSL://{tls}")));
@@ -53,17 +48,7 @@ impl Thalweg {
     }
 
     /// Three nodes, each a broker and a coordinator, on a folder without data.
-    pub fn start_three(binary: &Path, folder: &Path) -> Result<Cluster> {
-        Thalweg::start_three_with(binary, folder, &[])
-    }
-
-    /// With more properties, each `key=value`.
-    pub fn start_three_with(binary: &Path, folder: &Path, settings: &[&str]) -> Result<Cluster> {
-        Thalweg::start_relayed(binary, folder, settings, &[])
-    }
-
-    /// A node for which `relays` has an entry is reached through it by the other brokers.
-    pub fn start_relayed(binary: &Path, folder: &Path, settings: &[&str], relays: &[Relay]) -> Result<Cluster> {
+    pub fn start_three(binary: &Path, folder: &Path, settings: &[&str]) -> Result<Cluster> {
         fs::create_dir_all(folder)?;
         let addresses = free_addresses(9)?;
         let (clients, rest) = addresses.split_at(3);
@@ -77,15 +62,7 @@ impl Thalweg {
             command.args(["start", "--roles", "broker,coordinator", "--broker-id", &id, "--coordinator-id", &id]);
             command.arg("--data-dir").arg(folder.join(&id));
             command.args(["--http", &https[index].to_string()]);
-            let client = clients[index];
-            if let Some(relay) = relays.get(index) {
-                command.arg(format!("--listen=PLAINTEXT://{client},INTERNAL://{}", relay.server));
-                command.arg(format!("--advertised=PLAINTEXT://{client},INTERNAL://{}", relay.address));
-                command.arg("--inter-broker-listener=INTERNAL");
-                command.args(["--set", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT"]);
-            } else {
-                command.arg(format!("--listen={client}"));
-            }
+            command.args(["--listen", &clients[index].to_string()]);
             command.args(["--coordinator-listen", &coordinators[index].to_string()]);
             command.args(["--coordinator-peers", &peers.join(",")]);
             command.args(["--set", "group.initial.rebalance.delay.ms=0"]);
