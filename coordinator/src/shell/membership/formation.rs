@@ -324,7 +324,7 @@ impl Formation {
 
     /// `Err` if asking again would not help.
     fn judged(&self, refused: KafkaError) -> Result<(), String> {
-        // Another cluster's refusal is not final: it may have taken the address since this node asked who is there.
+        // A refusal by another cluster is not final: that cluster may have taken the address since this node probed it.
         let final_errors = [ErrorCode::InvalidVoterKey, ErrorCode::InvalidRegistration];
         if final_errors.iter().any(|error| refused.code == i32::from(error.code())) {
             return Err(self.me.refused(refused.message));

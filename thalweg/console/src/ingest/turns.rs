@@ -37,8 +37,8 @@ impl Turns {
         }
     }
 
-    /// Reads the body before it takes a turn, so that a slow sender delays nobody. If the waiting bodies have used up
-    /// their memory, it takes the turn first and then reads the rest.
+    /// Reads the body before it takes a turn, so that a slow sender delays no other. If the waiting bodies have used
+    /// up their memory, it takes the turn first and then reads the rest.
     pub async fn receive(&self, topic: &str, body: Body) -> Result<(Bytes, Turn)> {
         let (mut chunks, mut bytes) = (body.into_data_stream(), Vec::new());
         let (mut room, mut turn) = (self.waiting_bytes.try_acquire_many(0).ok(), None);

@@ -47,7 +47,7 @@ pub use self::sections::{BrokerSection, CoordinatorSection, HttpSection, LogForm
 pub struct NodeConfig {
     #[serde(default = "default_roles")]
     pub roles: Vec<Role>,
-    /// Empty until somebody has said where.
+    /// Empty until a file, a flag or a default sets it.
     #[serde(default)]
     pub data_dir: PathBuf,
     #[serde(default)]
@@ -178,7 +178,7 @@ impl NodeConfig {
     /// The broker's listeners; `broker.inter_broker_listener` comes first if it is set.
     ///
     /// # Errors
-    /// Names or addresses that do not fit together; whoever wrote them is at fault.
+    /// The configured names or addresses do not fit together.
     pub fn listeners(&self) -> Result<Vec<ListenerConfig>> {
         let broker = &self.broker;
         listeners::listeners(&broker.listen, &broker.advertised, broker.inter_broker_listener.as_deref())
@@ -243,7 +243,7 @@ impl NodeConfig {
     /// Puts `key=value` words, as `--set` takes them, over the properties.
     ///
     /// # Errors
-    /// A word without `=`; whoever typed it is at fault. Unknown keys are found when the node starts.
+    /// A word has no `=`. Unknown keys are found when the node starts.
     pub fn set_properties(&mut self, words: &[String]) -> Result<()> {
         self.properties.extend(properties::pairs(words)?.into_iter().map(|(key, value)| (key, value.into())));
         Ok(())

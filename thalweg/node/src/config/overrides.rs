@@ -87,7 +87,7 @@ pub struct Overrides {
 
 impl Overrides {
     /// # Errors
-    /// A property without `=`; whoever typed it is at fault.
+    /// A property has no `=`.
     pub fn apply(self, config: &mut NodeConfig) -> Result<()> {
         put(&mut config.data_dir, self.data_dir);
         put_list(&mut config.roles, self.roles);

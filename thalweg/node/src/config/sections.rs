@@ -58,7 +58,7 @@ pub enum LogFormat {
 }
 
 impl CoordinatorSection {
-    /// Its number among coordinators: the first, unless somebody said otherwise.
+    /// The coordinator's id, which is 1 by default.
     pub fn number(&self) -> u64 {
         self.id.unwrap_or(1)
     }

@@ -46,7 +46,7 @@ pub struct Connection {
     credentials: Credentials,
 }
 
-/// Where to connect, and who said so.
+/// The brokers to connect to, and the source of that setting.
 #[derive(Debug, PartialEq, Eq)]
 struct Target {
     brokers: String,
@@ -77,7 +77,7 @@ impl Connection {
     }
 
     /// # Errors
-    /// Nobody answers; says which address was tried, for how long, and what to check.
+    /// No broker answers. The error says which address was tried, for how long, and what to check.
     pub async fn open(&self) -> Result<Client, Failure> {
         self.note_unused();
         self.connect().await
@@ -247,7 +247,7 @@ impl Connection {
         Commands::new(target.into_iter().chain(file).collect::<String>() + &self.credentials.flags())
     }
 
-    /// Whether nobody says which brokers to ask.
+    /// Whether no flag, variable or profile names the brokers.
     pub fn is_default(&self) -> bool {
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read);
         target.is_ok_and(|target| matches!(target.source, Source::Node | Source::Default))

@@ -57,7 +57,7 @@ impl Profiles {
     /// # Errors
     /// A file that cannot be read or understood; names it.
     pub fn read() -> Result<Profiles, Failure> {
-        // Without a home there are no profiles; only whoever wants to keep one must know where.
+        // Without a home directory there are no profiles. That is an error only when a command saves one.
         let Ok(path) = profile_path() else { return Ok(Profiles::default()) };
         match text_file::read(&path) {
             Ok(text) => Profiles::parse(&text).map_err(|failure| failure.at(&path.display().to_string())),
@@ -129,7 +129,7 @@ impl Profiles {
         value
     }
 
-    /// All or nothing: whoever reads at the same time sees the old file or the new one.
+    /// Replaces the file atomically: a concurrent reader sees the old file or the new one.
     pub fn write(&self, path: &Path) -> Result<(), Failure> {
         let text = toml::to_string(self).map_err(|error| Failure::failed(error.to_string()))?;
         let replace = || {

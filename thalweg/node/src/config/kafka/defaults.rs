@@ -1,4 +1,4 @@
-//! Adapts the addresses that nobody configured to those that the user did.
+//! Adapts the default addresses to those that the user configured.
 
 use std::net::IpAddr;
 
