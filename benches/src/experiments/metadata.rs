@@ -108,7 +108,7 @@ impl Site {
             ensure!(began.elapsed() < PATIENCE, "the real broker does not become ready");
             sleep(Duration::from_millis(100)).await;
         }
-        row("start of the real broker", format!("{:.1?}", began.elapsed()));
+        row("start of the real broker", seconds(began.elapsed()));
         sleep(SETTLE).await;
 
         progress("idling");
@@ -145,13 +145,20 @@ impl Site {
         judged(&Aim::IDLE_COORDINATOR, "idle CPU of the busiest coordinator", idle);
         judged(&Aim::NEW_TOPIC_CPU, "a new topic, on the busiest coordinator", busiest_coordinator(&topic_ms));
         judged(&Aim::NEW_TOPIC_CPU, "a new topic, on the real broker", topic_ms[COORDINATORS]);
-        judged(&Aim::NO_ELECTION, "all stand-ins start", starts.elections as f64);
-        judged(&Aim::NO_ELECTION, "all stand-ins are scraped", scrapes.elections as f64);
-        row("time until all stand-ins have the image", format!("{:.1?}", starts.took));
-        row("time until all stand-ins have their offsets", format!("{:.1?}", scrapes.took));
-        for (name, node) in [("a coordinator", &self.nodes[0]), ("the real broker", &self.nodes[COORDINATORS])] {
-            row(&format!("peak memory of {name}"), format!("{} MB", node.process().memory()?.peak / 1_000_000));
+
+        for (what, elections) in
+            [("all stand-ins start", starts.elections), ("all stand-ins are scraped", scrapes.elections)]
+        {
+            report.judge(&Aim::NO_ELECTION, what, elections as f64);
+            row(&format!("elections while {what}"), elections.to_string());
         }
+        row("time until all stand-ins have the image", seconds(starts.took));
+        row("time until all stand-ins have their offsets", seconds(scrapes.took));
+
+        let peak_mb = |node: &Spawned| anyhow::Ok(node.process().memory()?.peak as f64 / 1e6);
+        let peaks = self.nodes.iter().map(peak_mb).collect::<Result<Vec<_>>>()?;
+        row("peak memory of the largest coordinator", format!("{:.0} MB", busiest_coordinator(&peaks)));
+        row("peak memory of the real broker", format!("{:.0} MB", peaks[COORDINATORS]));
         report.table(&table);
         Ok(())
     }
@@ -237,6 +244,10 @@ struct Burst<T> {
     result: T,
     took: Duration,
     elections: u64,
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{:.1} s", time.as_secs_f64())
 }
 
 fn busiest_coordinator(values: &[f64]) -> f64 {
