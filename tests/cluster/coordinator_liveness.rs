@@ -9,13 +9,14 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use tempfile::TempDir;
-use thalweg_tests::calls::{create_replicated_topic, create_topic};
+use thalweg_tests::calls::{create_replicated_topic, create_topic, group_id, text, topic_name};
 use thalweg_tests::group::Join;
 use thalweg_tests::node::{binary, free_addr};
 use thalweg_tests::relay::Relay;
-use thalweg_tests::{Cli, Conn, ErrorCode, Node, tethered, until};
+use thalweg_tests::{Cli, Conn, ErrorCode, Node, tethered, until, until_value};
 
 /// A node with full control over its addresses. Killed when dropped.
 struct Process {
@@ -154,6 +155,28 @@ fn coordinators_commit_and_fail_over_at_750_ms_round_trip() {
     until_joined(&nodes[first], "before", 1);
     nodes[first].kill();
     until_joined(&nodes[leader(&nodes)], "after", 1);
+}
+
+/// librdkafka abandons a heartbeat after the interval that it was last given.
+#[test]
+fn a_member_that_waits_for_partitions_gets_an_interval_that_slow_coordinators_can_meet() {
+    let (nodes, relays) = relayed_cluster(0);
+    let mut conn = Conn::open(&nodes[leader(&nodes)].kafka);
+    create_topic(&mut conn, "t", 2, &[]);
+    let mut join = |member_id: &str| {
+        let request = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(group_id("g"))
+            .with_member_id(text(member_id))
+            .with_rebalance_timeout_ms(300_000)
+            .with_subscribed_topic_names(Some(vec![topic_name("t")]))
+            .with_topic_partitions(Some(Vec::new()));
+        until_value("the member joins", || conn.call(1, &request), |response| response.error_code == 0)
+    };
+    join("owner");
+
+    relays.iter().for_each(|relay| relay.set_round_trip_ms(400));
+    let interval_ms = join("waiting").heartbeat_interval_ms;
+    assert!(interval_ms >= 1_600, "{interval_ms}");
 }
 
 /// Method: a fenced broker starts the surveys, and only their padding is large enough to be lost.

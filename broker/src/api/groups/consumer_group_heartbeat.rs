@@ -52,6 +52,7 @@ async fn heartbeat(
     mut request: ConsumerGroupHeartbeatRequest,
     connection: Option<v1::MemberConnection>,
 ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    let began = services.clock.mono();
     check_level(services)?;
     check_protocol_is_on(&services.config.properties, "consumer")?;
     if cx.version() == 0 && request.member_epoch == 0 && request.member_id.is_empty() {
@@ -94,7 +95,7 @@ async fn heartbeat(
         member_epoch: result.member_epoch,
         heartbeat_interval_ms: match result.member_epoch {
             ..0 => 0,
-            _ if result.is_waiting => interval_ms.min(WAITING_INTERVAL_MS),
+            _ if result.is_waiting => interval_ms.min(waiting_interval_ms(services.clock.mono().since(began))),
             _ => interval_ms,
         },
         assignment: result
@@ -102,6 +103,14 @@ async fn heartbeat(
             .map(|sets| Assignment { topic_partitions: sets.topics.into_iter().map(topic).collect() }),
         ..Default::default()
     })
+}
+
+/// The interval for a member that waits for partitions, after an answer that took `answer_time`.
+///
+/// librdkafka also uses the interval as the timeout of its next heartbeat. If every answer takes longer, the member reconnects
+/// each time and reads none of them, so it gets neither its partitions nor a longer interval.
+fn waiting_interval_ms(answer_time: Duration) -> i32 {
+    i32::try_from(answer_time.as_millis() * ANSWER_TIMES_PER_INTERVAL).unwrap_or(i32::MAX).max(WAITING_INTERVAL_MS)
 }
 
 pub(in crate::api) fn check_level(services: &Services) -> Result<(), Refusal> {
@@ -197,6 +206,18 @@ async fn resolve(
 
 /// A moving partition has no consumer until its next owner's heartbeat, so that member is told to return sooner.
 pub(super) const WAITING_INTERVAL_MS: i32 = 500;
+const ANSWER_TIMES_PER_INTERVAL: u128 = 4;
 const TOPICS_WAIT: Duration = Duration::from_secs(3);
 const FORWARDED_BYTES_MAX: usize = 8 << 20;
 const OWNED_MAX: usize = 1_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_slow_answer_lengthens_the_waiting_interval() {
+        let answer_times = [0, 125, 400, u64::MAX].map(Duration::from_millis);
+        assert_eq!(answer_times.map(waiting_interval_ms), [500, 500, 1_600, i32::MAX]);
+    }
+}
