@@ -40,12 +40,15 @@ pub async fn return_freed() {
 /// Decides from the process's CPU time when to return memory.
 ///
 /// Memory that is returned and then needed again costs page faults, so a working node does it only once a minute.
+/// A quiet node does it as often, because a closed connection frees its buffers with hardly any CPU time.
 #[derive(Debug, Default)]
 struct Schedule {
     /// The process's total at the last check.
     cpu: Duration,
-    /// The checks since the first work after the last return. `None` if there was no work.
-    pending_count: Option<u32>,
+    /// The checks since the last return.
+    check_count: u32,
+    /// One of them found work.
+    has_worked: bool,
     /// The last checks in a row that found no work.
     quiet_count: u32,
 }
@@ -56,10 +59,15 @@ impl Schedule {
         let is_working = cpu.saturating_sub(self.cpu) >= WORK_MIN;
         self.cpu = cpu;
         self.quiet_count = if is_working { 0 } else { self.quiet_count.saturating_add(1) };
-        self.pending_count = self.pending_count.or(is_working.then_some(0)).map(|count| count + 1);
+        self.check_count += 1;
+        self.has_worked |= is_working;
 
-        let has_become_quiet = self.quiet_count >= QUIET_CHECKS;
-        self.pending_count.take_if(|count| has_become_quiet || *count >= BUSY_CHECKS).is_some()
+        let has_become_quiet = self.has_worked && self.quiet_count >= QUIET_CHECKS;
+        let is_due = has_become_quiet || self.check_count >= CHECKS_MAX;
+        if is_due {
+            (self.check_count, self.has_worked) = (0, false);
+        }
+        is_due
     }
 }
 
@@ -80,7 +88,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Between two checks. An idle node takes a third of it.
 const WORK_MIN: Duration = Duration::from_millis(30);
 const QUIET_CHECKS: u32 = 3;
-const BUSY_CHECKS: u32 = 60;
+const CHECKS_MAX: u32 = 60;
 
 #[cfg(test)]
 mod tests {
@@ -98,12 +106,12 @@ mod tests {
 
     #[test]
     fn memory_is_returned_once_after_work_and_not_between_bursts() {
-        assert_eq!(due_checks(&[10; 100]), [0; 0]);
         assert_eq!(due_checks(&[900, 10, 10, 200, 10, 10, 10, 10, 10, 10, 40, 0, 0, 0]), [7, 14]);
     }
 
     #[test]
-    fn a_node_that_never_becomes_quiet_returns_memory_once_a_minute() {
+    fn a_node_that_stays_busy_or_quiet_returns_memory_once_a_minute() {
+        assert_eq!(due_checks(&[10; 130]), [60, 120]);
         assert_eq!(due_checks(&[500; 130]), [60, 120]);
         assert_eq!(due_checks(&[500, 10].repeat(40)), [60]);
     }
