@@ -223,7 +223,8 @@ pub(crate) fn unfence_broker(state: &State, context: &Context, id: NodeId, epoch
 
 /// Begins a controlled shutdown: the broker leaves the ISRs that can spare it (REPLICATION 3.4).
 ///
-/// It keeps each lead until its handover. Below that level, it keeps only those that no other ISR member can take.
+/// It keeps each lead until its handover. Feature levels below 15 have no handovers, so there it keeps only the leads
+/// that no other ISR member can take.
 pub(crate) fn begin_broker_shutdown(
     state: &State,
     context: &Context,

@@ -3,8 +3,8 @@
 //! A new leader must hold every committed record, because the other replicas truncate their logs to match its log. Two
 //! sets of replicas qualify:
 //! - The ISR, because a record is committed only when every member has it.
-//! - The ELR (eligible leader replicas, KIP-966): the replicas that left an ISR which then had fewer than min ISR
-//!   members. The high watermark does not advance below min ISR, so they miss no committed record.
+//! - The ELR (eligible leader replicas, KIP-966): the replica whose departure took the ISR below min ISR members, and
+//!   those that left after it. The high watermark does not advance in that state, so they miss no committed record.
 //!
 //! For example, take replicas 1, 2 and 3 and a min ISR of 2. Broker 3 fails and leaves the ISR. Brokers 1 and 2 go on
 //! committing, so 3 does not enter the ELR. Then broker 2 fails, and then broker 1. Both enter the ELR, and the first
@@ -30,7 +30,7 @@ pub struct Partition {
     /// Replicas that are barred from the ELR because their logs may be incomplete. Invariant: sorted.
     pub lost: Vec<NodeId>,
     pub leader: Option<NodeId>,
-    /// Rises when the leader or the replica list changes.
+    /// Rises when the leader or the replica list changes, and when a replica is withdrawn.
     pub leader_epoch: LeaderEpoch,
     /// Rises with every change. A leader's ISR proposal must name the current value.
     pub partition_epoch: PartitionEpoch,

@@ -15,8 +15,8 @@ use super::outcome::Outcome;
 use super::state::{State, id_bytes, record_of_partition, topic_id};
 use super::{error, features, handover};
 
-/// Withdraws a broker's replicas. A replica without a successor is damaged, and leaves the ISR and the ELR. One that
-/// names a successor is a lone leader, which gives way to that ELR member.
+/// Withdraws a broker's replicas. An entry without a successor reports a damaged replica, which leaves the ISR and the
+/// ELR. An entry with a successor comes from a leader that is alone in the ISR, and gives way to that ELR member.
 ///
 /// Outdated entries are skipped. The broker learns the results from the metadata.
 pub(super) fn withdraw(state: &State, context: &Context, request: &WithdrawReplicasRequest) -> (Outcome, Vec<Record>) {

@@ -104,8 +104,8 @@ impl Session {
     /// A replica with all committed records that enough replicas reach to form min ISR. `None` if the leader can still
     /// form it.
     ///
-    /// Without a report, the leader counts as reached and the successor does not. So the same reports never move the
-    /// lead back.
+    /// A replica that has not reported is assumed to reach the leader, but not the successor. So missing reports never
+    /// move the lead, and the same reports never move it back.
     fn successor(&self, state: &State, partition: &Partition, min_isr: usize) -> Option<NodeId> {
         let leader = partition.leader.filter(|_| partition.isr.len() < min_isr)?;
         let is_in_sync = |id: &NodeId| partition.isr.contains(id);

@@ -6,7 +6,10 @@ use crate::{Timestamp, mutant};
 
 /// Keeps an estimate of the time that advances with the uptime, and decides when it follows the wall clock.
 ///
-/// The estimate moves in four cases:
+/// A new node has no history, so its estimate is its wall clock, and nothing expires by it. That ends when a majority
+/// confirms a time, when the node proves to be the only one, or after 30 s without a step or another node's report.
+///
+/// From then on, the estimate moves in four cases:
 /// - A majority of the nodes confirms a time. The estimate takes it at once.
 /// - The wall clock is within the tolerance. The estimate approaches it by at most 1% of the elapsed time, so it
 ///   follows ordinary drift, but many small steps cannot drag it away quickly.

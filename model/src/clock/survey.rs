@@ -4,6 +4,9 @@
 //! then agree on the wrong time. So a majority confirms a time only if it has a *witness*: a clock that still matches
 //! its own node's estimate, or two machines whose clocks have not jumped. A cluster of only new nodes has no history to
 //! check, and needs no witness.
+//!
+//! A reboot does not count as a jump, because the machine may have been off for any time. So a time server that is
+//! wrong while two machines boot is not detected.
 
 use std::collections::BTreeMap;
 

@@ -6,9 +6,9 @@
 //! they copy, so a new leader recognizes retries too.
 //!
 //! A replica that copied a compacted or trimmed log has not seen every batch. For example: 1. a producer writes
-//! sequences 0 to 9; 2. compaction removes the batch with 5 to 9; 3. a new replica copies the log and becomes the
-//! leader; 4. the producer sends 10, and this leader expects 5. A sequence error would be wrong, so the state also
-//! records whether each producer's last sequence is *certain*.
+//! sequences 0 to 9; 2. the leader forgets the idle producer, so compaction removes the batch with 5 to 9; 3. a new
+//! replica copies the log and becomes the leader; 4. the producer sends 10, and this leader expects 5. A sequence error
+//! would be wrong, so the state also records whether each producer's last sequence is *certain*.
 //!
 //! Producers expire by elapsed monotonic time. A record timestamp or a wall clock could expire an active producer,
 //! whose retry would then be stored twice.

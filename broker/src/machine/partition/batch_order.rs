@@ -6,8 +6,12 @@
 //!
 //! The log cannot tell that second batch from the batch of a producer whose state has expired, or that has given up a
 //! batch. The producer's next step shows the difference, because after a retriable error it sends its oldest
-//! unacknowledged batch first. So the broker refuses a doubtful batch, and accepts it when it returns with no earlier
-//! batch refused in between. The rule does not depend on how soon the producer retries.
+//! unacknowledged batch first.
+//!
+//! So the broker refuses a batch whose predecessor may still come: it has refused an earlier batch, or it has led for
+//! less than an hour. It accepts the retry, unless an earlier batch was refused in between. A retry on another
+//! connection, or one that would be stored past a refused batch, passes only after three refusals. The rule does not
+//! depend on how soon the producer retries.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

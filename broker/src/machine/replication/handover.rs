@@ -7,8 +7,8 @@
 //!
 //! ```text
 //! Idle --a change is planned--> Draining --the followers have the whole log--> Electing
-//! Draining --the hold has ended, and a rest after it--> Draining, with a longer hold
-//! Draining --the time of a stop is over--> Electing
+//! Draining --the hold has ended, and writes were admitted for twice as long--> Draining, with a longer hold
+//! Draining --a stopping broker has waited 15 s--> Electing
 //! Draining --no change is planned--> Idle
 //! Electing --the partition epoch rises--> Idle
 //! ```

@@ -68,7 +68,8 @@ pub struct Leader {
 struct Progress {
     /// `None` until it has fetched in this epoch.
     fetched: Option<Fetched>,
-    /// When the follower was last known to be caught up. Not updated while it stays caught up.
+    /// When the follower was last known to be caught up. Only fetches and appends set it, so it can be old on an idle
+    /// partition, and `lags` first checks whether the follower has the whole log.
     caught_up_at: MonoTime,
     /// An earlier log end offset of the leader, and its time. A follower that reaches the offset was caught up as of
     /// that time. Under steady writes a healthy follower may never reach the current end, so the mark keeps it in the
@@ -302,8 +303,9 @@ impl Leader {
     /// The offset up to which records are committed: the lowest counted offset in the maximal ISR, where `own` is the
     /// leader's. `None` while the high watermark must not move (L4).
     ///
-    /// It must not move below min ISR, because the ELR relies on that. Otherwise: 1. broker 2 leaves the ISR and enters
-    /// the ELR; 2. the leader alone commits a record; 3. the leader fails; 4. broker 2 is elected without the record.
+    /// The high watermark must not advance while the ISR has fewer than min ISR members, because the ELR relies on
+    /// that. Otherwise: 1. broker 2 leaves the ISR and enters the ELR; 2. the leader alone commits a record; 3. the
+    /// leader fails; 4. broker 2 is elected without the record.
     pub fn committed(&self, own: Offset) -> Option<Offset> {
         if !self.has_min_isr() && !mutant!("strict-min-isr") {
             return None;

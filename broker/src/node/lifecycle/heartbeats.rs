@@ -161,7 +161,7 @@ impl BrokerLifecycle {
         let reached_brokers = self.services.reach().reached();
         let unreached_brokers = self.services.reach().unreached();
         let report = self.services.resources.report();
-        // Such a broker copies nothing, so no leader may count on it.
+        // A broker that keeps serving with a stuck disk copies nothing, so no leader may count on it.
         let stays_stuck = intent == HeartbeatIntent::Serve && self.services.disks.is_stuck();
         let request = v1::BrokerHeartbeatRequest {
             broker_id: self.services.node_id().0,

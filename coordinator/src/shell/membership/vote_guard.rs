@@ -5,7 +5,8 @@
 //! with an old copy; 3. it votes for node 3, which wins and overwrites the entry.
 //!
 //! So after every start, a node supports no candidate, including itself, that lacks entries of the other voters that it
-//! can reach.
+//! can reach. After 15 s, only the entries that one of them has applied count. This protects the example's entry only
+//! if node 1 has answered since node 2 started.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
