@@ -33,7 +33,7 @@ def first_trial() -> None:
         shell(clone, start)
         check(cargo_calls(clone) == ["everything"], "both images come from one compilation")
         check_sources_of_binary()
-        tag = re.findall(r"image: (\S+)", readme)[0]
+        tag = re.findall(r"image: ([\w:]+)", readme)[0]
         shell(clone, f"docker run --rm --network thalweg {tag} bash -c 'echo hello | thalweg topic produce orders -b broker-1:9092'")
         check(call("thalweg", "topic", "consume", "orders", "-e", "-b", "127.0.0.1:9092") == "hello\n", "the host reads the record")
 
