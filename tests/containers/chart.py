@@ -113,7 +113,7 @@ def voters() -> None:
 
 
 def upgrade() -> None:
-    """From the last release's chart and image with 5 nodes, and then down to 3."""
+    """From the chart and image of release 0.2.0 with 5 nodes, and then down to 3."""
     release = Release(with_old_image=True)
     kubernetes.resolve_cluster_names()
     release.use_chart_of(engine.deploy_files())

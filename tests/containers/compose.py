@@ -112,7 +112,7 @@ def secured() -> None:
 
 
 def upgrade() -> None:
-    """compose.yaml: a rolling upgrade of the last release's cluster, whose broker ids differ from the containers' names."""
+    """compose.yaml: a rolling upgrade of a cluster of release 0.2.0, whose broker ids differ from the containers' names."""
     with project("compose.yaml", is_old=True):
         compose("up", "-d", "--no-build", *COORDINATORS, "token")
         for service in ("broker-2", "broker-3", "broker-1"):
@@ -138,7 +138,7 @@ def upgrade() -> None:
 
 
 def upgrade_dev() -> None:
-    """compose.dev.yaml: the volume of the last release, whose project had another name."""
+    """compose.dev.yaml: the volume of release 0.2.0, whose project had another name."""
     with project("compose.dev.yaml", is_old=True):
         compose("up", "-d", "--no-build", "--wait")
         load = start_load("thalweg")
@@ -152,7 +152,7 @@ def upgrade_dev() -> None:
 
 
 def upgrade_secured() -> None:
-    """compose.secure.yaml: a rolling upgrade of the last release's cluster."""
+    """compose.secure.yaml: a rolling upgrade of a cluster of release 0.2.0."""
     with project("compose.secure.yaml", is_old=True):
         compose("up", "-d", "--no-build", "--wait", *SECURED_NODES)
         until_healthy("node-1", is_old=True)
