@@ -168,7 +168,7 @@ def upgrade_secured() -> None:
 
 @contextmanager
 def project(file: str, is_old: bool = False) -> Iterator[None]:
-    """Runs the engine with the image and the file of this tree, or of the last release."""
+    """Runs the engine with the image and the file of this tree, or of release 0.2.0."""
     with engine.running():
         if is_old:
             engine.build_image(engine.release_binary(), source=engine.deploy_files())
@@ -220,7 +220,7 @@ def ca_file() -> Path:
 
 
 def until_healthy(service: str, is_old: bool = False) -> None:
-    """Waits until any one node may fail. The last release has no --strict, and is always strict."""
+    """Waits until any one node may fail. Release 0.2.0 has no --strict, and is always strict."""
 
     def is_healthy() -> bool:
         thalweg(service, "cluster", "health", *([] if is_old else ["--strict"]))
