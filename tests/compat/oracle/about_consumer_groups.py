@@ -53,7 +53,7 @@ def configure(s, group, key, value, quiet=True):
     response = s.ask("IncrementalAlterConfigs", 1, {"resources": [resource]}, label, quiet=quiet)
     is_refused = response["responses"][0]["errorCode"] != 0
     ask_until(s, "DescribeConfigs", 4, {"resources": [resource]}, label,
-              lambda described: is_refused or described["results"][0]["configs"][0]["value"] == value)
+              lambda described: is_refused or [config["value"] for config in described["results"][0]["configs"]] == [value])
 
 
 @conversation("ConsumerGroupHeartbeat")
