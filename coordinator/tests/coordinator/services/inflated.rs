@@ -24,6 +24,8 @@ const RESULT_BYTES_MAX: usize = 16 << 20;
 /// Opaque to the coordinators, and bounded for a whole group or registry.
 const STORED_BYTES: [&str; 3] =
     ["thalweg.v1.JoinProtocol.metadata", "thalweg.v1.SyncAssignment.assignment", "thalweg.v1.SchemaRecord.text"];
+/// A list of offsets in varints. A partition's leader writes it, and a valid one can exceed [`STRING_BYTES`].
+const PACKED_LIST: &str = "thalweg.v1.ShareState.undelivered";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_method_stores_a_long_string_or_multiplies_a_name() {
@@ -37,7 +39,9 @@ async fn no_method_stores_a_long_string_or_multiplies_a_name() {
         for path in &paths {
             let field = path.last().unwrap();
             let mut cases = Vec::new();
-            if is_text(field) && !STORED_BYTES.contains(&field.full_name()) {
+            if field.full_name() == PACKED_LIST {
+                cases.push((Inflation::String, 2 * STRING_BYTES));
+            } else if is_text(field) && !STORED_BYTES.contains(&field.full_name()) {
                 cases.push((Inflation::String, STRING_BYTES));
             }
             if field.is_list() {
