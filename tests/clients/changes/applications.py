@@ -131,6 +131,8 @@ class Group(Application):
         self.directory, self.max_poll_ms = directory, max_poll_ms
         # librdkafka can store an older commit after a newer one.
         self.orders_commits = client != "librdkafka"
+        # librdkafka checks its queue only before a fetch, and states no bound for the process's memory.
+        self.bounds_memory = client != "librdkafka"
         self.start_count = self.repeat_count = 0
         self.taken: set[Record] = set()
         self.committed: dict[str, int] = {}
@@ -157,11 +159,9 @@ class Group(Application):
                     driver.pending_command_count -= 1
 
         for driver in self.drivers.values():
-            if driver.owned and not self.fault:
+            if self.bounds_memory and driver.owned and not self.fault:
                 growth = driver.memory_growth_bytes()
-                # librdkafka checks its queue only before a fetch, so each of the three brokers can add a response of that size.
-                budget_bytes = BUDGET_BYTES * (4 if self.name.startswith("librdkafka.") else 1)
-                self.require(growth <= budget_bytes + OVERHEAD_BYTES, f"memory grew by {growth >> 20} MiB")
+                self.require(growth <= BUDGET_BYTES + OVERHEAD_BYTES, f"memory grew by {growth >> 20} MiB")
 
     def shares(self, partitions: list[str]) -> bool:
         """Whether each partition has one owner, and each member a partition."""
