@@ -257,7 +257,7 @@ chaos-overload: all-packages build
 	tests/chaos/overload $(OR_SKIP)
 
 bench-overload: all-packages $(RELEASE_BUILD)
-	THALWEG_BIN="$(RELEASE_BIN)" tests/chaos/overload --seconds 60 --write docs/reference/benchmarks.md
+	THALWEG_BIN="$(RELEASE_BIN)" tests/chaos/overload --seconds 20 --only disk --only link --write docs/reference/benchmarks.md
 
 # These need root, a JDK, Maven and Go.
 .PHONY: chaos-disruptions bench-disruptions
