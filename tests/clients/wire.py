@@ -77,10 +77,14 @@ class Wire:
         return [self.list_offset(topic, p, -1)[1] for p in range(partitions)]
 
     def codecs(self, topic, partition=0):
-        """The codecs of the batches at the start of a partition, by Fetch v4."""
-        records, found = self.anywhere(protocol.fetch, (topic, partition), 0, bytes_max=1 << 20), set()
+        """The codecs of the batches at the start of a partition, by Fetch v4.
+
+        librdkafka sends a batch uncompressed if compression would enlarge it. So small uncompressed batches count only if there are no others.
+        """
+        records, found, small = self.anywhere(protocol.fetch, (topic, partition), 0, bytes_max=1 << 20), set(), set()
         # The last batch may be incomplete.
         with contextlib.suppress(ValueError):
             for batch in protocol.batches(records):
-                found.add(CODECS[batch.data[22] & 7])
-        return found
+                codec = CODECS[batch.data[22] & 7]
+                (small if codec == "none" and len(batch.data) < 1024 else found).add(codec)
+        return found or small
