@@ -1,5 +1,7 @@
 //! ListOffsets, OffsetForLeaderEpoch and DeleteRecords: what an offset may be asked and answered.
 
+use std::time::{Duration, Instant};
+
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
@@ -211,6 +213,27 @@ fn the_end_of_an_epoch_is_told_to_consumers() {
         assert_eq!(end_of_epoch(&mut conn, version, &topic, -1, epoch + 1, epoch).0, 75, "v{version}");
     }
     assert_eq!(end_of_epoch(&mut conn, 4, &unique("missing"), -1, -1, 0).0, 3);
+}
+
+/// The broker may be about to learn the epoch, and franz-go would repeat a refused lookup only after a second.
+#[test]
+fn a_lookup_in_an_unknown_epoch_is_refused_only_after_a_wait() {
+    let Some(node) = Node::own(&[]) else { return };
+    let mut conn = node.conn();
+    assert_eq!(thalweg_tests::calls::create_topic(&mut conn, "t", 1, &[]).error_code, 0);
+    let epoch = list_offset(&mut conn, "t", 0, LATEST).3;
+    let (wait, unknown) = (Duration::from_millis(500), ErrorCode::UnknownLeaderEpoch.code());
+
+    let began = Instant::now();
+    assert_eq!(end_of_epoch(&mut conn, 4, "t", -1, epoch + 1, epoch).0, unknown);
+    assert!(began.elapsed() >= wait, "OffsetForLeaderEpoch did not wait");
+
+    let asked = ListOffsetsPartition::default().with_current_leader_epoch(epoch + 1).with_timestamp(LATEST);
+    let topic = ListOffsetsTopic::default().with_name(topic_name("t")).with_partitions(vec![asked]);
+    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
+    let began = Instant::now();
+    assert_eq!(conn.call(7, &request).topics[0].partitions[0].error_code, unknown);
+    assert!(began.elapsed() >= wait, "ListOffsets did not wait");
 }
 
 /// An epoch that wrote nothing is answered with the greatest known one below it and that one's end.

@@ -1,9 +1,29 @@
 //! What tests of handlers share.
 
+use thalweg_model::{NodeId, Timestamp};
 use thalweg_proto::v1;
 use thalweg_proto::v1::record::Kind;
+use thalweg_world::Clock;
 
+use crate::cluster::context::ClusterContext;
+use crate::config::{BrokerConfig, Properties};
 use crate::machine::image::{Image, ImageBuilder};
+use crate::metrics::Metrics;
+
+/// The context of broker 0, without an image.
+pub(crate) fn cluster() -> ClusterContext {
+    let config = BrokerConfig {
+        broker_id: None,
+        rack: None,
+        coordinators: Vec::new(),
+        log_dirs: Vec::new(),
+        listeners: Vec::new(),
+        properties: Properties::default(),
+    };
+    let cluster = ClusterContext::new(config, Clock::manual(Timestamp(0)).0, Metrics::new());
+    cluster.set_node_id(NodeId(0));
+    cluster
+}
 
 /// A cluster of broker 0 with these topics, each with its count of partitions.
 pub fn image(topics: &[(&str, i32)]) -> Image {

@@ -55,7 +55,7 @@ pub struct ClusterContext {
     next_image: ArcSwap<Image>,
     /// The index up to which the open logs have their roles.
     applied: AtomicU64,
-    /// At most `applied`: the index up to which the assigned logs exist, too.
+    /// At most `applied`: the index up to which the assigned logs exist, too. It signals each new image.
     settled: watch::Sender<u64>,
     /// The index up to which the logs of removed replicas are deleted. A log directory stores no higher one, so that the next
     /// start finishes these deletions.
@@ -140,11 +140,16 @@ impl ClusterContext {
         let before = self.image.swap(Arc::new(image));
         self.note_failover(&before);
         self.applied.fetch_max(index, Ordering::AcqRel);
-        self.settled.send_if_modified(|settled| {
-            let has_moved = settled_index > *settled;
-            *settled = settled_index.max(*settled);
-            has_moved
-        });
+        self.settled.send_modify(|settled| *settled = settled_index.max(*settled));
+    }
+
+    /// Waits until the image in effect meets the condition.
+    pub(crate) async fn until_image(&self, is_met: impl Fn(&Image) -> bool) {
+        let mut changes = self.settled.subscribe();
+        while !is_met(&self.image()) {
+            // The sender lives as long as `self`.
+            let _ = changes.changed().await;
+        }
     }
 
     /// The newest metadata, which the local partitions may not all have applied yet.
@@ -246,25 +251,13 @@ const APPLIED_WAIT: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
-    use thalweg_model::Timestamp;
-
     use super::*;
     use crate::api::testing;
-    use crate::config::Properties;
 
     /// Goal: a client hears of no disk error while its topic is deleted. Method: ask about a missing log between two images.
     #[tokio::test]
     async fn a_log_that_is_being_removed_is_no_storage_error() {
-        let config = BrokerConfig {
-            broker_id: None,
-            rack: None,
-            coordinators: Vec::new(),
-            log_dirs: Vec::new(),
-            listeners: Vec::new(),
-            properties: Properties::default(),
-        };
-        let cluster = ClusterContext::new(config, Clock::manual(Timestamp(0)).0, Metrics::new());
-        cluster.set_node_id(NodeId(0));
+        let cluster = testing::cluster();
         // A topic's id is its place in the list.
         cluster.set_image(testing::image(&[("s", 1), ("t", 1)]), 1);
         let error_before = |topics: &[(&str, i32)]| {

@@ -1,0 +1,154 @@
+//! Lets a request wait briefly until this broker has applied a leader epoch that the client may already know.
+//!
+//! Brokers apply a change of leader at slightly different times, and each applies it to its partitions before its image.
+//! A client can fall into either gap:
+//!
+//! - It learns epoch 8 from one broker, and asks the new leader for offsets while that broker is still in epoch 7.
+//! - A partition refuses its epoch 7, and the same broker's Metadata response still names epoch 7.
+//!
+//! Both errors are retriable, but the retry is slow: franz-go repeats a failed lookup after 1 s, and keeps its metadata for 5 s.
+//! The wait only saves that time. After it, the request is checked and answered as usual.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use thalweg_model::PartitionIndex;
+use thalweg_wire::messages::metadata::MetadataRequestTopic;
+
+use crate::cluster::context::ClusterContext;
+use crate::machine::image::{Image, TopicImage};
+
+/// The limit of a wait. A broker with a stalled disk or feed must still answer.
+const WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// A topic, a partition and the leader epoch that a request names for it.
+pub(super) type NamedEpoch<'a> = (&'a str, i32, i32);
+
+/// Waits until no partition of a request is in an older epoch here than the request names.
+pub(super) async fn until_named(cluster: &ClusterContext, named: &[NamedEpoch<'_>]) {
+    let _ = tokio::time::timeout(WAIT_MAX, cluster.until_image(|image| has_reached(image, named))).await;
+}
+
+/// Waits until the image shows the epochs that this broker is applying to the topics. `None` stands for all topics.
+pub(super) async fn until_applied(cluster: &ClusterContext, topics: Option<&[MetadataRequestTopic]>) {
+    let index = awaited_index(&cluster.image(), &cluster.next_image(), topics);
+    if let Some(index) = index {
+        let _ = tokio::time::timeout(WAIT_MAX, cluster.until_image(|image| image.index >= index)).await;
+    }
+}
+
+/// An unknown partition has no epoch to wait for.
+fn has_reached(image: &Image, named: &[NamedEpoch<'_>]) -> bool {
+    named.iter().all(|(topic, index, epoch)| {
+        image.partition(topic, PartitionIndex(*index)).is_none_or(|partition| partition.leader_epoch.0 >= *epoch)
+    })
+}
+
+/// The index of `next`, if it raises a leader epoch of one of the topics.
+fn awaited_index(image: &Image, next: &Image, topics: Option<&[MetadataRequestTopic]>) -> Option<u64> {
+    if next.index <= image.index {
+        return None;
+    }
+
+    let has_new_epoch = |topic: &TopicImage| {
+        let changed = next.topic_by_id(topic.id).into_iter().flat_map(|topic| topic.partitions.values());
+        topic.partitions.values().zip(changed).any(|(now, then)| then.leader_epoch > now.leader_epoch)
+    };
+    let find = |asked: &MetadataRequestTopic| match &asked.name {
+        Some(name) if asked.topic_id.is_zero() => image.topic(name),
+        _ => image.topic_by_id(asked.topic_id),
+    };
+    // A request may repeat a large topic any number of times.
+    let mut seen = HashSet::new();
+    let is_changing = match topics {
+        Some(topics) => topics.iter().filter_map(find).any(|topic| seen.insert(topic.id) && has_new_epoch(topic)),
+        None => image.topics().any(|topic| has_new_epoch(topic)),
+    };
+    is_changing.then_some(next.index)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::Arc;
+
+    use futures_util::FutureExt;
+    use thalweg_proto::v1::record::Kind;
+    use thalweg_proto::v1::{PartitionRecord, TopicRecord};
+
+    use super::*;
+    use crate::api::testing;
+    use crate::machine::image::ImageBuilder;
+
+    /// Topic `quiet` stays in epoch 7, and topic `moved` is in `epoch`. Their ids consist of 1s and 2s.
+    fn image(index: u64, epoch: i32) -> Image {
+        let topics = [(1, "quiet", 7), (2, "moved", epoch)].into_iter().flat_map(|(id, name, leader_epoch)| {
+            let topic_id = bytes::Bytes::from(vec![id; 16]);
+            [
+                Kind::Topic(TopicRecord { name: name.into(), topic_id: topic_id.clone(), ..Default::default() }),
+                Kind::Partition(PartitionRecord { topic_id, leader_epoch, replicas: vec![0], ..Default::default() }),
+            ]
+        });
+        let mut image = testing::changed(ImageBuilder::default(), topics.collect());
+        image.index = index;
+        image
+    }
+
+    fn cluster_in_epoch_7() -> ClusterContext {
+        let cluster = testing::cluster();
+        cluster.set_image(image(1, 7), 1);
+        cluster.set_next_image(Arc::new(image(1, 7)));
+        cluster
+    }
+
+    fn by_name(name: &str) -> MetadataRequestTopic {
+        MetadataRequestTopic { name: Some(name.into()), ..Default::default() }
+    }
+
+    #[tokio::test]
+    async fn a_lookup_waits_for_the_epoch_that_it_names() {
+        let cluster = cluster_in_epoch_7();
+        let reached = [("moved", 0, -1), ("moved", 0, 6), ("moved", 0, 7), ("moved", 1, 8), ("missing", 0, 8)];
+        assert!(until_named(&cluster, &reached).now_or_never().is_some());
+
+        let mut wait = pin!(until_named(&cluster, &[("quiet", 0, 7), ("moved", 0, 9)]));
+        assert!(wait.as_mut().now_or_never().is_none());
+        cluster.set_image(image(2, 8), 2);
+        assert!(wait.as_mut().now_or_never().is_none());
+
+        // The settled index stays behind while another topic's logs are being created.
+        cluster.set_image(image(3, 9), 2);
+        assert!(wait.as_mut().now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn metadata_waits_only_for_topics_whose_epoch_is_being_raised() {
+        let cluster = cluster_in_epoch_7();
+        cluster.set_next_image(Arc::new(image(2, 7)));
+        assert!(until_applied(&cluster, None).now_or_never().is_some());
+
+        cluster.set_next_image(Arc::new(image(3, 8)));
+        assert!(until_applied(&cluster, Some(&[by_name("quiet"), by_name("missing")])).now_or_never().is_some());
+
+        let named = [by_name("quiet"), by_name("moved")];
+        let topic_id = cluster.image().topic("moved").unwrap().id;
+        let by_id = [MetadataRequestTopic { topic_id, ..Default::default() }];
+        let mut waits =
+            [None, Some(&named[..]), Some(&by_id[..])].map(|topics| Box::pin(until_applied(&cluster, topics)));
+        for wait in &mut waits {
+            assert!(wait.as_mut().now_or_never().is_none());
+        }
+
+        cluster.set_image(image(3, 8), 3);
+        for wait in &mut waits {
+            assert!(wait.as_mut().now_or_never().is_some());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_broker_that_cannot_apply_an_epoch_still_answers_metadata() {
+        let cluster = cluster_in_epoch_7();
+        cluster.set_next_image(Arc::new(image(2, 8)));
+        assert!(tokio::time::timeout(Duration::from_secs(60), until_applied(&cluster, None)).await.is_ok());
+    }
+}
