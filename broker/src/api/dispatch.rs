@@ -35,9 +35,12 @@ pub(crate) async fn answer(
 }
 
 /// Decodes and authorizes a request, runs its handler, and encodes the response.
+///
+/// A `wait` precedes the authorization, so that a permission that is revoked meanwhile no longer counts.
 macro_rules! handle {
-    ($($handler:ident)::+($request:ident), $services:ident, $cx:ident, $body:ident, $muted_until:ident) => {{
+    ($($handler:ident)::+($request:ident) $(after $wait:path)?, $services:ident, $cx:ident, $body:ident, $muted_until:ident) => {{
         let mut request = $cx.decode::<messages::$request>($body)?;
+        $(Box::pin($wait($services, $cx, &request)).await;)?
         let admitted = match access::guard::begin($services, $cx, &mut request) {
             ControlFlow::Continue(admitted) => admitted,
             ControlFlow::Break(denial) => return $cx.encode(quotas::throttled(denial, $muted_until)),
@@ -50,7 +53,7 @@ macro_rules! handle {
 }
 
 macro_rules! handlers {
-    ($($key:ident => $($handler:ident)::+($request:ident);)+) => {
+    ($($key:ident => $($handler:ident)::+($request:ident) $(after $wait:path)?;)+) => {
         async fn dispatch(
             services: &Services,
             cx: &RequestContext,
@@ -64,7 +67,7 @@ macro_rules! handlers {
                 Box::pin(services.catch_up.prefer()).await;
             }
             match cx.header.api {
-                $(Api::$key => handle!($($handler)::+($request), services, cx, body, muted_until),)+
+                $(Api::$key => handle!($($handler)::+($request) $(after $wait)?, services, cx, body, muted_until),)+
                 api @ (Api::Produce | Api::Fetch) => Err(CloseReason::NotServed { api }),
             }
         }
@@ -72,8 +75,8 @@ macro_rules! handlers {
 }
 
 handlers! {
-    ListOffsets => data::list_offsets::handle(ListOffsetsRequest);
-    Metadata => data::metadata::handle(MetadataRequest);
+    ListOffsets => data::list_offsets::handle(ListOffsetsRequest) after data::epoch_wait::list_offsets;
+    Metadata => data::metadata::handle(MetadataRequest) after data::epoch_wait::metadata;
     SaslHandshake => sasl::handshake::handle(SaslHandshakeRequest);
     SaslAuthenticate => sasl::authenticate::handle(SaslAuthenticateRequest);
     ApiVersions => api_versions::respond(ApiVersionsRequest);
@@ -81,7 +84,7 @@ handlers! {
     DeleteTopics => admin::delete_topics::handle(DeleteTopicsRequest);
     DeleteRecords => data::delete_records::handle(DeleteRecordsRequest);
     InitProducerId => data::init_producer_id::handle(InitProducerIdRequest);
-    OffsetForLeaderEpoch => data::offset_for_leader_epoch::handle(OffsetForLeaderEpochRequest);
+    OffsetForLeaderEpoch => data::offset_for_leader_epoch::handle(OffsetForLeaderEpochRequest) after data::epoch_wait::epoch_end;
     OffsetCommit => groups::offset_commit::handle(OffsetCommitRequest);
     OffsetFetch => groups::offset_fetch::handle(OffsetFetchRequest);
     FindCoordinator => groups::find_coordinator::handle(FindCoordinatorRequest);

@@ -1,6 +1,6 @@
 //! What tests of handlers share.
 
-use thalweg_model::{NodeId, Timestamp};
+use thalweg_model::NodeId;
 use thalweg_proto::v1;
 use thalweg_proto::v1::record::Kind;
 use thalweg_world::Clock;
@@ -11,7 +11,7 @@ use crate::machine::image::{Image, ImageBuilder};
 use crate::metrics::Metrics;
 
 /// The context of broker 0, without an image.
-pub(crate) fn cluster() -> ClusterContext {
+pub(crate) fn cluster(clock: Clock) -> ClusterContext {
     let config = BrokerConfig {
         broker_id: None,
         rack: None,
@@ -20,7 +20,7 @@ pub(crate) fn cluster() -> ClusterContext {
         listeners: Vec::new(),
         properties: Properties::default(),
     };
-    let cluster = ClusterContext::new(config, Clock::manual(Timestamp(0)).0, Metrics::new());
+    let cluster = ClusterContext::new(config, clock, Metrics::new());
     cluster.set_node_id(NodeId(0));
     cluster
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
-use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicConfig, TopicPartition};
+use thalweg_model::{ErrorCode, MonoTime, NodeId, PartitionIndex, TopicConfig, TopicPartition};
 use thalweg_node_tls::NodeTls;
 use thalweg_world::Clock;
 use thalweg_world::sync::Mutex;
@@ -53,6 +53,7 @@ pub struct ClusterContext {
     pub(crate) image: Arc<ArcSwap<Image>>,
     /// What is being brought about, or was.
     next_image: ArcSwap<Image>,
+    next_image_since: Mutex<MonoTime>,
     /// The index up to which the open logs have their roles.
     applied: AtomicU64,
     /// At most `applied`: the index up to which the assigned logs exist, too. It signals each new image.
@@ -68,6 +69,7 @@ impl ClusterContext {
         ClusterContext {
             coordinators: Arc::new(CoordinatorClient::new(config.coordinators.clone())),
             saturation: Arc::new(Saturation::new(clock.clone())),
+            next_image_since: Mutex::new(clock.mono()),
             config,
             clock,
             metrics,
@@ -144,7 +146,7 @@ impl ClusterContext {
     }
 
     /// Waits until the image in effect meets the condition.
-    pub(crate) async fn until_image(&self, is_met: impl Fn(&Image) -> bool) {
+    pub(crate) async fn until_image(&self, mut is_met: impl FnMut(&Image) -> bool) {
         let mut changes = self.settled.subscribe();
         while !is_met(&self.image()) {
             // The sender lives as long as `self`.
@@ -170,7 +172,17 @@ impl ClusterContext {
         if let Some(tls) = self.node_tls() {
             tls.add_revocations(&image.revocations);
         }
+        *self.next_image_since.lock() = self.clock.mono();
         self.next_image.store(image);
+    }
+
+    /// For how long the next image has waited to take effect; zero if it is in effect.
+    pub(crate) fn next_image_delay(&self) -> Duration {
+        if self.next_image().index <= self.image().index {
+            return Duration::ZERO;
+        }
+        let since = *self.next_image_since.lock();
+        self.clock.mono().since(since)
     }
 
     /// The index up to which leaders lead and followers follow. New logs may still be opening.
@@ -251,13 +263,15 @@ const APPLIED_WAIT: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
+    use thalweg_model::Timestamp;
+
     use super::*;
     use crate::api::testing;
 
     /// Goal: a client hears of no disk error while its topic is deleted. Method: ask about a missing log between two images.
     #[tokio::test]
     async fn a_log_that_is_being_removed_is_no_storage_error() {
-        let cluster = testing::cluster();
+        let cluster = testing::cluster(Clock::manual(Timestamp(0)).0);
         // A topic's id is its place in the list.
         cluster.set_image(testing::image(&[("s", 1), ("t", 1)]), 1);
         let error_before = |topics: &[(&str, i32)]| {

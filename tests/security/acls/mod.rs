@@ -132,6 +132,27 @@ fn a_revocation_reaches_a_waiting_fetch_and_its_session() {
 }
 
 #[test]
+fn a_revocation_reaches_a_lookup_that_waits_for_a_leader_epoch() {
+    let server = Server::start(&[]);
+    server.cli.ok("topic create t other");
+    server.grant(&[(Describe, Topic, "t"), (Describe, Topic, "other")]);
+    let (alice, admin) = (&mut server.alice(), &mut server.admin());
+    let lookup = request!(ListOffsetsRequest { replica_id: (BrokerId(-1)), topics: [
+        { name: "t", partitions: [{ timestamp: (-1) }] },
+        { name: "other", partitions: [{ timestamp: (-1), current_leader_epoch: (1000) }] }
+    ] });
+
+    let waiting = alice.send(7, &lookup);
+    server.grant(&[(Describe, Topic, "other")]);
+    calls::append(admin, "t", Batch::values(&["v"]).encode());
+
+    // The wait may also have ended before the revocation.
+    let response = alice.receive::<ListOffsetsRequest>(7, waiting);
+    let partition = &response.topics.iter().find(|topic| topic.name == topic_name("t")).unwrap().partitions[0];
+    assert!(matches!((partition.error_code, partition.offset), (29, -1) | (0, 0)), "{partition:?}");
+}
+
+#[test]
 fn no_default_allows_a_follower_or_an_order_on_a_secured_listener() {
     for (setting, code) in [("authorizer.enable=false", 54), ("allow.everyone.if.no.acl.found=true", 42)] {
         let server = Server::start(&[setting]);

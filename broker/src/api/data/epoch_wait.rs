@@ -13,8 +13,13 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use thalweg_model::PartitionIndex;
+use thalweg_model::acl::ResourceType;
 use thalweg_wire::messages::metadata::MetadataRequestTopic;
+use thalweg_wire::messages::{ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest};
 
+use crate::api::access::Access;
+use crate::api::request::RequestContext;
+use crate::api::services::Services;
 use crate::cluster::context::ClusterContext;
 use crate::machine::image::{Image, TopicImage};
 
@@ -22,30 +27,73 @@ use crate::machine::image::{Image, TopicImage};
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// A topic, a partition and the leader epoch that a request names for it.
-pub(super) type NamedEpoch<'a> = (&'a str, i32, i32);
+type NamedEpoch<'a> = (&'a str, i32, i32);
 
-/// Waits until no partition of a request is in an older epoch here than the request names.
-pub(super) async fn until_named(cluster: &ClusterContext, named: &[NamedEpoch<'_>]) {
-    let _ = tokio::time::timeout(WAIT_MAX, cluster.until_image(|image| has_reached(image, named))).await;
+pub(crate) async fn list_offsets(services: &Services, cx: &RequestContext, request: &ListOffsetsRequest) {
+    let named = Vec::from_iter(request.topics.iter().flat_map(|one| {
+        one.partitions.iter().map(|asked| (one.name.as_str(), asked.partition_index, asked.current_leader_epoch))
+    }));
+    until_named(services, &named, |topic| is_visible(services, cx, topic)).await;
+}
+
+pub(crate) async fn epoch_end(services: &Services, cx: &RequestContext, request: &OffsetForLeaderEpochRequest) {
+    let named = Vec::from_iter(request.topics.iter().flat_map(|one| {
+        one.partitions.iter().map(|asked| (one.topic.as_str(), asked.partition, asked.current_leader_epoch))
+    }));
+    until_named(services, &named, |topic| is_visible(services, cx, topic)).await;
+}
+
+pub(crate) async fn metadata(services: &Services, cx: &RequestContext, request: &MetadataRequest) {
+    let topics = request.topics.as_deref().filter(|topics| cx.version() > 0 || !topics.is_empty());
+    until_applied(services, topics, |topic| is_visible(services, cx, topic)).await;
+}
+
+/// A wait for a hidden topic would reveal that it exists.
+fn is_visible(services: &Services, cx: &RequestContext, topic: &str) -> bool {
+    Access::of(services, cx).is_none_or(|access| access.allows(ResourceType::Topic, topic))
+}
+
+/// Waits until no known partition is in an older epoch here than the request names.
+async fn until_named(cluster: &ClusterContext, mut named: &[NamedEpoch<'_>], is_visible: impl Fn(&str) -> bool) {
+    until(cluster, |image| {
+        let is_ahead = |(topic, index, epoch): &NamedEpoch<'_>| {
+            let partition = image.partition(topic, PartitionIndex(*index));
+            partition.is_some_and(|partition| partition.leader_epoch.0 < *epoch) && is_visible(topic)
+        };
+        // Epochs only rise, so the next image need not check the earlier entries again.
+        named = &named[named.iter().position(is_ahead).unwrap_or(named.len())..];
+        named.is_empty()
+    })
+    .await;
 }
 
 /// Waits until the image shows the epochs that this broker is applying to the topics. `None` stands for all topics.
-pub(super) async fn until_applied(cluster: &ClusterContext, topics: Option<&[MetadataRequestTopic]>) {
-    let index = awaited_index(&cluster.image(), &cluster.next_image(), topics);
+async fn until_applied(
+    cluster: &ClusterContext,
+    topics: Option<&[MetadataRequestTopic]>,
+    is_visible: impl Fn(&str) -> bool,
+) {
+    let index = awaited_index(&cluster.image(), &cluster.next_image(), topics, is_visible);
     if let Some(index) = index {
-        let _ = tokio::time::timeout(WAIT_MAX, cluster.until_image(|image| image.index >= index)).await;
+        until(cluster, |image| image.index >= index).await;
     }
 }
 
-/// An unknown partition has no epoch to wait for.
-fn has_reached(image: &Image, named: &[NamedEpoch<'_>]) -> bool {
-    named.iter().all(|(topic, index, epoch)| {
-        image.partition(topic, PartitionIndex(*index)).is_none_or(|partition| partition.leader_epoch.0 >= *epoch)
-    })
+/// The limit counts from the arrival of a pending image, so that a stalled disk delays the first requests and not each of them.
+async fn until(cluster: &ClusterContext, is_met: impl FnMut(&Image) -> bool) {
+    let patience = WAIT_MAX.saturating_sub(cluster.next_image_delay());
+    if !patience.is_zero() {
+        let _ = tokio::time::timeout(patience, cluster.until_image(is_met)).await;
+    }
 }
 
 /// The index of `next`, if it raises a leader epoch of one of the topics.
-fn awaited_index(image: &Image, next: &Image, topics: Option<&[MetadataRequestTopic]>) -> Option<u64> {
+fn awaited_index(
+    image: &Image,
+    next: &Image,
+    topics: Option<&[MetadataRequestTopic]>,
+    is_visible: impl Fn(&str) -> bool,
+) -> Option<u64> {
     if next.index <= image.index {
         return None;
     }
@@ -53,6 +101,7 @@ fn awaited_index(image: &Image, next: &Image, topics: Option<&[MetadataRequestTo
     let has_new_epoch = |topic: &TopicImage| {
         let changed = next.topic_by_id(topic.id).into_iter().flat_map(|topic| topic.partitions.values());
         topic.partitions.values().zip(changed).any(|(now, then)| then.leader_epoch > now.leader_epoch)
+            && is_visible(topic.name.as_str())
     };
     let find = |asked: &MetadataRequestTopic| match &asked.name {
         Some(name) if asked.topic_id.is_zero() => image.topic(name),
@@ -73,8 +122,10 @@ mod tests {
     use std::sync::Arc;
 
     use futures_util::FutureExt;
+    use thalweg_model::Timestamp;
     use thalweg_proto::v1::record::Kind;
     use thalweg_proto::v1::{PartitionRecord, TopicRecord};
+    use thalweg_world::Clock;
 
     use super::*;
     use crate::api::testing;
@@ -94,8 +145,8 @@ mod tests {
         image
     }
 
-    fn cluster_in_epoch_7() -> ClusterContext {
-        let cluster = testing::cluster();
+    fn cluster_in_epoch_7(clock: Clock) -> ClusterContext {
+        let cluster = testing::cluster(clock);
         cluster.set_image(image(1, 7), 1);
         cluster.set_next_image(Arc::new(image(1, 7)));
         cluster
@@ -107,11 +158,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_lookup_waits_for_the_epoch_that_it_names() {
-        let cluster = cluster_in_epoch_7();
+        let cluster = cluster_in_epoch_7(Clock::manual(Timestamp(0)).0);
         let reached = [("moved", 0, -1), ("moved", 0, 6), ("moved", 0, 7), ("moved", 1, 8), ("missing", 0, 8)];
-        assert!(until_named(&cluster, &reached).now_or_never().is_some());
+        assert!(until_named(&cluster, &reached, |_| true).now_or_never().is_some());
 
-        let mut wait = pin!(until_named(&cluster, &[("quiet", 0, 7), ("moved", 0, 9)]));
+        let mut wait = pin!(until_named(&cluster, &[("quiet", 0, 7), ("moved", 0, 9)], |_| true));
         assert!(wait.as_mut().now_or_never().is_none());
         cluster.set_image(image(2, 8), 2);
         assert!(wait.as_mut().now_or_never().is_none());
@@ -123,18 +174,20 @@ mod tests {
 
     #[tokio::test]
     async fn metadata_waits_only_for_topics_whose_epoch_is_being_raised() {
-        let cluster = cluster_in_epoch_7();
+        let cluster = cluster_in_epoch_7(Clock::manual(Timestamp(0)).0);
         cluster.set_next_image(Arc::new(image(2, 7)));
-        assert!(until_applied(&cluster, None).now_or_never().is_some());
+        assert!(until_applied(&cluster, None, |_| true).now_or_never().is_some());
 
         cluster.set_next_image(Arc::new(image(3, 8)));
-        assert!(until_applied(&cluster, Some(&[by_name("quiet"), by_name("missing")])).now_or_never().is_some());
+        assert!(
+            until_applied(&cluster, Some(&[by_name("quiet"), by_name("missing")]), |_| true).now_or_never().is_some()
+        );
 
         let named = [by_name("quiet"), by_name("moved")];
         let topic_id = cluster.image().topic("moved").unwrap().id;
         let by_id = [MetadataRequestTopic { topic_id, ..Default::default() }];
-        let mut waits =
-            [None, Some(&named[..]), Some(&by_id[..])].map(|topics| Box::pin(until_applied(&cluster, topics)));
+        let mut waits = [None, Some(&named[..]), Some(&by_id[..])]
+            .map(|topics| Box::pin(until_applied(&cluster, topics, |_| true)));
         for wait in &mut waits {
             assert!(wait.as_mut().now_or_never().is_none());
         }
@@ -146,9 +199,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_broker_that_cannot_apply_an_epoch_still_answers_metadata() {
-        let cluster = cluster_in_epoch_7();
+    async fn a_hidden_topic_causes_no_wait() {
+        let cluster = cluster_in_epoch_7(Clock::manual(Timestamp(0)).0);
         cluster.set_next_image(Arc::new(image(2, 8)));
-        assert!(tokio::time::timeout(Duration::from_secs(60), until_applied(&cluster, None)).await.is_ok());
+        assert!(until_applied(&cluster, None, |topic| topic != "moved").now_or_never().is_some());
+        assert!(until_named(&cluster, &[("moved", 0, 8)], |topic| topic != "moved").now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn a_stalled_broker_delays_only_the_first_requests() {
+        let (clock, hand) = Clock::manual(Timestamp(0));
+        let cluster = cluster_in_epoch_7(clock);
+        hand.advance_ms(500);
+        cluster.set_next_image(Arc::new(image(2, 8)));
+        let mut first = pin!(until_applied(&cluster, None, |_| true));
+        assert!(first.as_mut().now_or_never().is_none());
+        assert!(tokio::time::timeout(Duration::from_secs(60), first).await.is_ok());
+
+        hand.advance_ms(500);
+        assert!(until_applied(&cluster, None, |_| true).now_or_never().is_some());
+        assert!(until_named(&cluster, &[("moved", 0, 8)], |_| true).now_or_never().is_some());
     }
 }

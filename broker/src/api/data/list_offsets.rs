@@ -7,7 +7,7 @@
 //! - A timestamp gives the first record that is not older, with its own timestamp and leader epoch; none: offset -1, no error.
 //! - Version 0 gets the offset of version 1, or the latest one if no record is that new. Kafka 3 lists the starts of segments there.
 //! - Nothing above the high watermark is named. A partition named twice is error 42.
-//! - A request that names a newer leader epoch than this broker knows waits for it; see [`epoch_wait`].
+//! - A request that names a newer leader epoch than this broker knows waits for it; see [`super::epoch_wait`].
 //! - A request for `__consumer_offsets` alone waits until that log is current. Tools that survey all topics do not start its writer.
 
 use std::collections::HashMap;
@@ -24,7 +24,6 @@ use thalweg_wire::messages::list_offsets::{
 use thalweg_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use tokio::time::Instant;
 
-use super::epoch_wait;
 use crate::api::offsets_topic;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -39,11 +38,12 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: ListOffse
         [only] if only.name == NAME => offsets_topic::catch_up(services).await,
         _ => Ok(()),
     };
-    let named = Vec::from_iter(request.topics.iter().flat_map(|one| {
-        one.partitions.iter().map(|asked| (one.name.as_str(), asked.partition_index, asked.current_leader_epoch))
-    }));
-    epoch_wait::until_named(services, &named).await;
-    let confirmation = follower_lease::confirm(services, &mut named.iter().map(|(topic, index, _)| (*topic, *index)));
+    let confirmation = {
+        let topics = request.topics.iter();
+        let mut named =
+            topics.flat_map(|one| one.partitions.iter().map(move |asked| (one.name.as_str(), asked.partition_index)));
+        follower_lease::confirm(services, &mut named)
+    };
     let arrived = confirmation.await;
 
     let repeated = mentions(&request.topics);

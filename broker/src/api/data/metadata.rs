@@ -5,7 +5,7 @@
 //!   Kafka's internal topics are never created this way, but `__consumer_offsets` is created for any client that may describe it.
 //!   A standby does not create a topic that its link selects.
 //! - A new topic whose logs this broker is still creating has error 5, which clients retry.
-//! - While this broker applies a new leader epoch to one of the topics, the request waits; see [`epoch_wait`].
+//! - While this broker applies a new leader epoch to one of the topics, the request waits; see [`super::epoch_wait`].
 //! - From version 12 on topics can be asked for by id; 10 and 11 have the fields but must not use them (error 42).
 //! - The controller is a live broker of the list: any broker forwards what a controller does.
 
@@ -24,7 +24,6 @@ use thalweg_wire::messages::{MetadataRequest, MetadataResponse};
 use thalweg_wire::obstacles::RefusalCause;
 use tracing::warn;
 
-use super::epoch_wait;
 use crate::api::access::{Access, audit};
 use crate::api::admin_calls::ANSWER_BYTES_MAX;
 use crate::api::authorized_operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told};
@@ -39,11 +38,9 @@ use crate::machine::image::{BrokerImage, Image, PartitionImage, TopicImage};
 use crate::machine::link::follow::remove_standby_names;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
-    let asked = request.topics.filter(|topics| cx.version() > 0 || !topics.is_empty());
-    epoch_wait::until_applied(services, asked.as_deref()).await;
-
     let access = Access::of(services, cx);
     let access = access.as_ref();
+    let asked = request.topics.filter(|topics| cx.version() > 0 || !topics.is_empty());
     let mut topics: Vec<MetadataResponseTopic> = match asked {
         None => {
             let image = services.image();

@@ -2,7 +2,7 @@
 
 pub mod delete_records;
 pub mod describe_producers;
-mod epoch_wait;
+pub(super) mod epoch_wait;
 pub mod fetch;
 pub mod init_producer_id;
 pub mod list_offsets;

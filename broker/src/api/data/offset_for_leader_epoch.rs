@@ -4,7 +4,7 @@
 //! Answered by the leader alone (else 6). The largest known epoch not above the asked one, with its end; an epoch above the
 //! current one, or none known: -1 and -1. Replica ids are not looked at. Epochs below the local start are read from the
 //! bucket; if it does not answer in time, that is error 56. A request that names a newer leader epoch than this broker knows
-//! waits for it; see [`epoch_wait`].
+//! waits for it; see [`super::epoch_wait`].
 
 use std::sync::Arc;
 
@@ -15,7 +15,6 @@ use thalweg_wire::messages::offset_for_leader_epoch::{
 use thalweg_wire::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use tokio::time::Instant;
 
-use super::epoch_wait;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::partition::partitions::Partition;
@@ -27,11 +26,12 @@ pub async fn handle(
     cx: &RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
-    let named = Vec::from_iter(request.topics.iter().flat_map(|one| {
-        one.partitions.iter().map(|asked| (one.topic.as_str(), asked.partition, asked.current_leader_epoch))
-    }));
-    epoch_wait::until_named(services, &named).await;
-    let confirmation = follower_lease::confirm(services, &mut named.iter().map(|(topic, index, _)| (*topic, *index)));
+    let confirmation = {
+        let topics = request.topics.iter();
+        let mut named =
+            topics.flat_map(|one| one.partitions.iter().map(move |asked| (one.topic.as_str(), asked.partition)));
+        follower_lease::confirm(services, &mut named)
+    };
     let arrived = confirmation.await;
 
     let (client, deadline) = (client_id(cx.connection.peer), Instant::now() + LOOKUP_TIMEOUT);
