@@ -1,5 +1,7 @@
 //! The listings and the upkeep of a `file://` bucket.
 
+mod write;
+
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -10,6 +12,7 @@ use std::time::Duration;
 
 use object_store::local::LocalFileSystem;
 use object_store::path::PathPart;
+use object_store::{PutMode, PutPayload};
 use tracing::warn;
 
 use crate::Listed;
@@ -17,6 +20,8 @@ use crate::layout::METADATA;
 
 pub(crate) struct Directory {
     root: PathBuf,
+    /// `root` without symbolic links, as `object_store` reads and deletes below it.
+    resolved_root: PathBuf,
     /// A process that only reads must leave the directory as it is.
     was_changed: AtomicBool,
 }
@@ -45,11 +50,12 @@ impl Directory {
             }
             Err(cause) => return Err(cause),
         }
-        let store = LocalFileSystem::new_with_prefix(root)?.with_fsync(true).with_automatic_cleanup(true);
-        Ok((Directory { root: root.to_owned(), was_changed: AtomicBool::new(false) }, store))
+        let resolved_root = root.canonicalize()?;
+        let store = LocalFileSystem::new_with_prefix(&resolved_root)?.with_fsync(true).with_automatic_cleanup(true);
+        Ok((Directory { root: root.to_owned(), resolved_root, was_changed: AtomicBool::new(false) }, store))
     }
 
-    /// Without this check, a directory on a lost mount would look empty, and a write would create it on the wrong disk.
+    /// Without this check, a directory on a lost mount would look empty.
     pub async fn check_present(&self) -> io::Result<()> {
         let found = tokio::fs::metadata(&self.root).await;
         found.map(drop).map_err(|cause| io::Error::new(cause.kind(), format!("{}: {cause}", self.root.display())))
@@ -77,14 +83,22 @@ impl Directory {
         Ok(all)
     }
 
-    /// Metadata backups hold password hashes, and a root that the operator made may be open to all users.
-    pub async fn prepare_write(&self, key: &str) -> io::Result<()> {
-        self.note_change();
-        if !Path::new(key).starts_with(METADATA) {
-            return Ok(());
+    /// Stores the object durably. With [`PutMode::Create`], a conflict is no error.
+    pub async fn write(&self, key: &object_store::path::Path, payload: PutPayload, mode: PutMode) -> io::Result<()> {
+        if key.filename().is_none_or(is_staging) {
+            return Err(io::Error::other("a directory cannot hold an object of this name"));
         }
-        let folder = self.root.join(METADATA);
-        tokio::task::spawn_blocking(move || create_private(&folder)).await?
+        self.note_change();
+
+        let (root, key) = (self.resolved_root.clone(), PathBuf::from(key.as_ref()));
+        tokio::task::spawn_blocking(move || {
+            // Metadata backups hold password hashes, and a root that the operator made may be open to all users.
+            if key.starts_with(METADATA) {
+                create_private(&root, &root.join(METADATA))?;
+            }
+            write::store(&root, &root.join(key), &payload, &mode)
+        })
+        .await?
     }
 
     pub fn note_change(&self) {
@@ -145,10 +159,10 @@ fn create_durably(path: &Path, mode: u32) -> io::Result<()> {
 }
 
 /// Leaves access to the owner and the group, also if the folder exists. Where that is not possible, a backup is still written.
-fn create_private(folder: &Path) -> io::Result<()> {
+fn create_private(root: &Path, folder: &Path) -> io::Result<()> {
     static WARNING: Once = Once::new();
 
-    create_durably(folder, 0o777)?;
+    write::create_folder(root, folder)?;
     let mode = fs::metadata(folder)?.permissions().mode();
     // Brokers without a common group depend on a folder that all users can write to.
     if mode & 0o007 != 0 && mode & 0o002 == 0 {
@@ -186,7 +200,7 @@ fn sweep(root: &Path, folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// `object_store` writes to `NAME#NUMBER` and then renames the file.
+/// A write goes to `NAME#NUMBER`, and then renames the file.
 fn is_staging(name: &str) -> bool {
     name.split_once('#').is_some_and(|(_, number)| number.parse::<u32>().is_ok())
 }

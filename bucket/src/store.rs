@@ -292,20 +292,15 @@ impl Bucket {
         self.request(&PUT, key, |bucket| async move {
             let client = &bucket.client;
             if let Some(directory) = &client.directory {
-                timeout(bucket.timeout, directory.prepare_write(path.as_ref())).await??;
-            }
-
-            // A concurrent deletion can remove the empty folder that a write to a directory has just created.
-            let mut retries = if client.directory.is_some() { 3 } else { 0 };
-            loop {
-                let put = client.store.put_opts(&path, payload.clone(), mode.clone().into());
+                bucket.transfer(bytes as u64, directory.write(&path, payload, mode)).await??;
+            } else {
+                let put = client.store.put_opts(&path, payload, mode.clone().into());
                 match bucket.transfer(bytes as u64, put).await? {
-                    Ok(_) => break PUT.count_bytes(bytes),
-                    Err(AlreadyExists { .. } | Precondition { .. }) if mode == PutMode::Create => break,
-                    Err(_) if retries > 0 => retries -= 1,
-                    Err(cause) => return Err(cause.into()),
+                    Err(AlreadyExists { .. } | Precondition { .. }) if mode == PutMode::Create => return Ok(()),
+                    result => drop(result?),
                 }
             }
+            PUT.count_bytes(bytes);
             Ok(())
         })
         .await

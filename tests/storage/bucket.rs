@@ -351,6 +351,61 @@ async fn a_directory_that_disappears_is_an_outage() {
     }
 }
 
+/// Method: the directory is renamed while writes of each kind run without a pause.
+#[tokio::test]
+async fn a_write_that_is_under_way_does_not_create_the_directory_again() {
+    let dir = tempfile::tempdir().unwrap();
+    for round in 0..30 {
+        let root = dir.path().join(format!("bucket-{round}"));
+        let bucket = Bucket::open_new(&format!("file://{}", root.display())).unwrap();
+        let folder = ["topics/id/0", "metadata", "owner"][round % 3];
+        let mut writers = JoinSet::new();
+        for writer in 0..4 {
+            let bucket = bucket.clone();
+            writers.spawn(async move {
+                for number in 0.. {
+                    let key = format!("{folder}/{writer}-{number}");
+                    let written = match folder {
+                        "owner" => bucket.create(&key, "x".into()).await.map(drop),
+                        _ => put(&bucket, &key, "x").await,
+                    };
+                    if written.is_err() || bucket.get("mark").await.is_err() {
+                        return written;
+                    }
+                }
+                unreachable!()
+            });
+        }
+        fs::write(root.join("mark"), "").unwrap();
+        while keys(&bucket, folder, None).await.is_empty() {}
+
+        fs::rename(&root, dir.path().join(format!("lost-{round}"))).unwrap();
+        for written in writers.join_all().await {
+            assert!(matches!(written, Ok(()) | Err(BucketError::Unavailable(_))), "{written:?}");
+        }
+        assert!(!root.exists(), "{folder}, round {round}");
+    }
+}
+
+#[tokio::test]
+async fn writes_to_a_directory_succeed_while_deletions_remove_their_empty_folders() {
+    let dir = tempfile::tempdir().unwrap();
+    let bucket = Bucket::open_new(&format!("file://{}", dir.path().display())).unwrap();
+    let mut writers = JoinSet::new();
+    for writer in 0..2 {
+        let (bucket, key) = (bucket.clone(), format!("topics/id/0/{writer}"));
+        writers.spawn(async move {
+            for _ in 0..100 {
+                put(&bucket, &key, "x").await.unwrap();
+                assert_eq!(bucket.get(&key).await.unwrap(), "x");
+                bucket.delete(vec![key.clone()]).await.unwrap();
+            }
+        });
+    }
+    writers.join_all().await;
+    assert!(keys(&bucket, "", None).await.is_empty());
+}
+
 #[tokio::test]
 async fn only_a_writer_removes_the_files_of_killed_writers() {
     let dir = tempfile::tempdir().unwrap();
