@@ -37,6 +37,17 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// Creates a directory and its missing parents; fine if it exists. Durable once the parents are synced.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
+    /// As [`Disk::create_dir_all`], but creates no parent. A parent that has disappeared, as on a lost mount, would come back on the
+    /// wrong disk.
+    ///
+    /// # Errors
+    /// `NotFound` if the parent is missing, and whatever the file system says.
+    #[doc(hidden)]
+    fn create_dir(&self, path: &Path) -> io::Result<()> {
+        path.parent().map(|parent| self.list(parent)).transpose()?;
+        self.create_dir_all(path)
+    }
+
     /// Replaces `to` if it exists. Atomic; durable once the directory is synced.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 

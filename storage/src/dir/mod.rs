@@ -252,7 +252,7 @@ impl LogDir {
         }
         self.change("making a partition", || {
             self.state.forget(std::slice::from_ref(tp))?;
-            disk.create_dir_all(&dir)?;
+            disk.create_dir(&dir)?;
             write_topic_id(disk, &dir, topic_id)
         })?;
         self.open_partition(tp, topic_id, config)

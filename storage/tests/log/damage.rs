@@ -1,9 +1,11 @@
 //! Files that were changed from outside: the damage is found, and a salvage keeps every intact batch.
 
+use std::sync::Arc;
+
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
-use thalweg_storage::{AppendOrigin, LogConfig, LogDir, OpenError, PartitionLog, ScrubError};
+use thalweg_storage::{AppendOrigin, LogConfig, LogDir, LogDirConfig, OpenError, PartitionLog, ScrubError};
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, Batches};
-use thalweg_world::disk::{Disk, SimDisk, Survival};
+use thalweg_world::disk::{Disk, RealDisk, SimDisk, Survival};
 
 use crate::support::*;
 
@@ -117,6 +119,20 @@ fn a_removed_directory_fails_its_log_only_and_its_offsets_are_not_used_again() {
     assert!(!dir.is_offline());
     drop(log);
     assert_eq!(salvage(&dir, before), 60);
+}
+
+#[test]
+fn a_log_directory_that_disappears_goes_offline_and_is_not_created_again() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().join("logs");
+    for disk in [Arc::new(RealDisk) as Arc<dyn Disk>, Arc::new(SimDisk::new())] {
+        let dir = LogDir::open(Arc::clone(&disk), &path, &identity(), LogDirConfig::default()).unwrap();
+        disk.rename(&path, &root.path().join("unmounted")).unwrap();
+
+        assert!(dir.salvage(&tp(), &small_config(), LeaderEpoch(1)).is_err());
+        assert!(matches!(open_log(&dir, small_config()), Err(OpenError::LogDirOffline)));
+        assert!(dir.is_offline() && disk.list(&path).is_err());
+    }
 }
 
 #[test]

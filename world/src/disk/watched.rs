@@ -128,6 +128,10 @@ impl Disk for WatchedDisk {
         yielding(|| self.timed(path, "mkdir", || self.disk.create_dir_all(path)))
     }
 
+    fn create_dir(&self, path: &Path) -> io::Result<()> {
+        yielding(|| self.timed(path, "mkdir", || self.disk.create_dir(path)))
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         yielding(|| self.timed(to, "rename", || self.disk.rename(from, to)))
     }
