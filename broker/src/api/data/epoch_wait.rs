@@ -30,17 +30,19 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 type NamedEpoch<'a> = (&'a str, i32, i32);
 
 pub(crate) async fn list_offsets(services: &Services, cx: &RequestContext, request: &ListOffsetsRequest) {
-    let named = Vec::from_iter(request.topics.iter().flat_map(|one| {
-        one.partitions.iter().map(|asked| (one.name.as_str(), asked.partition_index, asked.current_leader_epoch))
-    }));
-    until_named(services, &named, |topic| is_visible(services, cx, topic)).await;
+    let topics = request.topics.iter().map(|one| {
+        (one.name.as_str(), one.partitions.iter().map(|asked| (asked.partition_index, asked.current_leader_epoch)))
+    });
+    let named = visible_epochs(topics, |topic| is_visible(services, cx, topic));
+    until_named(services, &named).await;
 }
 
 pub(crate) async fn epoch_end(services: &Services, cx: &RequestContext, request: &OffsetForLeaderEpochRequest) {
-    let named = Vec::from_iter(request.topics.iter().flat_map(|one| {
-        one.partitions.iter().map(|asked| (one.topic.as_str(), asked.partition, asked.current_leader_epoch))
-    }));
-    until_named(services, &named, |topic| is_visible(services, cx, topic)).await;
+    let topics = request.topics.iter().map(|one| {
+        (one.topic.as_str(), one.partitions.iter().map(|asked| (asked.partition, asked.current_leader_epoch)))
+    });
+    let named = visible_epochs(topics, |topic| is_visible(services, cx, topic));
+    until_named(services, &named).await;
 }
 
 pub(crate) async fn metadata(services: &Services, cx: &RequestContext, request: &MetadataRequest) {
@@ -48,17 +50,26 @@ pub(crate) async fn metadata(services: &Services, cx: &RequestContext, request: 
     until_applied(services, topics, |topic| is_visible(services, cx, topic)).await;
 }
 
-/// A wait for a hidden topic would reveal that it exists.
+/// A wait for a hidden topic would reveal that it exists. So would work that depends on it, so names are checked before the image is read.
 fn is_visible(services: &Services, cx: &RequestContext, topic: &str) -> bool {
     Access::of(services, cx).is_none_or(|access| access.allows(ResourceType::Topic, topic))
 }
 
+/// The epochs that a request names for visible topics. Each topic comes with its partitions and their epochs.
+fn visible_epochs<'a>(
+    topics: impl Iterator<Item = (&'a str, impl Iterator<Item = (i32, i32)>)>,
+    is_visible: impl Fn(&str) -> bool,
+) -> Vec<NamedEpoch<'a>> {
+    let visible = topics.filter(|(topic, _)| is_visible(topic));
+    visible.flat_map(|(topic, partitions)| partitions.map(move |(index, epoch)| (topic, index, epoch))).collect()
+}
+
 /// Waits until no known partition is in an older epoch here than the request names.
-async fn until_named(cluster: &ClusterContext, mut named: &[NamedEpoch<'_>], is_visible: impl Fn(&str) -> bool) {
+async fn until_named(cluster: &ClusterContext, mut named: &[NamedEpoch<'_>]) {
     until(cluster, |image| {
         let is_ahead = |(topic, index, epoch): &NamedEpoch<'_>| {
             let partition = image.partition(topic, PartitionIndex(*index));
-            partition.is_some_and(|partition| partition.leader_epoch.0 < *epoch) && is_visible(topic)
+            partition.is_some_and(|partition| partition.leader_epoch.0 < *epoch)
         };
         // Epochs only rise, so the next image need not check the earlier entries again.
         named = &named[named.iter().position(is_ahead).unwrap_or(named.len())..];
@@ -101,23 +112,29 @@ fn awaited_index(
     let has_new_epoch = |topic: &TopicImage| {
         let changed = next.topic_by_id(topic.id).into_iter().flat_map(|topic| topic.partitions.values());
         topic.partitions.values().zip(changed).any(|(now, then)| then.leader_epoch > now.leader_epoch)
-            && is_visible(topic.name.as_str())
     };
-    let find = |asked: &MetadataRequestTopic| match &asked.name {
-        Some(name) if asked.topic_id.is_zero() => image.topic(name),
-        _ => image.topic_by_id(asked.topic_id),
-    };
+    let may_see = |topic: &TopicImage| is_visible(topic.name.as_str());
+
     // A request may repeat a large topic any number of times.
-    let mut seen = HashSet::new();
+    let (mut names, mut ids) = (HashSet::new(), HashSet::new());
     let is_changing = match topics {
-        Some(topics) => topics.iter().filter_map(find).any(|topic| seen.insert(topic.id) && has_new_epoch(topic)),
-        None => image.topics().any(|topic| has_new_epoch(topic)),
+        Some(topics) => topics.iter().any(|asked| match &asked.name {
+            Some(name) if asked.topic_id.is_zero() => {
+                names.insert(name) && is_visible(name) && image.topic(name).is_some_and(|topic| has_new_epoch(topic))
+            }
+            _ => {
+                ids.insert(asked.topic_id)
+                    && image.topic_by_id(asked.topic_id).is_some_and(|topic| may_see(topic) && has_new_epoch(topic))
+            }
+        }),
+        None => image.topics().any(|topic| has_new_epoch(topic) && may_see(topic)),
     };
     is_changing.then_some(next.index)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::cell::RefCell;
     use std::pin::pin;
     use std::sync::Arc;
 
@@ -160,9 +177,9 @@ mod tests {
     async fn a_lookup_waits_for_the_epoch_that_it_names() {
         let cluster = cluster_in_epoch_7(Clock::manual(Timestamp(0)).0);
         let reached = [("moved", 0, -1), ("moved", 0, 6), ("moved", 0, 7), ("moved", 1, 8), ("missing", 0, 8)];
-        assert!(until_named(&cluster, &reached, |_| true).now_or_never().is_some());
+        assert!(until_named(&cluster, &reached).now_or_never().is_some());
 
-        let mut wait = pin!(until_named(&cluster, &[("quiet", 0, 7), ("moved", 0, 9)], |_| true));
+        let mut wait = pin!(until_named(&cluster, &[("quiet", 0, 7), ("moved", 0, 9)]));
         assert!(wait.as_mut().now_or_never().is_none());
         cluster.set_image(image(2, 8), 2);
         assert!(wait.as_mut().now_or_never().is_none());
@@ -203,7 +220,28 @@ mod tests {
         let cluster = cluster_in_epoch_7(Clock::manual(Timestamp(0)).0);
         cluster.set_next_image(Arc::new(image(2, 8)));
         assert!(until_applied(&cluster, None, |topic| topic != "moved").now_or_never().is_some());
-        assert!(until_named(&cluster, &[("moved", 0, 8)], |topic| topic != "moved").now_or_never().is_some());
+
+        let topic_id = cluster.image().topic("moved").unwrap().id;
+        let asked = [by_name("moved"), MetadataRequestTopic { topic_id, ..Default::default() }];
+        assert!(until_applied(&cluster, Some(&asked), |topic| topic != "moved").now_or_never().is_some());
+    }
+
+    #[test]
+    fn a_name_costs_one_decision_whether_or_not_the_topic_exists() {
+        let decided = RefCell::new(Vec::new());
+        let is_visible = |topic: &str| {
+            decided.borrow_mut().push(topic.to_owned());
+            topic == "quiet"
+        };
+        let names = ["moved", "missing", "quiet"];
+
+        let lookups = names.into_iter().map(|topic| (topic, [(0, 8), (0, 9)].into_iter()));
+        assert_eq!(visible_epochs(lookups, is_visible), [("quiet", 0, 8), ("quiet", 0, 9)]);
+        assert_eq!(decided.take(), names);
+
+        let repeated = Vec::from_iter(names.repeat(2).into_iter().map(by_name));
+        assert_eq!(awaited_index(&image(1, 7), &image(2, 8), Some(&repeated), is_visible), None);
+        assert_eq!(decided.take(), names);
     }
 
     #[tokio::test]
@@ -218,6 +256,6 @@ mod tests {
 
         hand.advance_ms(500);
         assert!(until_applied(&cluster, None, |_| true).now_or_never().is_some());
-        assert!(until_named(&cluster, &[("moved", 0, 8)], |_| true).now_or_never().is_some());
+        assert!(until_named(&cluster, &[("moved", 0, 8)]).now_or_never().is_some());
     }
 }
