@@ -15,7 +15,8 @@ pub(super) fn store(root: &Path, path: &Path, payload: &PutPayload, mode: &PutMo
     let (mut file, staging) = create_staging(root, folder, path)?;
 
     let written = payload.iter().try_for_each(|part| file.write_all(part)).and_then(|()| file.sync_all());
-    drop(file);
+    // Some FUSE file systems store a file only when it is closed, and `drop` ignores that error.
+    let written = written.and(nix::unistd::close(file).map_err(io::Error::from));
 
     let is_renamed = *mode != PutMode::Create;
     let published = written.and_then(|()| match is_renamed {
