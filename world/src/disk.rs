@@ -69,6 +69,12 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// Bytes of the file system of `path`, free or not.
     fn total_bytes(&self, path: &Path) -> io::Result<u64>;
 
+    /// The device and inode numbers of `path`. A disk without such numbers returns zeros for every path.
+    #[doc(hidden)]
+    fn inode(&self, _path: &Path) -> io::Result<(u64, u64)> {
+        Ok((0, 0))
+    }
+
     /// Locks a file, created if missing, until the answer is dropped.
     ///
     /// # Errors

@@ -84,6 +84,7 @@ impl LogDir {
             io::ErrorKind::WouldBlock => LogDirError::InUse { path: path.to_owned() },
             _ => io(source),
         })?;
+        let inode = disk.inode(path).map_err(io)?;
         let meta = check_meta(&*disk, path, identity)?;
         journal::replay::replay(&disk, path, &meta).map_err(io)?;
         let marks = failure_mark::read(&*disk, path).map_err(io)?;
@@ -104,6 +105,7 @@ impl LogDir {
         let state = DirState::new(
             disk,
             path.to_owned(),
+            inode,
             config.reserve_bytes,
             [recovery_points, log_starts.unwrap_or_default(), high_watermarks.unwrap_or_default(), cleaned],
             &marks,
@@ -166,7 +168,13 @@ impl LogDir {
     }
 
     /// The shortage that keeps this dir from taking writes now, or that refused one since the last call. Blocks on the disk.
+    ///
+    /// Takes a dir that is gone from its path offline. Its open files would go on working, so an idle dir would not notice.
     pub fn poll_shortage(&self) -> Option<Shortage> {
+        if let Err(cause) = self.state.check_present() {
+            self.state.fail("checking the directory", &cause);
+            return None;
+        }
         self.state.space.poll()
     }
 
@@ -252,7 +260,7 @@ impl LogDir {
         }
         self.change("making a partition", || {
             self.state.forget(std::slice::from_ref(tp))?;
-            disk.create_dir(&dir)?;
+            self.state.create_folder(&dir)?;
             write_topic_id(disk, &dir, topic_id)
         })?;
         self.open_partition(tp, topic_id, config)

@@ -1,8 +1,10 @@
 //! Files that were changed from outside: the damage is found, and a salvage keeps every intact batch.
 
+use std::fs;
 use std::sync::Arc;
 
-use thalweg_model::{LeaderEpoch, Offset, Timestamp};
+use tempfile::TempDir;
+use thalweg_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition};
 use thalweg_storage::{AppendOrigin, LogConfig, LogDir, LogDirConfig, OpenError, PartitionLog, ScrubError};
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, Batches};
 use thalweg_world::disk::{Disk, RealDisk, SimDisk, Survival};
@@ -133,6 +135,63 @@ fn a_log_directory_that_disappears_goes_offline_and_is_not_created_again() {
         assert!(matches!(open_log(&dir, small_config()), Err(OpenError::LogDirOffline)));
         assert!(dir.is_offline() && disk.list(&path).is_err());
     }
+}
+
+/// Method: an empty directory takes the log directory's place, as a mount point does when its disk is detached.
+#[test]
+fn a_log_directory_that_is_replaced_goes_offline_and_its_replacement_stays_empty() {
+    let first_steps: [fn(&LogDir, &mut PartitionLog); 4] = [
+        |dir, _| assert!(dir.create_partition(&other_tp(), TOPIC_ID, small_config()).is_err()),
+        |_, log| assert!(log.roll_if_due(Timestamp(i64::MAX / 2)).is_err()),
+        |dir, _| assert_eq!(dir.poll_shortage(), None),
+        |dir, _| {
+            assert!(dir.salvage(&other_tp(), &small_config(), LeaderEpoch(1)).is_err());
+            dir.poll_shortage();
+        },
+    ];
+    for (number, first_step) in first_steps.into_iter().enumerate() {
+        let (root, dir, mut log) = on_real_disk();
+        fs::rename(dir.path(), root.path().join("detached")).unwrap();
+        fs::create_dir(dir.path()).unwrap();
+
+        first_step(&dir, &mut log);
+        assert!(dir.is_offline(), "{number}");
+        assert!(!dir.notes_its_failure(), "{number}: another directory must hold the marker");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0, "{number}");
+    }
+}
+
+#[test]
+fn a_log_directory_stays_online_if_only_its_identity_file_or_only_its_inode_changes() {
+    for is_inode_changed in [false, true] {
+        let (root, dir, _log) = on_real_disk();
+        let (meta, old) = (dir.path().join("meta.properties"), root.path().join("old"));
+        if is_inode_changed {
+            fs::rename(dir.path(), &old).unwrap();
+            fs::create_dir(dir.path()).unwrap();
+            fs::copy(old.join("meta.properties"), meta).unwrap();
+        } else {
+            fs::remove_file(meta).unwrap();
+        }
+
+        dir.poll_shortage();
+        dir.create_partition(&other_tp(), TOPIC_ID, small_config()).unwrap();
+    }
+}
+
+/// A log with one batch.
+fn on_real_disk() -> (TempDir, LogDir, PartitionLog) {
+    let root = tempfile::tempdir().unwrap();
+    let config = LogDirConfig { reserve_bytes: 0 };
+    let dir = LogDir::open(Arc::new(RealDisk), &root.path().join("logs"), &identity(), config).unwrap();
+    let mut log = open_log(&dir, small_config()).unwrap();
+    log.begin_epoch(LeaderEpoch(0)).unwrap();
+    append(&mut log, batch(0, 1)).unwrap();
+    (root, dir, log)
+}
+
+fn other_tp() -> TopicPartition {
+    TopicPartition::new(tp().topic, PartitionIndex(1))
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -97,6 +97,10 @@ impl Disk for RealDisk {
     fn total_bytes(&self, path: &Path) -> io::Result<u64> {
         let stat = rustix::fs::statvfs(path)?;
         Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
+    }
+
+    fn inode(&self, path: &Path) -> io::Result<(u64, u64)> {
+        fs::metadata(path).map(|metadata| (metadata.dev(), metadata.ino()))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {

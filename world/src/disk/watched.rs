@@ -162,6 +162,10 @@ impl Disk for WatchedDisk {
         self.timed(path, "statfs", || self.disk.total_bytes(path))
     }
 
+    fn inode(&self, path: &Path) -> io::Result<(u64, u64)> {
+        yielding(|| self.timed(path, "stat", || self.disk.inode(path)))
+    }
+
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         yielding(|| self.timed(path, "lock", || self.disk.lock(path)))
     }
