@@ -165,6 +165,18 @@ fn failed_disk(_: &mut Section, nodes: &mut Nodes) {
         await_health(nodes);
     }
     assert_eq!(nodes.read("orders"), "a\nb\n");
+
+    // A detached mount leaves an empty directory.
+    let detached = nodes.path("detached");
+    fs::rename(logs(nodes, 3), &detached).unwrap();
+    fs::create_dir(logs(nodes, 3)).unwrap();
+    nodes.await_exit(3);
+    assert!(nodes.log(3).contains("the log dir goes offline"));
+    fs::remove_dir_all(logs(nodes, 3)).unwrap();
+    fs::rename(&detached, logs(nodes, 3)).unwrap();
+    nodes.start(3);
+    await_health(nodes);
+    assert_eq!(nodes.read("orders"), "a\nb\n");
 }
 
 fn damaged_replica(page: &mut Section, nodes: &mut Nodes) {
