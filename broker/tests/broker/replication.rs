@@ -63,7 +63,7 @@ impl Three {
         id
     }
 
-    /// A topic of one partition with three replicas, served by its leader.
+    /// A topic of one partition with three replicas, served by its leader. Each running replica has opened its log.
     pub async fn topic(&self, name: &str, configs: &[(&str, &str)]) {
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
             name: (*name).to_owned(),
@@ -81,6 +81,15 @@ impl Three {
         let response = client.call(7, &request).await;
         assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
         until("a leader", || self.leader(name).is_some()).await;
+
+        // A new partition's ISR is complete from the start, so it does not show that the followers have their logs.
+        let is_ready = |(id, broker): (&NodeId, &Broker)| {
+            let services = broker.services();
+            let has_log = services.partitions.partition(name, PartitionIndex(0)).is_some();
+            let image = services.image();
+            has_log || image.partition(name, PartitionIndex(0)).is_some_and(|found| !found.replicas.contains(id))
+        };
+        until("the logs of all replicas", || self.brokers.iter().all(is_ready)).await;
     }
 
     /// The broker that considers itself the leader and has a lease.
