@@ -34,7 +34,7 @@ pub mod v1 {
 
 /// The levels of the feature `thalweg.version` that this program can work at (REPLICATION R4). A new one comes with whatever is
 /// added to commands or records; none was given up yet.
-pub const LEVELS: RangeInclusive<u32> = 1..=15;
+pub const LEVELS: RangeInclusive<u32> = 1..=16;
 
 /// The level at which brokers heed `log.durability`, since the coordinators do.
 pub const LEVEL_OF_ONE_DURABILITY: u32 = 6;
