@@ -132,6 +132,7 @@ pub(crate) fn register_broker(
         access: stored.and_then(|stored| stored.access),
         fencing_index: fencing_index(state, context),
         slow_mark: None,
+        joined_epoch: None,
     };
 
     let outcome = accepted(state, &broker);

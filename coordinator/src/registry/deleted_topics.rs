@@ -41,7 +41,7 @@ impl DeletedTopics {
             topic_id: topic_id.clone(),
             name: name.clone(),
             index,
-            removed: false,
+            ..DeletedTopicRecord::default()
         });
         oldest.chain(added).map(|record| Record { kind: Some(Kind::DeletedTopic(record)) }).collect()
     }
@@ -61,7 +61,7 @@ pub(super) fn remember(state: &State, index: u64, mut records: Vec<Record>) -> V
 }
 
 fn record((index, id): (u64, TopicId), name: &str) -> DeletedTopicRecord {
-    DeletedTopicRecord { topic_id: id_bytes(id), name: name.to_owned(), index, removed: false }
+    DeletedTopicRecord { topic_id: id_bytes(id), name: name.to_owned(), index, ..Default::default() }
 }
 
 /// About 5 MB on each node. The logs of a topic that was deleted before all of these become strays.
