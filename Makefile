@@ -147,7 +147,7 @@ else
 	CHAOS_BIN_DIR=$(abspath $(TARGET)/debug) tests/run --script 'tests/clients/run thalweg kcat confluent-kafka' \
 	    --script 'tests/compat/real-work --lines $(REAL_WORK_LINES)' --script 'tests/cli/export-under-kills --records $(EXPORT_RECORDS)' \
 	    --script 'tests/compat/evolving-columns --seeds 6' --script 'python3 tests/harness/test_tier.py' \
-	    --script 'python3 tests/chaos/disruption/test_counting.py'
+	    --script 'python3 tests/chaos/parts/disruptions/test_counting.py' --script 'python3 tests/chaos/test_cluster.py'
 endif
 
 # These keep the processor busy. With the usual number at once, secured clusters lose their leaders again and again.
@@ -287,7 +287,7 @@ test-pipelines: all-packages build
 # These need a JDK and Maven, and the first also Go.
 .PHONY: chaos-key-order bench-key-order
 chaos-key-order: all-packages build
-	python3 tests/chaos/ordering/test_history.py
+	python3 tests/chaos/parts/key_order/test_history.py
 	tests/chaos/key-order $(OR_SKIP)
 
 bench-key-order: all-packages $(RELEASE_BUILD)

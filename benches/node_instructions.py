@@ -24,7 +24,7 @@ class Cluster:
     def __init__(self, binary: Path, folder: Path) -> None:
         self.binary, self.folder = binary, folder
         self.addresses: dict[int, str] = {broker: nodes.free_address() for broker in BROKER_IDS}
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.nodes = {number: nodes.Node(folder / f"{number}.log") for number in (0, *BROKER_IDS)}
 
     def start(self) -> None:
         coordinator = nodes.free_address()
@@ -35,20 +35,12 @@ class Cluster:
             self.start_node(broker, callgrind, "--roles=broker", f"--broker-id={broker}", f"--listen={address}",
                             f"--coordinators={coordinator}")
 
-        for number, process in self.processes.items():
-            log = self.folder / f"{number}.log"
-            nodes.until(lambda process=process, log=log: process.poll() is not None or " ready" in log.read_text(), log.read_text)
-            if process.poll() is not None:
-                sys.exit(f"node {number} ended:\n{log.read_text()}")
+        for node in self.nodes.values():
+            node.wait()
 
     def start_node(self, number: int, wrapper: list[str], *flags: str) -> None:
         command = [*wrapper, self.binary, "start", f"--data-dir={self.folder}/{number}", f"--http={nodes.free_address()}", *flags]
-        self.processes[number] = nodes.spawn(command, self.folder / f"{number}.log")
-
-    def kill(self) -> None:
-        for process in self.processes.values():
-            process.kill()
-            process.wait()
+        self.nodes[number].start(command)
 
     def run(self, command: str) -> str:
         line = [str(self.binary), *command.split(), f"--brokers={self.addresses[1]}", "--format=json"]
@@ -56,7 +48,7 @@ class Cluster:
 
     def dump(self, broker: int) -> Path:
         """Writes the profile since the last one."""
-        subprocess.run(["vgdb", f"--pid={self.processes[broker].pid}", "dump"], check=True, capture_output=True)
+        subprocess.run(["vgdb", f"--pid={self.nodes[broker].process.pid}", "dump"], check=True, capture_output=True)
         return max(self.folder.glob(f"profile-{broker}.*"), key=lambda path: int(path.suffix[1:]))
 
     def profile(self, topic: str, broker: int, record_count: int) -> Path:
@@ -91,5 +83,5 @@ def counts(binary: Path, kept: Path) -> dict[str, int]:
                 result[f"a record on a node: {name}"] = round((total(many) - total(few)) / RECORDS)
                 shutil.copy(many, kept / f"{name}.callgrind")
         finally:
-            cluster.kill()
+            nodes.kill(*cluster.nodes.values())
     return result

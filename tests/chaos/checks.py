@@ -8,10 +8,10 @@ from itertools import pairwise
 import protocol
 from cluster import NODES, Broken
 from idle import IdleProducers
+from operated import OperatedCluster, name
 from protocol import Partition
 from tiered import PARTITIONS as TIERED_PARTITIONS
 from tiered import TieredTopic
-from watched import WatchedCluster, name
 from workload import Workload, record_of
 
 # One `cluster health` costs a debug cluster about as much CPU time as a second of the load.
@@ -19,7 +19,7 @@ HEALTH_INTERVAL_S = 1
 
 
 class Checks:
-    def __init__(self, cluster: WatchedCluster, load: Workload, idle: IdleProducers | None = None,
+    def __init__(self, cluster: OperatedCluster, load: Workload, idle: IdleProducers | None = None,
                  tiered: TieredTopic | None = None) -> None:
         self.cluster, self.load, self.idle, self.tiered = cluster, load, idle, tiered
         # Health may trail the facts by the time that it takes to detect them: a session timeout, or a pass of the scrub.
@@ -40,8 +40,7 @@ class Checks:
                 self.idle.write_again()
             self.records()
             self.registries()
-        self.cluster.check_exits()
-        self.cluster.check_panics()
+        self.cluster.check()
 
     def health(self) -> list[str]:
         """The complaints of `cluster health`. It may have some and be green, if the cluster can bear another failure."""
@@ -68,7 +67,7 @@ class Checks:
     def until_red(self, fault: str) -> None:
         deadline = time.monotonic() + self.health_delay_s
         while not self.is_red():
-            self.cluster.check_exits()
+            self.cluster.check()
             if time.monotonic() > deadline:
                 raise Broken(f"wrong health: green for {self.health_delay_s:.0f} s while {fault}")
             time.sleep(HEALTH_INTERVAL_S)

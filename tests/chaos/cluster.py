@@ -9,9 +9,12 @@ import time
 import urllib.error
 import urllib.request
 import uuid
+from datetime import datetime, timezone
+from functools import cached_property
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness import nodes as harness  # noqa: E402
 from harness.nodes import DEADLINE_S, Broken, binary, free_ports, spawn, until  # noqa: E402, F401 - other scripts take Broken from here
 
 NODES = (1, 2, 3)
@@ -80,11 +83,11 @@ class Network:
             self.inside(node, "nft flush chain inet chaos out")
 
 
-class Node:
-    def __init__(self, number, host, ports, home):
+class Node(harness.Node):
+    def __init__(self, number, host, ports, home, log):
+        super().__init__(log)
         self.number, self.host, self.home = number, host, home
         self.kafka, self.raft, self.http = ports
-        self.process = None
         self.boot_id = None
         # The command that runs this node, if it is not the cluster's binary.
         self.program = None
@@ -100,20 +103,23 @@ class Cluster:
 
     def __init__(self, directory, network=None, properties=None, homes=None):
         self.directory, self.network = directory, network
-        self.binary = binary()
+        self.events = []
         self.properties = {"default.replication.factor": "3", "min.insync.replicas": "2", **(properties or {})}
         self.nodes = {}
         for number in self.numbers:
             host, ports = ("127.0.0.1", free_ports(3)) if network is None else (network.host(number), (KAFKA, RAFT, HTTP))
             home = (homes or {}).get(number, directory / str(number))
-            self.nodes[number] = Node(number, host, ports, home)
+            self.nodes[number] = Node(number, host, ports, home, self.log_file(number))
         self.brokers = ",".join(f"{node.host}:{node.kafka}" for node in self.nodes.values())
         self.coordinators = ",".join(f"{node.host}:{node.raft}" for node in self.nodes.values())
 
+    @cached_property
+    def binary(self):
+        return binary()
+
     def found(self):
         self.configure()
-        for number in self.numbers:
-            self.start(number)
+        self.start(*self.numbers)
 
     def configure(self):
         for node in self.nodes.values():
@@ -162,46 +168,55 @@ listen = "{node.host}:{node.http}"
     def command(self, node):
         return [*(node.program or [self.binary]), "start", "--config", str(self.config_file(node))]
 
-    def start(self, number):
-        node = self.nodes[number]
-        command = self.command(node)
-        if self.network is not None:
-            # The kernel of the machine tells all nodes one boot id; each node's machine must have its own.
-            shell = f"mount --bind {node.boot_id} /proc/sys/kernel/random/boot_id && exec {' '.join(command)}"
-            command = ["ip", "netns", "exec", f"n{number}", "sh", "-c", shell]
-        node.process = spawn(command, self.log_file(number))
+    def note(self, text):
+        """Records an event, with a timestamp that matches the nodes' logs."""
+        self.events.append(f"{datetime.now(timezone.utc).time().isoformat('milliseconds')} {text}")
+        with open(self.directory / "events.log", "a") as file:
+            print(self.events[-1], file=file)
+
+    def start(self, *numbers):
+        self.note(f"start {list(numbers)}")
+        for number in numbers:
+            node = self.nodes[number]
+            command = self.command(node)
+            if self.network is not None:
+                # The kernel of the machine tells all nodes one boot id; each node's machine must have its own.
+                shell = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
+                command = ["ip", "netns", "exec", f"n{number}", "sh", "-c", shell, node.boot_id, *command]
+            node.start(command)
 
     def is_running(self, number):
-        process = self.nodes[number].process
-        return process is not None and process.poll() is None
+        return self.nodes[number].is_running()
+
+    def running(self):
+        return list(filter(self.is_running, self.numbers))
 
     def signal(self, number, what):
+        """To pause and resume a node. A node that ends by it has failed."""
         if self.is_running(number):
             self.nodes[number].process.send_signal(what)
 
     def kill(self, *numbers):
         """All at once."""
-        for number in numbers:
-            self.signal(number, signal.SIGKILL)
-        for number in numbers:
-            self.nodes[number].process.wait()
+        self.note(f"kill {list(numbers)}")
+        harness.kill(*(self.nodes[number] for number in numbers))
 
     def stop(self, *numbers):
         """In order: SIGTERM."""
-        for number in numbers:
-            self.signal(number, signal.SIGTERM)
-        for number in numbers:
-            try:
-                self.nodes[number].process.wait(60)
-            except subprocess.TimeoutExpired:
-                say(f"node {number} does not stop")
-                self.kill(number)
+        self.note(f"stop {list(numbers)}")
+        harness.stop(*(self.nodes[number] for number in numbers))
 
     def start_dead(self):
-        """As whoever watches over processes does."""
-        for number in NODES:
-            if not self.is_running(number):
-                self.start(number)
+        """Starts the nodes that the scenario has ended or allowed to exit. Any other exit fails."""
+        if dead := [number for number in self.numbers if not self.is_running(number)]:
+            self.start(*dead)
+
+    def check(self):
+        harness.check(*self.nodes.values())
+
+    def close(self):
+        """Kills the nodes that run, and fails if any node has failed. Every run must end with this."""
+        harness.kill(*self.nodes.values())
 
     # --- what it says ---------------------------------------------------------------------------------------------------
 
@@ -215,7 +230,7 @@ listen = "{node.host}:{node.http}"
         if done is not None and done.returncode == 0:
             return done.stdout
         if check:
-            sys.exit(f"thalweg {' '.join(words)}: {done.stderr.strip() if done else 'no answer'}")
+            raise Broken(f"thalweg {' '.join(words)}: {done.stderr.strip() if done else 'no answer'}")
         return None
 
     def until(self, holds, otherwise, timeout=DEADLINE_S):
@@ -253,7 +268,7 @@ listen = "{node.host}:{node.http}"
     def coordinator_leader(self):
         """None while nobody leads. Of two that think so, the one with the newer term."""
         leading = [(self.metric(number, "thalweg_coordinator_raft_term"), number)
-                   for number in NODES if self.metric(number, "thalweg_coordinator_leader")]
+                   for number in self.running() if self.metric(number, "thalweg_coordinator_leader")]
         return max(leading, key=lambda found: found[0] or 0)[1] if leading else None
 
     def address(self, number):
@@ -264,11 +279,7 @@ listen = "{node.host}:{node.http}"
         return all(is_well(self.partitions(topic, number)) for number in NODES)
 
     def until_in_sync(self, topic):
-        """Whoever ends meanwhile is started again: a node whose disks failed ends only once that is noted somewhere."""
-        def holds():
-            self.start_dead()
-            return self.in_sync(topic)
-        self.until(holds, f"not every replica of {topic} is in sync")
+        self.until(lambda: self.in_sync(topic), f"not every replica of {topic} is in sync")
 
     def heal(self):
         """Undoes whatever was done to the nodes, and starts those that are dead."""
@@ -277,10 +288,6 @@ listen = "{node.host}:{node.http}"
         for number in NODES:
             self.signal(number, signal.SIGCONT)
         self.start_dead()
-
-    def close(self):
-        self.heal()
-        self.stop(*NODES)
 
 
 def is_well(partitions):

@@ -153,33 +153,42 @@ class Faults:
     def fill_disk(self):
         node, mountpoint = self.disk
         filler = mountpoint / "filler"
-        with open(filler, "wb") as file:
-            block = bytes(1 << 20)
-            try:
-                while True:
-                    file.write(block)
-            except OSError:
-                pass
-        left = shutil.disk_usage(mountpoint).free
-        self.hold()
-        filler.unlink()
+        with self.cluster.nodes[node].may_exit("the store lost unsynced writes"):
+            with open(filler, "wb") as file:
+                block = bytes(1 << 20)
+                try:
+                    while True:
+                        file.write(block)
+                except OSError:
+                    pass
+            left = shutil.disk_usage(mountpoint).free
+            self.hold()
+            filler.unlink()
+            # Its coordinator may exit only now, when it can reopen its store.
+            newest = max(map(self.applied_index, NODES))
+            self.cluster.until(
+                lambda: not self.cluster.is_running(node) or (self.cluster.in_sync(self.topic) and self.applied_index(node) >= newest),
+                f"node {node} does not recover from its full disk")
         was_dead = not self.cluster.is_running(node)
         return f"node {node}, {left} bytes left" + ("; it ended" if was_dead else "")
 
+    def applied_index(self, node):
+        return self.cluster.metric(node, "thalweg_coordinator_last_applied_index") or 0
+
     def fail_syncs(self):
         node = self.rng.choice(NODES)
-        # As if from the disk: every sync from now on says EIO. The node must not believe a later one.
-        strace = subprocess.Popen(
-            ["strace", "-f", "-qq", "-o", os.devnull, "-e", "trace=fsync,fdatasync",
-             "-e", "inject=fsync,fdatasync:error=EIO", "-p", str(self.cluster.nodes[node].process.pid)],
-            stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
-        self.hold(5)
-        # On SIGTERM, strace waits for ever for a process that is just exiting.
-        strace.kill()
-        said = strace.communicate()[1].strip()
-        was_dead = not self.cluster.is_running(node)
-        # Its operator restarts it.
-        if not was_dead:
+        with self.cluster.nodes[node].may_exit("Input/output error"):
+            # As if from the disk: every sync from now on says EIO. The node must not believe a later one.
+            strace = subprocess.Popen(
+                ["strace", "-f", "-qq", "-o", os.devnull, "-e", "trace=fsync,fdatasync",
+                 "-e", "inject=fsync,fdatasync:error=EIO", "-p", str(self.cluster.nodes[node].process.pid)],
+                stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+            self.hold(5)
+            # On SIGTERM, strace waits for ever for a process that is just exiting.
+            strace.kill()
+            said = strace.communicate()[1].strip()
+            was_dead = not self.cluster.is_running(node)
+            # Its operator restarts it.
             self.cluster.stop(node)
         return f"node {node}" + ("; it ended" if was_dead else "") + (f" ({said})" if said else "")
 

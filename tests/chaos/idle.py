@@ -6,8 +6,8 @@ from typing import NamedTuple, TypeVar
 
 import protocol
 from cluster import Broken
+from operated import OperatedCluster, name
 from protocol import Partition, Record, Refused
-from watched import WatchedCluster, name
 from workload import Log, Workload
 
 T = TypeVar("T")
@@ -26,7 +26,7 @@ class Sent(NamedTuple):
 class SingleProducer:
     """An idempotent producer, or a transactional one of the older protocol, that writes one record at a time."""
 
-    def __init__(self, cluster: WatchedCluster, transactional_id: str | None = None) -> None:
+    def __init__(self, cluster: OperatedCluster, transactional_id: str | None = None) -> None:
         self.cluster = cluster
         self.title = f"the transactional producer {transactional_id}" if transactional_id else "an idempotent producer"
         self.id = self.ask("initialize", lambda: cluster.ask_any(partial(protocol.init_producer, transactional_id=transactional_id)))
@@ -55,7 +55,7 @@ class SingleProducer:
         return self.ask(f"write sequence {sequence} to {name(tp)}", request)
 
     def ask_coordinator(self, action: str, request: Callable[[protocol.Address], None]) -> None:
-        self.ask(action, lambda: request(self.cluster.kafka(min(self.cluster.expected_up))))
+        self.ask(action, lambda: request(self.cluster.kafka(min(self.cluster.running()))))
 
     def ask(self, action: str, request: Callable[[], T]) -> T:
         def attempt() -> T:

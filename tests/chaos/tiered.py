@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from cluster import NODES
+from operated import OperatedCluster, name
 from protocol import Partition
-from watched import WatchedCluster, name
 from workload import Workload
 
 TOPIC = "archive"
@@ -20,7 +20,7 @@ AT_FDCWD, RENAME_EXCHANGE = -100, 2
 
 class TieredTopic:
     def __init__(self, load: Workload) -> None:
-        self.cluster: WatchedCluster = load.cluster
+        self.cluster: OperatedCluster = load.cluster
         self.load, self.bucket = load, load.cluster.directory / "bucket"
         # The records that were read back and compared while no disk had them.
         self.bucket_read_count = 0

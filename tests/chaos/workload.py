@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 import protocol
 from cluster import Broken
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from operated import OperatedCluster, name
 from protocol import Partition, Record
-from watched import WatchedCluster, name
 
 BATCH_BYTES_MAX = 16_000
 IN_FLIGHT_MAX = 200
@@ -48,7 +48,7 @@ class Log:
 class Workload:
     """One idempotent producer with acks=all writes to every partition, and one consumer tails them all."""
 
-    def __init__(self, cluster: WatchedCluster, seed: int, batches_per_s: float, client: dict[str, int] | None = None) -> None:
+    def __init__(self, cluster: OperatedCluster, seed: int, batches_per_s: float, client: dict[str, int] | None = None) -> None:
         self.client = CLIENT | (client or {})
         self.cluster, self.rng, self.interval_s = cluster, random.Random(seed), 1 / batches_per_s
         self.logs: dict[Partition, Log] = {}

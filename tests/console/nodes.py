@@ -35,8 +35,8 @@ class Node(harness.Node):
         return super().start()
 
     def kill(self):
-        super().kill()
-        self.directory.cleanup()
+        with self.directory:
+            super().kill()
 
     def cli(self, *words, stdin=""):
         done = subprocess.run([BINARY, *words, "-b", self.kafka], input=stdin, capture_output=True, text=True)

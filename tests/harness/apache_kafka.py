@@ -7,6 +7,8 @@ from typing import NamedTuple
 from harness.nodes import Broken
 
 CLUSTER_ID = "kafkakafkakafkakafkakA"
+# Of a JVM after SIGTERM.
+STOP_STATUS = 143
 
 
 class Launcher(NamedTuple):

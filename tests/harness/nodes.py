@@ -1,4 +1,7 @@
-"""Nodes for the tests in Python: the binary, ports, starting, waiting and stopping. Uses only the standard library."""
+"""Nodes for the tests in Python: the binary, ports, starting, waiting and stopping. Uses only the standard library.
+
+`Node` runs every node of these tests, and fails on a panic, an unexpected exit or a hung stop. `until` checks all nodes while it waits.
+"""
 
 import contextlib
 import ctypes
@@ -8,6 +11,7 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -16,44 +20,80 @@ ROOT = Path(__file__).resolve().parents[2]
 TARGET = ROOT / (os.environ.get("CARGO_TARGET_DIR") or "target")
 # Only a hang takes this long, even for a development build on a busy machine.
 DEADLINE_S = 300
+# Failures that only the log shows. A panic, such as a failed `check!`, ends only its task.
+FAILURE_LINES = {
+    "panic": re.compile(rb"panicked at.*(\n.*)?"),
+    "hung stop": re.compile(rb"shutdown timed out.*"),
+    # Of a node under `thalweg dev -n`.
+    "unexpected exit": re.compile(rb"(?m)^(node \d+ .* has ended;|\d+ \| thalweg: ).*"),
+}
 
 
 class Broken(Exception):
-    """A node ended, or an awaited state did not come."""
+    """A node failed, or an awaited state did not come."""
 
 
 class Node:
-    """`thalweg ARGUMENTS`, with its output appended to `log`. `options` are those of `subprocess.Popen`."""
+    """`thalweg ARGUMENTS`, with its output appended to `log`. `options` are those of `subprocess.Popen`.
+
+    A failure stays: every later `check`, `start`, `stop` and `kill` raises it again, so a caller that retries cannot hide it.
+    """
+
+    # As docs/operate/machines.md allows.
+    stop_timeout_s = 90
+    # After SIGTERM.
+    stop_status = 0
 
     def __init__(self, log, *arguments, **options):
-        self.log, self.arguments, self.options = Path(log), arguments, options
-        self.process = None
+        self.log, self.arguments, self.options = Path(log).absolute(), arguments, options
+        self.process = self.failure = self._exit_reason = None
 
-    def start(self):
-        self.log_position = self.log.stat().st_size if self.log.exists() else 0
-        self.process = spawn([binary(), *self.arguments], self.log, **self.options)
+    def start(self, command=None):
+        """`command` replaces the binary and the arguments."""
+        self.check()
+        if self.is_running():
+            raise Broken(f"the node of {self.log} already runs")
+        self.log_position = self._checked_position = self.log.stat().st_size if self.log.exists() else 0
+        self._ending_signal = None
+        self.process = spawn(command or [binary(), *self.arguments], self.log, **self.options)
+        _watched.add(self)
         return self
 
     def wait(self):
         """Waits until the node says that it is ready."""
-        def is_ready():
-            self.ensure_running()
-            return re.search(r"^thalweg .* ready\b", self.output(), re.MULTILINE)
-
-        until(is_ready, lambda: f"the node is not ready:\n{self.tail()}", interval_s=0.01)
+        until(self._was_ready, lambda: f"the node is not ready:\n{self.tail()}", interval_s=0.01)
         return self
 
-    def ensure_running(self):
-        if self.process.poll() is not None:
-            raise Broken(f"the node ended with {self.process.returncode}:\n{self.tail()}")
+    def is_running(self):
+        return self.process is not None and self.process.poll() is None
 
     def stop(self):
         stop(self)
         return self
 
     def kill(self):
-        self.process.kill()
-        self.process.wait()
+        kill(self)
+
+    @contextlib.contextmanager
+    def may_exit(self, reason):
+        """Inside the block, the node may exit with status 1 if it has logged `reason`, a regular expression. It then stays down."""
+        self.check()
+        self._exit_reason = reason
+        try:
+            yield
+            self.check()
+        finally:
+            self._exit_reason = None
+
+    def check(self):
+        with _checking:
+            if self in _watched:
+                status = self.process.poll()
+                self.failure = self.failure or self._logged_failure() or self._exit_failure(status)
+                if status is not None:
+                    _watched.remove(self)
+        if self.failure:
+            raise Broken(f"{self.failure}\n(the node's log is {self.log})")
 
     def output(self):
         """What the node wrote since its last start."""
@@ -61,6 +101,29 @@ class Node:
 
     def tail(self):
         return self.log.read_text(errors="replace")[-4000:]
+
+    def _was_ready(self):
+        return re.search(r"^thalweg .* ready\b", self.output(), re.MULTILINE)
+
+    def _logged_failure(self):
+        with self.log.open("rb") as file:
+            file.seek(self._checked_position)
+            text = file.read()
+        # An incomplete line is read again.
+        self._checked_position += text.rfind(b"\n") + 1
+        for kind, pattern in FAILURE_LINES.items():
+            if found := pattern.search(text):
+                return f"{kind}: {found[0].decode(errors='replace')}"
+        return None
+
+    def _exit_failure(self, status):
+        is_expected = (
+            status is None
+            or (self._ending_signal, status) in ((signal.SIGKILL, -signal.SIGKILL), (signal.SIGTERM, self.stop_status))
+            # A process that has just started has no signal handler yet.
+            or (self._ending_signal == signal.SIGTERM == -status and not self._was_ready())
+            or (status == 1 and self._exit_reason and re.search(self._exit_reason, self.output())))
+        return None if is_expected else f"unexpected exit: status {status}, after:\n{self.output()[-1500:]}"
 
 
 class DevNode(Node):
@@ -75,7 +138,7 @@ class DevNode(Node):
 
 @contextlib.contextmanager
 def running(*nodes):
-    """The nodes are ready inside the block and stopped after it. Fails if one has ended; prints their logs if the block fails."""
+    """The nodes are ready inside the block and stopped after it. Prints their logs if the block fails."""
     try:
         for node in nodes:
             node.start()
@@ -88,22 +151,45 @@ def running(*nodes):
                 for node in nodes:
                     print(f"--- the end of {node.log}\n{node.tail()}", file=sys.stderr)
             raise
-        for node in nodes:
-            node.ensure_running()
     finally:
-        stop(*(node for node in nodes if node.process))
+        stop(*nodes)
 
 
 def stop(*nodes):
-    """Sends SIGTERM to all, then waits for all."""
-    for node in nodes:
-        node.process.terminate()
+    """Sends SIGTERM to all that run, waits for all, and checks all."""
+    _end(nodes, signal.SIGTERM)
+
+
+def kill(*nodes):
+    """As `stop`, with SIGKILL."""
+    _end(nodes, signal.SIGKILL)
+
+
+def _end(nodes, how):
+    alive, began = [node for node in nodes if node.is_running()], time.monotonic()
+    for node in alive:
+        node._ending_signal = how
+        node.process.send_signal(how)
+    for node in alive:
+        try:
+            node.process.wait(max(0, began + node.stop_timeout_s - time.monotonic()))
+        except subprocess.TimeoutExpired:
+            node.failure = node.failure or f"hung stop: the node still runs {node.stop_timeout_s:.0f} s after {how.name}:\n{node.tail()}"
+            node.process.kill()
+            node.process.wait()
+    check(*nodes)
+
+
+def check(*nodes):
+    """Checks all of them, and raises the first failure."""
+    failures = []
     for node in nodes:
         try:
-            node.process.wait(DEADLINE_S)
-        except subprocess.TimeoutExpired:
-            node.kill()
-            raise Broken(f"the node does not stop:\n{node.tail()}") from None
+            node.check()
+        except Broken as failure:
+            failures.append(failure)
+    if failures:
+        raise failures[0]
 
 
 def binary(profile="debug"):
@@ -128,6 +214,7 @@ def until(condition, otherwise="the condition is false", timeout_s=DEADLINE_S, i
     """Returns the first true result of `condition`. `otherwise` describes the failure: a text, or a function that returns one."""
     deadline = time.monotonic() + timeout_s
     while not (result := condition()):
+        check(*_watched.copy())
         if time.monotonic() > deadline:
             raise Broken(f"after {timeout_s:.0f} s: {otherwise() if callable(otherwise) else otherwise}")
         time.sleep(interval_s)
@@ -160,6 +247,9 @@ _prctl = ctypes.CDLL(None).prctl
 # The kernel sends that signal when the starting thread ends, so all processes start from one that lasts as long as the script.
 _parent = ThreadPoolExecutor(1)
 _holders = []
+# The nodes that have started, and whose end has not been checked.
+_watched = set()
+_checking = threading.Lock()
 # Scripts and their children change directories.
 if os.environ.get("THALWEG_BIN"):
     os.environ["THALWEG_BIN"] = os.path.abspath(os.environ["THALWEG_BIN"])

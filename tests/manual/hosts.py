@@ -8,7 +8,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from harness.nodes import DEADLINE_S, Broken, binary, spawn, until
+from harness.nodes import DEADLINE_S, Broken, Node, binary, spawn, until
 
 ISOLATED = ["unshare", *(["--map-root-user"] if os.geteuid() else []), "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
@@ -42,8 +42,8 @@ class Host:
         self.site, self.name, self.address, self.command = site, name, "", ""
         self.root = site.scratch / name
         self.home, self.log = self.root / "home", self.root / "node.log"
-        self.node: subprocess.Popen | None = None
         self.variables = {"HOME": str(self.home), "LANG": "C.UTF-8", "PATH": f"{site.scratch}:{os.environ['PATH']}"}
+        self.node = Node(self.log, env=self.variables)
         for folder in ("home", "etc", "lib"):
             (self.root / folder).mkdir(parents=True)
         (self.root / "etc/nsswitch.conf").write_text("hosts: files\n")
@@ -75,7 +75,7 @@ class Host:
         for line in block.replace("\\\n", "").splitlines():
             if re.match(r"thalweg (start|dev)\b", line):
                 self.start(line)
-                self.wait()
+                self.node.wait()
             else:
                 self.run(line)
 
@@ -99,24 +99,7 @@ class Host:
     def start(self, command: str = "") -> None:
         """By default, with the command of the last start."""
         self.command = command or self.command
-        self.log.write_text("")
-        self.node = spawn(self.shell(f"exec {self.command}"), self.log, env=self.variables)
-
-    def wait(self) -> None:
-        def is_ready() -> bool:
-            if self.node.poll() is not None:
-                raise Broken(f"the node on {self.name} ended with {self.node.returncode}")
-            return bool(re.search(r"(?m)^thalweg .* ready", self.log.read_text()))
-
-        until(is_ready, f"the node on {self.name} is not ready")
-
-    def stop(self) -> None:
-        self.node.terminate()
-        self.node.wait(DEADLINE_S)
-
-    def kill(self) -> None:
-        self.node.kill()
-        self.node.wait()
+        self.node.start(self.shell(f"exec {self.command}"))
 
     def copy_from(self, other: "Host", files: str, directory: str = ".") -> None:
         self.run(f"mkdir -p -m 700 {directory}; cp -p {other.home}/{files} {directory}")

@@ -12,11 +12,10 @@ from commits import Commits
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_INVALID, Consumer, KafkaError, KafkaException, Producer, TopicPartition, murmur2
 from confluent_kafka.admin import AdminClient, NewTopic, PartitionMetadata
 from harness.nodes import DEADLINE_S, until
-from kafka_cluster import KafkaCluster
 
 
 class Trial:
-    def __init__(self, cluster: Cluster | KafkaCluster, directory: Path, applications: list[Application], timeout_s: float) -> None:
+    def __init__(self, cluster: Cluster, directory: Path, applications: list[Application], timeout_s: float) -> None:
         self.cluster, self.topic, self.applications, self.timeout_s = cluster, directory.name, applications, timeout_s
         self.config = {"bootstrap.servers": cluster.brokers, "log_level": 0, "reconnect.backoff.max.ms": 1000}
         self.admin = AdminClient(self.config)

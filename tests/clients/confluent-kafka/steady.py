@@ -1,4 +1,4 @@
-"""librdkafka, for tests/chaos/disruption/applications.py, which describes the roles."""
+"""librdkafka, for tests/chaos/parts/disruptions/applications.py, which describes the roles."""
 
 import itertools
 import os

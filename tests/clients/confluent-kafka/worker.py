@@ -1,4 +1,4 @@
-"""librdkafka for tests/chaos/ordering/workers.py, which describes the arguments and the output."""
+"""librdkafka for tests/chaos/parts/key_order/workers.py, which describes the arguments and the output."""
 
 import os
 import sys

@@ -1,4 +1,4 @@
-// The Java client, for tests/chaos/disruption/applications.py, which describes the roles.
+// The Java client, for tests/chaos/parts/disruptions/applications.py, which describes the roles.
 
 import java.io.File;
 import java.time.Duration;

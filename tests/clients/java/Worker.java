@@ -1,4 +1,4 @@
-// The Java client for tests/chaos/ordering/workers.py, which describes the arguments and the output.
+// The Java client for tests/chaos/parts/key_order/workers.py, which describes the arguments and the output.
 
 import java.time.*;
 import java.time.temporal.ChronoUnit;

@@ -1,4 +1,4 @@
-// KafkaJS, in the role `consume` of tests/chaos/disruption/applications.py.
+// KafkaJS, in the role `consume` of tests/chaos/parts/disruptions/applications.py.
 'use strict'
 const fs = require('fs')
 const { setTimeout: sleep } = require('timers/promises')

@@ -51,13 +51,12 @@ class Test(Scenario):
         self.wait(f"{OFFSETS} is replicated", lambda: self.cluster.in_sync(OFFSETS))
         for role, find in (("leads the topic", lambda: self.cluster.busiest_leader(OFFSETS)),
                            ("is the leading coordinator", self.cluster.coordinator_leader)):
-            self.killed_node = node = self.wait(f"a node {role}", find)
+            node = self.wait(f"a node {role}", find)
             say(f"killing node {node}, which {role}")
             self.cluster.kill(node)
             self.commit()
             self.await_report()
             self.cluster.start(node)
-            self.killed_node = None
             self.wait("all replicas are in sync", lambda: self.cluster.in_sync(OFFSETS) and self.cluster.in_sync(TOPIC))
         if "failed to decode" in self.burrow_log():
             raise Broken(f"Burrow could not decode a record:\n{self.burrow_log()[-4000:]}")

@@ -30,7 +30,7 @@ class Test(Scenario):
         (self.directory / "east").mkdir()
         self.east = SecuredCluster(self.directory / "east", properties=cluster.properties)
         self.east.found()
-        cleanup.callback(self.east.kill, *NODES)
+        cleanup.callback(self.east.close)
         self.sites = {"east": self.east, "west": cluster}
         self.admins = {"east": Client(self.east.brokers, self.east.settings("admin")), "west": self.client}
         self.manual = Manual("operate/standby.md", {"thalweg": [cluster.binary]})

@@ -40,7 +40,7 @@ class Test(streams.Test):
     def __init__(self, cluster, cleanup):
         Scenario.__init__(self, cluster, cleanup)
         self.kafka = KafkaCluster(self.directory / "kafka", self.IS_SECURED)
-        cleanup.callback(self.kafka.kill, *NODES)
+        cleanup.callback(self.kafka.close)
         self.kafka.found()
         self.class_path = compile_class("Balances", jars("streams"), self.directory / "classes")
         self.source, self.target = Client(self.kafka.brokers), self.client
@@ -172,11 +172,9 @@ class Test(streams.Test):
         self.close_source()
         # Node 1 is the link's supervisor.
         say("killing node 1, and promoting")
-        self.killed_node = 1
         self.cluster.kill(1)
         self.until("the topics are promoted", self.promote, load=False)
         self.cluster.start(1)
-        self.killed_node = None
         self.until("all replicas are in sync", self.is_fully_replicated, load=False)
 
     def promote(self):
@@ -200,7 +198,7 @@ class Test(streams.Test):
     def compare_logs(self):
         for topic, count in WHOLE_TOPICS.items():
             for folder in (f"{topic}-{partition}" for partition in range(count)):
-                source = max((batches(self.kafka.log_dir(node) / folder) for node in NODES), key=len)
+                source = max((batches(node.home / "logs" / folder) for node in self.kafka.nodes.values()), key=len)
                 for node in self.cluster.nodes.values():
                     copy = batches(node.home / "logs" / folder)
                     # The promotion adds control batches, but only after transactions.

@@ -106,8 +106,7 @@ class Test(streams.Test):
         self.advance()
         self.kill_all()
         report = self.restore("--yes", *flags)
-        for node in NODES:
-            self.cluster.start(node)
+        self.cluster.start(*NODES)
         for topic in TOPICS:
             self.cluster.until_in_sync(topic)
         # librdkafka never asks for a group's coordinator again once all brokers were down; see docs/reference/kafka-apis.md.

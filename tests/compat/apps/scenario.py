@@ -19,7 +19,6 @@ class Scenario(ABC):
         self.cluster, self.cleanup, self.directory = cluster, cleanup, cluster.directory
         self.client = Client(cluster.brokers, login)
         self.jvms, self.outputs = [], []
-        self.killed_node = None
         self.input_count = 0
 
     @abstractmethod
@@ -61,9 +60,7 @@ class Scenario(ABC):
             output.poll()
         for jvm in self.jvms:
             jvm.check()
-        for node in NODES:
-            if node != self.killed_node and not self.cluster.is_running(node):
-                raise Broken(f"node {node} exited:\n{self.cluster.log_file(node).read_text()[-4000:]}")
+        self.cluster.check()
 
     def advance(self):
         """Returns under load, once the outputs have records whose input was written after this call."""
@@ -80,12 +77,10 @@ class Scenario(ABC):
             self.advance()
             role = ", the leading coordinator" if node == self.cluster.coordinator_leader() else ""
             say(f"killing node {node}{role}")
-            self.killed_node = node
             self.cluster.kill(node)
             self.advance()
             self.drain()
             self.cluster.start(node)
-            self.killed_node = None
             self.until("all replicas are in sync", lambda: self.cluster.in_sync(topic) and self.is_fully_replicated())
 
     def is_fully_replicated(self):

@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2]))
-from harness.apache_kafka import Launcher, node_settings, properties_text  # noqa: E402
-from harness.nodes import ROOT, binary, free_address, free_port, spawn, until  # noqa: E402
+from harness.apache_kafka import STOP_STATUS, Launcher, node_settings, properties_text  # noqa: E402
+from harness.nodes import DEADLINE_S, ROOT, Node, free_address, free_port, until  # noqa: E402
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "thalweg"
 IS_KAFKA_3 = "--kafka-3" in sys.argv
@@ -22,31 +22,26 @@ class Unavailable(Exception):
     """A peer cannot be had on this machine."""
 
 
-class Process:
+class Process(Node):
     """A broker that runs until its block ends."""
 
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
-        self.process.terminate()
-        self.process.wait()
-
-    def ensure_running(self):
-        if self.process.poll() is not None:
-            raise RuntimeError(f"{self.name} ended with {self.process.returncode}:\n{self.log.read_text()[-3000:]}")
+        self.stop()
 
     def await_port(self):
         def listens():
-            self.ensure_running()
             with socket.socket() as probe:
                 return probe.connect_ex(("127.0.0.1", self.port)) == 0
 
-        until(listens, lambda: f"{self.name} does not listen:\n{self.log.read_text()[-3000:]}")
+        until(listens, lambda: f"{self.name} does not listen:\n{self.tail()}")
 
 
 class Kafka(Process):
     name = "Kafka"
+    stop_status, stop_timeout_s = STOP_STATUS, DEADLINE_S
     launcher = Launcher(f"{LIBS}/*", ["-Xmx768m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"])
 
     def __init__(self, directory):
@@ -56,7 +51,7 @@ class Kafka(Process):
             raise Unavailable(setup.stdout.strip().splitlines()[-1])
         self.port = free_port()
         config = Path(directory) / "server.properties"
-        self.log = Path(directory) / "kafka.log"
+        super().__init__(Path(directory) / "kafka.log")
         lines = node_settings(1, {1: free_address()}, [f"PLAINTEXT://127.0.0.1:{self.port}"], Path(directory) / "kafka") | {
             "offsets.topic.replication.factor": "1", "offsets.topic.num.partitions": "4",
             "transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1",
@@ -67,16 +62,15 @@ class Kafka(Process):
         }
         config.write_text(properties_text(lines))
         self.launcher.format(config)
-        self.process = spawn(self.launcher.server(config), self.log)
-        self.await_port()
+        self.start(self.launcher.server(config)).await_port()
 
 
 class Thalweg(Process):
     name = "Thalweg"
 
     def __init__(self, directory):
-        self.port, self.log = free_port(), Path(directory) / "thalweg.log"
+        self.port = free_port()
         sets = [part for key, value in PROPERTIES.items() for part in ("--set", f"{key}={value}")]
-        self.process = spawn([binary(), "dev", "--data-dir", f"{directory}/thalweg", "--listen", f"127.0.0.1:{self.port}",
-                              "--http", free_address(), "--schema-registry", "off", *sets], self.log)
-        self.await_port()
+        super().__init__(Path(directory) / "thalweg.log", "dev", "--data-dir", f"{directory}/thalweg", "--listen", f"127.0.0.1:{self.port}",
+                         "--http", free_address(), "--schema-registry", "off", *sets)
+        self.start().await_port()

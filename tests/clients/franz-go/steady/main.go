@@ -1,4 +1,4 @@
-// franz-go, for tests/chaos/disruption/applications.py, which describes the roles.
+// franz-go, for tests/chaos/parts/disruptions/applications.py, which describes the roles.
 package main
 
 import (

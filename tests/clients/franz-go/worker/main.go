@@ -1,4 +1,4 @@
-// franz-go for tests/chaos/ordering/workers.py, which describes the arguments and the output.
+// franz-go for tests/chaos/parts/key_order/workers.py, which describes the arguments and the output.
 package main
 
 import (

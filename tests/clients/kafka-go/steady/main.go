@@ -1,4 +1,4 @@
-// kafka-go, in the role `consume` of tests/chaos/disruption/applications.py.
+// kafka-go, in the role `consume` of tests/chaos/parts/disruptions/applications.py.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Package steady is what the Go programs of tests/chaos/disruption/applications.py share: arguments and events.
+// Package steady is what the Go programs of tests/chaos/parts/disruptions/applications.py share: arguments and events.
 package steady
 
 import (

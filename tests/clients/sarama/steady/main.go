@@ -1,4 +1,4 @@
-// sarama, in the role `consume` of tests/chaos/disruption/applications.py.
+// sarama, in the role `consume` of tests/chaos/parts/disruptions/applications.py.
 package main
 
 import (

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import protocol
-from cluster import Broken
 
 from . import actions
 from .step import GOOD_COPY_LAST, Step
@@ -148,18 +147,14 @@ def checkpoint_digit(step: Step) -> None:
 def identity_file(step: Step) -> None:
     """The only accident that may need an operator: a node refuses a log directory that it cannot tell from another node's."""
     cluster, node, logs = step.cluster, step.node, step.home / "logs"
-    damage_one(step, lambda: (logs / name for name in IDENTITY_FILES))
-    cluster.expected_up.remove(node)
-    cluster.wait("startup", lambda: [why] if cluster.is_running(node) and (why := cluster.readiness(node)) != "ready" else [])
+    with cluster.nodes[node].may_exit(f"(?m)^thalweg: .*{re.escape(str(logs))}"):
+        damage_one(step, lambda: (logs / name for name in IDENTITY_FILES))
+        cluster.wait("startup", lambda: [why] if cluster.is_running(node) and (why := cluster.readiness(node)) != "ready" else [])
     if not cluster.is_running(node):
-        code, message = cluster.nodes[node].process.returncode, cluster.step_log(node)[-1]
-        if code != 1 or str(logs) not in message:
-            raise Broken(f"unexpected exit: node {node}, status {code}, without naming its log directory: {message}")
-        cluster.note(f"node {node} refuses to start: {message}")
+        cluster.note(f"node {node} refuses to start: {cluster.step_log(node)[-1]}")
         step.checks.until_red(f"node {node} is down")
         remove_tree(step, logs)
         cluster.start(node)
-    cluster.expected_up.add(node)
 
 
 def replica_removed(step: Step) -> None:

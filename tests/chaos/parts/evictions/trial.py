@@ -6,9 +6,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster import DEADLINE_S, NODES, Broken, Cluster, Node
-from disruption.applications import LIBRDKAFKA, Program
-from disruption.counting import PARTITION_COUNT
+from cluster import DEADLINE_S, Broken, Cluster, Node
+from parts.disruptions.applications import LIBRDKAFKA, Program
+from parts.disruptions.counting import PARTITION_COUNT
 
 from .members import RECORDS_PER_SECOND, TOPIC, Client, Group, Member
 from .proxy import Close, Proxy
@@ -88,6 +88,7 @@ class Trial:
         """Follows the members' output meanwhile. Returns whether `is_over` ended the wait."""
         deadline = time.monotonic() + timeout_s
         while time.monotonic() < deadline:
+            self.cluster.check()
             self.producer.new_events()
             for member in self.members():
                 member.update()
@@ -131,4 +132,4 @@ class Trial:
         self.close_groups()
         if self.producer:
             self.producer.kill()
-        self.cluster.kill(*filter(self.cluster.is_running, NODES))
+        self.cluster.close()

@@ -9,8 +9,8 @@ from typing import TypeVar
 from checks import Checks
 from cluster import NODES
 from faults import others
+from operated import name
 from protocol import Partition
-from watched import name
 
 T = TypeVar("T")
 ONE_DOWN = ("stopped", "killed")

@@ -6,7 +6,7 @@ import socket
 import protocol
 from cluster import Broken
 from faults import others
-from watched import name
+from operated import name
 from workload import BATCH_BYTES_MAX
 
 from . import actions

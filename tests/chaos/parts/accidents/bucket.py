@@ -5,8 +5,8 @@ import time
 import protocol
 import tiered
 from cluster import Broken
+from operated import name
 from protocol import Partition, Refused
-from watched import name
 
 from . import actions
 from .step import Step

@@ -8,9 +8,9 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from disruption import applications
-from disruption.applications import CACHE, GO_PROGRAM, JAVA, LIBRDKAFKA, SOURCES, Program
-from disruption.counting import PARTITION_COUNT
+from parts.disruptions import applications
+from parts.disruptions.applications import CACHE, GO_PROGRAM, JAVA, LIBRDKAFKA, SOURCES, Program
+from parts.disruptions.counting import PARTITION_COUNT
 
 from .proxy import Proxy
 

@@ -4,15 +4,15 @@ import re
 
 import protocol
 from cluster import NODES, Node
+from operated import OperatedCluster
 from protocol import Address, Partition, Placement
-from watched import WatchedCluster
 
 FOUNDER, *JOINERS = NODES
 # In the order of joining, so the first three nodes are in two racks. Nodes 1 to 3 are in three.
 RACKS = {1: "a", 4: "a", 2: "b", 5: "b", 3: "c"}
 
 
-class JoinedCluster(WatchedCluster):
+class JoinedCluster(OperatedCluster):
     def found(self) -> None:
         super().found()
         self.create_token()
@@ -23,7 +23,7 @@ class JoinedCluster(WatchedCluster):
         self.cluster_id = self.retry("founding", lambda: protocol.brokers(self.kafka(FOUNDER)))[0]
 
     def until_ready(self) -> None:
-        self.wait("joining", lambda: [f"node {node}: {why}" for node in self.expected_up if (why := self.readiness(node)) != "ready"])
+        self.wait("joining", lambda: [f"node {node}: {why}" for node in self.running() if (why := self.readiness(node)) != "ready"])
 
     def config(self, node: Node) -> str:
         return re.sub(r"(?m)^(id|peers) = .*\n", "", super().config(node))

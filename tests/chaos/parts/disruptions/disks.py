@@ -14,7 +14,7 @@ class Nodes(Cluster):
     """The delay comes from a preloaded library, because strace would slow every other system call too."""
 
     def configure(self) -> None:
-        source = Path(__file__).parents[1] / "overloading/disk.c"
+        source = Path(__file__).parents[1] / "overload/disk.c"
         run(["cc", "-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", "-DREAL_SYNCS=1", str(source), "-o", f"{self.directory}/disk.so"])
         super().configure()
 

@@ -1,15 +1,13 @@
-"""A cluster in which nothing restarts a node, and any unrequested exit or panic fails the run."""
+"""What a run in steps asks of its cluster: operator commands, Kafka requests, and the diagnosis of a failed step."""
 
 import json
 import re
 import shutil
-import signal
 import subprocess
 import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable
-from datetime import datetime, timezone
 from itertools import groupby
 from pathlib import Path
 from typing import Any, TypeVar
@@ -24,25 +22,19 @@ T = TypeVar("T")
 WARNING = re.compile("WARN(?!.*WITHOUT AUTHENTICATION)|ERROR|^thalweg:|panicked")
 
 
-class WatchedCluster(Cluster):
+class OperatedCluster(Cluster):
     def __init__(self, directory: Path, patience_s: float, clocks: Clocks | None = None, **more: Any) -> None:
         super().__init__(directory, **more)
         self.patience_s, self.clocks = patience_s, clocks
-        self.expected_up: set[int] = set()
+        for node in self.nodes.values():
+            node.stop_timeout_s = patience_s
         # Nodes that may let a request time out.
         self.asked_last: set[int] = set()
         self.volumes: dict[tuple[int, str], Volume] = {}
-        self.events: list[str] = []
         self.log_positions = dict.fromkeys(self.numbers, 0)
 
-    def note(self, text: str) -> None:
-        """Records an event, with a timestamp that matches the nodes' logs."""
-        self.events.append(f"{datetime.now(timezone.utc).time().isoformat('milliseconds')} {text}")
-        with open(self.directory / "events.log", "a") as file:
-            print(self.events[-1], file=file)
-
     def begin_step(self, title: str) -> None:
-        self.check_panics()
+        self.check()
         self.events = []
         self.log_positions = {node: self.log_file(node).stat().st_size for node in self.numbers}
         self.note(f"== {title}")
@@ -50,48 +42,12 @@ class WatchedCluster(Cluster):
     def command(self, node: Node) -> list[str]:
         return [*(self.clocks.prefix(node.number) if self.clocks else []), *super().command(node)]
 
-    def start(self, *nodes: int) -> None:
-        self.note(f"start {list(nodes)}")
-        for node in nodes:
-            super().start(node)
-            self.expected_up.add(node)
-
-    def kill(self, *nodes: int) -> None:
-        self.check_exits()
-        self.note(f"kill {list(nodes)}")
-        self.expected_up -= set(nodes)
-        super().kill(*nodes)
-
-    def stop(self, *nodes: int) -> None:
-        self.check_exits()
-        self.note(f"stop {list(nodes)}")
-        self.expected_up -= set(nodes)
-        for node in nodes:
-            self.signal(node, signal.SIGTERM)
-        self.wait("shutdown", lambda: [f"node {node} still runs" for node in nodes if self.is_running(node)])
-        for node in nodes:
-            if code := self.nodes[node].process.returncode:
-                raise Broken(f"shutdown: node {node} exited with {code} after SIGTERM")
-
-    def close(self) -> None:
-        super().kill(*filter(self.is_running, self.numbers))
-
-    def check_exits(self) -> None:
-        for node in self.expected_up:
-            if not self.is_running(node):
-                raise Broken(f"unexpected exit: node {node}, status {self.nodes[node].process.returncode}")
-
-    def check_panics(self) -> None:
-        for node in self.numbers:
-            if panics := [line for line in self.step_log(node) if "panicked at" in line]:
-                raise Broken(f"panic: node {node}: {panics[0]}")
-
     def wait(self, goal: str, problems: Callable[[], list[str]], interval_s: float = 0.05, progress: Callable[[], int] = lambda: 0) -> None:
         """Polls until there are no problems. A failed request counts as one. The timeout restarts whenever `progress` grows."""
         began = time.monotonic()
         reached, timeout_s = progress(), self.patience_s
         while True:
-            self.check_exits()
+            self.check()
             try:
                 found = problems()
             except OSError as error:
@@ -144,7 +100,7 @@ class WatchedCluster(Cluster):
 
     def ask_any(self, request: Callable[[Address], T]) -> T:
         errors = []
-        for node in sorted(self.expected_up, key=lambda node: (node in self.asked_last, node)):
+        for node in sorted(self.running(), key=lambda node: (node in self.asked_last, node)):
             try:
                 return request(self.kafka(node))
             except OSError as error:

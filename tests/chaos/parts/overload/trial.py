@@ -46,25 +46,28 @@ class Trial:
         self.disturbed: set[int] = set()
 
     def run(self) -> None:
-        system, limit = self.system, self.system.limit
         try:
-            self.start()
-            self.quiet = Quiet(system.brokers)
-            self.load = Logins(system.nodes[self.leader].host) if limit.is_logins else Producers(system.brokers, limit.producer)
-            with contextlib.closing(self.quiet), contextlib.closing(self.load), repeating(self.quiet.step), repeating(self.load.step):
-                self.quiet.await_commit()
-                with limit.applied(system, self.leader), repeating(self.watch):
-                    self.overload()
-                    self.disturb()
-                system.start_dead()
-                self.drain()
-            self.verify()
+            with contextlib.closing(self.system):
+                self.start()
+                self.run_load()
+                self.verify()
         except (Broken, KafkaException, OSError) as error:
             self.expect(False, str(error))
         finally:
-            system.kill(*filter(system.is_running, NODES))
-            for node in system.nodes.values():
+            for node in self.system.nodes.values():
                 shutil.rmtree(node.home, ignore_errors=True)
+
+    def run_load(self) -> None:
+        system, limit = self.system, self.system.limit
+        self.quiet = Quiet(system.brokers)
+        self.load = Logins(system.nodes[self.leader].host) if limit.is_logins else Producers(system.brokers, limit.producer)
+        with contextlib.closing(self.quiet), contextlib.closing(self.load), repeating(self.quiet.step), repeating(self.load.step):
+            self.quiet.await_commit()
+            with limit.applied(system, self.leader), repeating(self.watch):
+                self.overload()
+                self.disturb()
+            system.start_dead()
+            self.drain()
 
     def start(self) -> None:
         system = self.system

@@ -59,7 +59,7 @@ def no_descriptors(step: Step) -> None:
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, limits[1]))
     step.cluster.note(f"node {step.node} can open nothing")
     time.sleep(HOLD_S + step.pick([0, 3]))
-    step.cluster.check_exits()
+    step.cluster.check()
     resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
     step.cluster.note("the limit is lifted")
 

@@ -7,11 +7,11 @@ from typing import NamedTuple
 
 from clocks import Clocks
 from cluster import Network, run
-from joined import JoinedCluster, RackedCluster
+from operated import OperatedCluster
 from volumes import Volume
-from watched import WatchedCluster
 
 from .actions import ACTIONS, alter_config, move, trim
+from .joined import JoinedCluster, RackedCluster
 from .step import Step
 
 # Shorter timers. Raft's election timeout and the checkpoint intervals keep their defaults.
@@ -36,7 +36,7 @@ IMPATIENT = {"socket.timeout.ms": 6000, "socket.connection.setup.timeout.ms": 30
 
 
 class Shape(NamedTuple):
-    cluster: type[WatchedCluster]
+    cluster: type[OperatedCluster]
     # Settings of the load's clients.
     client: dict[str, int]
     actions: Sequence[Callable[[Step], None]] = ACTIONS
@@ -44,7 +44,7 @@ class Shape(NamedTuple):
     has_clocks: bool = False
     has_volumes: bool = False
 
-    def prepare(self, directory: Path, network: Network, patience_s: float, mounts: ExitStack) -> WatchedCluster:
+    def prepare(self, directory: Path, network: Network, patience_s: float, mounts: ExitStack) -> OperatedCluster:
         """The nodes do not run yet. Their disks last as long as `mounts`."""
         homes = {node: directory / f"disk-{node}/data" for node in self.cluster.numbers}
         clocks = Clocks(directory) if self.has_clocks else None
@@ -61,9 +61,9 @@ class Shape(NamedTuple):
         return cluster
 
 
-STATIC = Shape(WatchedCluster, {}, has_clocks=True)
+STATIC = Shape(OperatedCluster, {}, has_clocks=True)
 TOKEN = Shape(JoinedCluster, {})
-VOLUMES = Shape(WatchedCluster, IMPATIENT, batches_per_s=1, has_volumes=True)
+VOLUMES = Shape(OperatedCluster, IMPATIENT, batches_per_s=1, has_volumes=True)
 # The other actions would put partitions of the load beyond the three nodes whose files are compared.
 RACKS = Shape(RackedCluster, IMPATIENT, [move, trim, alter_config], batches_per_s=1)
 # The longest steps come first, so that the jobs of a run end together.

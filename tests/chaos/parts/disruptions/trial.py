@@ -135,5 +135,4 @@ class Trial:
     def close(self) -> None:
         for application in self.applications:
             application.close()
-        # After SIGTERM, the last of Kafka's nodes would wait for a majority that has stopped.
-        self.cluster.kill(*filter(self.cluster.is_running, NODES))
+        self.cluster.close()

@@ -2,10 +2,10 @@
 
 import protocol
 from cluster import NODES, Broken
-from joined import FOUNDER, JOINERS
 
 from . import actions
 from .files import lead_and_look_up, remove_tree
+from .joined import FOUNDER, JOINERS
 from .step import KEPT, Step
 
 DAY_MS = 86_400_000

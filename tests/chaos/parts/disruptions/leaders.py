@@ -85,8 +85,6 @@ class Leaders:
         return views[0]
 
     def view(self, node: int) -> Layout:
-        if not self.cluster.is_running(node):
-            raise Broken(f"node {node} has ended:\n{self.cluster.log_file(node).read_text()[-2000:]}")
         layout = protocol.metadata(self.address(node))
         return {tp: layout[tp] for tp in self.home if tp in layout}
 

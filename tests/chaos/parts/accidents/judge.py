@@ -11,8 +11,8 @@ from typing import NamedTuple
 import protocol
 from checks import Checks
 from cluster import Broken
+from operated import name
 from protocol import Partition, Placement, ProducerId, Record
-from watched import name
 
 TOPIC = "probe"
 PARTITIONS = [(TOPIC, index) for index in range(6)]
@@ -83,7 +83,7 @@ class Judge:
         cluster.note(f"judge: {fault.title}")
         began, noted = time.monotonic(), None
         while True:
-            cluster.check_exits()
+            cluster.check()
             at_s = time.monotonic() - began
             found = course.add(at_s, self.look(fault), fault)
             if found.keys() != noted:

@@ -5,12 +5,12 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import permutations, product
 
-import judge
 from cluster import CLIENTS, HTTP, KAFKA, NODES
 from faults import others
-from joined import RACKS
-from judge import Fault, Judge
 
+from . import judge
+from .joined import RACKS
+from .judge import Fault, Judge
 from .step import Step
 
 CUTS = ("inbound", "outbound", "replies", "one-peer", "all-peers")

@@ -5,8 +5,8 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-from accident.link import delayed
-from cluster import NODES, Broken
+from cluster import NODES
+from parts.accidents.link import delayed
 
 from .applications import Client
 from .counting import Impact
@@ -71,9 +71,6 @@ def restart_each(trial: Trial) -> None:
     for node in NODES:
         with trial.leaders.moving(away_from=node):
             trial.cluster.stop(node)
-        if trial.cluster.nodes[node].process.returncode == -signal.SIGKILL:
-            raise Broken(f"node {node} did not stop after SIGTERM")
-
         trial.cluster.start(node)
         trial.leaders.until_in_sync()
         trial.settle()
@@ -81,17 +78,17 @@ def restart_each(trial: Trial) -> None:
 
 @row("kill", "a killed process", is_planned=False)
 def kill(trial: Trial) -> None:
-    lose(trial, trial.following_coordinator(), signal.SIGKILL)
+    lose(trial, trial.following_coordinator(), trial.cluster.kill)
 
 
 @row("kill-coordinator", "a killed process that leads the coordinators", is_planned=False)
 def kill_coordinator(trial: Trial) -> None:
-    lose(trial, trial.leading_coordinator(), signal.SIGKILL)
+    lose(trial, trial.leading_coordinator(), trial.cluster.kill)
 
 
 @row("freeze", "a frozen process", is_planned=False)
 def freeze(trial: Trial) -> None:
-    lose(trial, trial.following_coordinator(), signal.SIGSTOP)
+    lose(trial, trial.following_coordinator(), lambda node: trial.cluster.signal(node, signal.SIGSTOP))
 
 
 @row("power-loss-timeouts", "a power loss, with short timeouts for producers", is_planned=False, has_short_timeouts=True)
@@ -122,9 +119,9 @@ def kill_member(trial: Trial) -> None:
     trial.endure()
 
 
-def lose(trial: Trial, node: int, how: signal.Signals) -> None:
+def lose(trial: Trial, node: int, fault: Callable[[int], None]) -> None:
     with trial.leaders.moving(away_from=node):
-        trial.cluster.signal(node, how)
+        fault(node)
     trial.endure()
 
 
