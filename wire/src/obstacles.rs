@@ -23,6 +23,8 @@ pub struct Obstacles {
     /// The requests that were served through an old message format. Their cause is `Version`.
     pub conversions: Vec<RefusedRequests>,
     pub slowness: Option<Slowness>,
+    /// The excluded brokers that are too far behind this one. `None` from an earlier release, which lets them fall behind.
+    pub lagging_brokers: Option<Vec<i32>>,
     /// One for each listener that takes access tokens. `None` from an earlier release, which stores no keys.
     pub token_keys: Option<Vec<TokenKeys>>,
 }

@@ -3,7 +3,7 @@
 use std::sync::{MutexGuard, OnceLock};
 use std::time::Duration;
 
-use thalweg_model::NodeId;
+use thalweg_model::{MonoTime, NodeId};
 use thalweg_world::sync::Mutex;
 
 use super::context::ClusterContext;
@@ -39,6 +39,10 @@ impl Connectivity {
 
     pub fn copy_times(&self) -> MutexGuard<'_, CopyTimes> {
         self.copy_times.lock()
+    }
+
+    pub fn lagging_brokers(&self, now: MonoTime) -> Vec<i32> {
+        self.copy_times().lagging_brokers(now)
     }
 
     pub fn open_fetch<'a>(&'a self, cluster: &'a ClusterContext, follower: NodeId) -> OpenFetch<'a> {

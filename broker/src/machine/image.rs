@@ -63,7 +63,7 @@ pub struct Image {
     pub(crate) acls: Arc<AclIndex>,
     /// The brokers that had an authorizer at their last heartbeat. Empty below level 14.
     pub(crate) authorizers: Arc<BTreeSet<NodeId>>,
-    pub(crate) slow_mark: Option<(NodeId, v1::SlowMark)>,
+    pub(crate) slow_marks: Arc<BTreeMap<NodeId, v1::SlowMark>>,
     /// `None` while no quota is set.
     pub(crate) quotas: Option<Arc<QuotaTable>>,
     pub(crate) users: SharedMap<Arc<str>, Arc<Credentials>>,
@@ -207,13 +207,13 @@ impl Image {
     }
 
     #[doc(hidden)]
-    pub fn slow_broker(&self) -> Option<SlowBroker> {
-        let (id, mark) = self.slow_mark.filter(|(_, mark)| mark.stage() != v1::SlowStage::Named)?;
-        Some(SlowBroker { id, is_excluded: mark.stage() == v1::SlowStage::Excluded })
+    pub fn slow_brokers(&self) -> impl Iterator<Item = SlowBroker> {
+        let marks = self.slow_marks.iter().filter(|(_, mark)| mark.stage() != v1::SlowStage::Named);
+        marks.map(|(id, mark)| SlowBroker { id: *id, is_excluded: mark.stage() == v1::SlowStage::Excluded })
     }
 
     pub(crate) fn slow_mark_of(&self, broker: NodeId) -> Option<v1::SlowMark> {
-        self.slow_mark.filter(|(id, _)| *id == broker).map(|(_, mark)| mark)
+        self.slow_marks.get(&broker).copied()
     }
 
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {

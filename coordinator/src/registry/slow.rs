@@ -1,4 +1,4 @@
-//! The mark of a slow broker, and what it means for that broker's leaderships (REPLICATION D3, D4). Level 15.
+//! The marks of slow brokers, and what an exclusion means for a broker's leaderships (REPLICATION D3, D4). Level 15.
 
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::metadata::Record;
@@ -11,7 +11,7 @@ use super::context::Context;
 use super::election::{Partition, Rules};
 use super::outcome::Outcome;
 use super::state::State;
-use super::{error, handover, resources};
+use super::{error, features, handover, resources};
 
 /// Sets, changes or lifts the mark. An excluded broker is asked to hand its partitions over; their leaders then change the ISRs.
 pub(super) fn mark(state: &State, context: &Context, command: &MarkSlow) -> (Outcome, Vec<Record>) {
@@ -20,7 +20,7 @@ pub(super) fn mark(state: &State, context: &Context, command: &MarkSlow) -> (Out
     let Some(stored) = state.broker(id).filter(|broker| broker.epoch == command.broker_epoch) else {
         return refuse(ErrorCode::StaleBrokerEpoch, format!("broker {id} has registered again"));
     };
-    if let Some((other, _)) = marked(state).filter(|(other, _)| *other != id) {
+    if let Some(other) = rival(state, id, command.mark.map_or(SlowStage::Named, |mark| mark.stage())) {
         return refuse(ErrorCode::InvalidRequest, format!("broker {other} is marked as slow already"));
     }
 
@@ -36,9 +36,16 @@ pub(super) fn mark(state: &State, context: &Context, command: &MarkSlow) -> (Out
     (Outcome::Done, records)
 }
 
-/// At most one broker has a mark.
-pub(crate) fn marked(state: &State) -> Option<(NodeId, SlowMark)> {
-    state.brokers().find_map(|(id, broker)| Some((id, broker.slow_mark?)))
+pub(crate) fn marks(state: &State) -> impl Iterator<Item = (NodeId, SlowMark)> {
+    state.brokers().filter_map(|(id, broker)| Some((id, broker.slow_mark?)))
+}
+
+/// The other broker whose mark keeps this one from `stage`. One broker at most is excluded. The images of earlier releases hold only
+/// one mark of any stage.
+pub(crate) fn rival(state: &State, id: NodeId, stage: SlowStage) -> Option<NodeId> {
+    let allows_several = state.feature_level(features::VERSION) >= LEVEL_OF_SEVERAL_MARKS;
+    let conflicts = |other: NodeId| !allows_several || (stage == SlowStage::Excluded && is_excluded(state, other));
+    marks(state).map(|(other, _)| other).find(|other| *other != id && conflicts(*other))
 }
 
 pub(crate) fn is_excluded(state: &State, id: NodeId) -> bool {
@@ -47,7 +54,7 @@ pub(crate) fn is_excluded(state: &State, id: NodeId) -> bool {
 
 /// Whether this coordinator runs in the process of an excluded broker.
 pub(crate) fn is_coordinator_excluded(state: &State, coordinator_id: u64) -> bool {
-    marked(state).is_some_and(|(id, mark)| is_excluded(state, id) && mark.coordinator_id == Some(coordinator_id))
+    marks(state).any(|(id, mark)| is_excluded(state, id) && mark.coordinator_id == Some(coordinator_id))
 }
 
 pub(crate) fn is_exclusion_enabled(state: &State) -> bool {
@@ -68,3 +75,4 @@ fn other_leader(state: &State, partition: &Partition, rules: Rules<'_>) -> Optio
 
 pub(crate) const EXCLUSION_KEY: &str = "slow.broker.exclusion.enable";
 pub(crate) const LEVEL: u32 = 15;
+const LEVEL_OF_SEVERAL_MARKS: u32 = 16;

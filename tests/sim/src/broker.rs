@@ -426,6 +426,9 @@ impl World {
                         .then(|| self.brokers[broker].disk.dir_id.to_vec().into())
                         .into_iter()
                         .collect(),
+                    lagging_brokers: (process.hosted.iter().flatten())
+                        .filter_map(|hosted| Some(hosted.replica.leader()?.lagging_follower()?.0))
+                        .collect(),
                     synced: process.hosted.iter().flatten().all(|hosted| hosted.replica.has_synced_counted()),
                     ..v1::BrokerHeartbeatRequest::default()
                 };

@@ -251,6 +251,7 @@ impl World {
             self.start_members();
             self.close_ports_early();
             self.outage_step(Step::Prepare);
+            self.judge_rejoin();
         }
     }
 

@@ -285,10 +285,10 @@ impl World {
         let Some(process) = &mut this.process else { return };
         let Some(hosted) = &mut process.hosted[partition] else { return };
         hosted.replica.set_silent(|follower| process.detectors.contacts.is_silent(now, follower));
-        hosted.replica.set_slow_broker(process.image.slow_broker());
+        hosted.replica.set_slow_brokers(now, process.image.slow_brokers());
         let awaited_rejoin = hosted.replica.awaits_rejoin();
         let Some(proposal) = handover.or_else(|| hosted.replica.proposal(now, epoch, &process.image.brokers)) else {
-            if awaited_rejoin && !hosted.replica.awaits_rejoin() {
+            if awaited_rejoin && hosted.replica.advance_high_watermark().is_some() {
                 self.settle(broker, partition);
             }
             return;

@@ -35,6 +35,7 @@ pub mod parts;
 pub mod plan;
 pub mod producers;
 pub mod registrations;
+pub mod rejoin;
 pub mod retention;
 pub mod rng;
 pub mod run;

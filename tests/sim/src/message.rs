@@ -20,7 +20,7 @@ pub struct Node(pub usize);
 
 impl Node {
     pub const COORDINATOR: Node = Node(0);
-    /// The client that writes during the liveness phase.
+    /// The client that writes in the liveness and rejoin scenarios.
     pub const JUDGE: Node = Node(usize::MAX);
 }
 
@@ -192,6 +192,7 @@ pub enum Event {
     },
     Outage(Step),
     Judge,
+    Rejoin,
     Remedy(Remedy),
     /// An administrator looks after the topic.
     Administer,

@@ -104,6 +104,7 @@ impl World {
         let copies = if is_hostile && self.rng.chance(network.duplicate_per_mille) { 2 } else { 1 };
         for copy in 0..copies {
             let mut delay = self.rng.between(network.delay_min, network.delay_max);
+            delay += self.rejoin.as_ref().map_or(0, |rejoin| rejoin.link_delay(from, to, &body));
             if is_hostile && self.rng.chance(network.slow_per_mille) {
                 delay += self.rng.between(50, 1_500) * MS;
             }

@@ -8,8 +8,8 @@ use clap::ValueEnum;
 use crate::checker::Violation;
 use crate::world::{Counts, World};
 use crate::{
-    assignment, clocks, compaction, handover, links, liveness, outage, producers, retention, schemas, shares, tiering,
-    transactions,
+    assignment, clocks, compaction, handover, links, liveness, outage, producers, rejoin, retention, schemas, shares,
+    tiering, transactions,
 };
 
 /// One part of a seed. The parts are independent of each other.
@@ -30,6 +30,7 @@ pub enum Scenario {
     Schemas,
     Outage,
     Handover,
+    Rejoin,
 }
 
 /// A seed that broke a rule.
@@ -130,6 +131,7 @@ fn run_scenarios(seed: u64, only: Option<Scenario>, world: &mut World) -> Result
         Scenario::Outage => outage::run(seed, &mut world.counts.outages, world.story.as_mut()),
         Scenario::Producers => producers::run(seed, world.story.as_mut()).map(drop),
         Scenario::Schemas => schemas::run(seed, world.story.as_mut()).map(drop),
+        Scenario::Rejoin => rejoin::run(seed, world.story.as_mut()).map(drop),
         Scenario::Retention => retention::run(seed, world.story.as_mut()).map(drop),
         Scenario::Shares => shares::run(seed, world.story.as_mut()).map(drop),
         Scenario::Streams => assignment::streams::run(seed, world.story.as_mut()).map(drop),

@@ -19,6 +19,7 @@ use crate::net::Links;
 use crate::outage::{Outage, Reached};
 use crate::parts::Parts;
 use crate::plan::{Acks, MS, Plan};
+use crate::rejoin::Rejoin;
 use crate::rng::Rng;
 use crate::untimely::HeldBack;
 
@@ -45,6 +46,8 @@ pub struct World {
     pub liveness: Option<Liveness>,
     /// `None` in a world in which followers grant no lease.
     pub outage: Option<Outage>,
+    /// `None` in a world without a late follower.
+    pub rejoin: Option<Rejoin>,
     pub handovers: Handovers,
     pub counts: Counts,
     /// If set, collects a description of every step.
@@ -146,6 +149,7 @@ impl World {
             phase: Phase::Setup,
             liveness: None,
             outage: None,
+            rejoin: None,
             handovers: Handovers::default(),
             counts: Counts::default(),
             story: is_told.then(Vec::new),
@@ -250,6 +254,7 @@ impl World {
             Event::Start { broker } => self.start(broker),
             Event::Member { member } => self.member(member),
             Event::Judge => self.judge(),
+            Event::Rejoin => self.judge_rejoin(),
             Event::Outage(step) => self.outage_step(step),
             Event::Fault => self.fault(),
             Event::HandoverFault { step, leader, partition } => self.handover_fault(step, leader, partition),
@@ -268,6 +273,7 @@ impl World {
             return self.coordinator_received(*message);
         }
         if message.to == Node::JUDGE {
+            self.rejoin.iter_mut().for_each(|rejoin| rejoin.received(self.now, &message.body));
             return self.judge_received(&message.body);
         }
         if to > self.brokers.len() {

@@ -2,7 +2,7 @@
 
 use self::Detector::{Script, SecondRule, Seed};
 use crate::run::Scenario::{
-    self, Assignment, Clocks, Compaction, Handover, Links, Liveness, Outage, Producers, Replication, Retention,
+    self, Assignment, Clocks, Compaction, Handover, Links, Liveness, Outage, Producers, Rejoin, Replication, Retention,
     Schemas, Shares, Streams, Tiering, Transactions,
 };
 use crate::scripts::{cleaner, cluster, handover, journal, producers, registry, replica};
@@ -198,6 +198,7 @@ pub const ZOO: &[Mutant] = &[
         Seed(Replication),
     )
     .breaks(&[2]),
+    one(&["rejoin-wait"], "the high watermark waits for a late follower (D6)", Seed(Rejoin)).breaks(&[58]),
     one(&["cut-off-leader"], "a leader that its followers cannot reach is replaced (3.4)", Seed(Liveness)),
     one(&["stuck-disk"], "a broker with a stuck disk lets others lead", Seed(Liveness)),
     one(&["voters-by-rack"], "voters are spread over the racks", Seed(Liveness)),

@@ -61,6 +61,7 @@ pub fn obstacles(services: &Services, cx: &RequestContext) -> Obstacles {
         limits: services.refusals.recent(services),
         saturated: services.saturation.report(),
         token_keys: Some(services.token_validators().iter().map(|tokens| tokens.report(&services.clock)).collect()),
+        lagging_brokers: Some(services.partitions.connectivity.lagging_brokers(services.clock.mono())),
         slowness: image.slow_mark_of(services.node_id()).map(|mark| Slowness {
             median_ms: mark.median_ms,
             peers_median_ms: mark.peers_median_ms,

@@ -82,8 +82,9 @@ impl ImageBuilder {
                 Arc::make_mut(&mut self.image.features).insert(feature.name.clone(), feature.level);
             }
             Kind::Broker(broker) => {
-                let of_another = self.image.slow_mark.filter(|(id, _)| id.0 != broker.id);
-                self.image.slow_mark = broker.slow_mark.map(|mark| (NodeId(broker.id), mark)).or(of_another);
+                let slow_marks = Arc::make_mut(&mut self.image.slow_marks);
+                slow_marks.remove(&NodeId(broker.id));
+                slow_marks.extend(broker.slow_mark.map(|mark| (NodeId(broker.id), mark)));
                 let authorizers = Arc::make_mut(&mut self.image.authorizers);
                 if broker.access.is_some_and(|access| access.has_authorizer()) {
                     authorizers.insert(NodeId(broker.id));
@@ -96,7 +97,7 @@ impl ImageBuilder {
                 touched.changes.brokers = true;
             }
             Kind::BrokerRemoved(broker) => {
-                self.image.slow_mark.take_if(|(id, _)| id.0 == broker.id);
+                Arc::make_mut(&mut self.image.slow_marks).remove(&NodeId(broker.id));
                 Arc::make_mut(&mut self.image.authorizers).remove(&NodeId(broker.id));
                 Arc::make_mut(&mut self.image.brokers).remove(&NodeId(broker.id));
                 touched.edits.insert(Edit::Cluster);
@@ -286,7 +287,7 @@ fn difference(before: &Image, after: &Image) -> Changes {
     let gone = before.topics().filter(|topic| after.topic_by_id(topic.id).is_none());
     let mut changes = Changes {
         removed: gone.map(|topic| (topic.name.clone(), topic.id)).collect(),
-        brokers: before.brokers != after.brokers || before.slow_mark != after.slow_mark,
+        brokers: before.brokers != after.brokers || before.slow_marks != after.slow_marks,
         ..Changes::default()
     };
     let is_reconfigured = before.configs != after.configs || before.features != after.features;

@@ -56,10 +56,10 @@ impl Sampler {
         &self.receipts_ms
     }
 
-    /// Stops waiting for the `marked` broker if it is far behind. Without samples, it would pass for recovered.
-    pub fn limit_wait(&mut self, now: MonoTime, marked: Option<NodeId>) {
+    /// Stops waiting for marked brokers that are far behind. Without samples, they would pass for recovered.
+    pub fn limit_wait(&mut self, now: MonoTime, is_marked: impl Fn(NodeId) -> bool) {
         let is_overdue = self.elapsed_ms(now) >= MARKED_TIME_MS_MAX;
-        for (_, time_ms) in self.times_ms.iter_mut().filter(|(id, _)| is_overdue && Some(*id) == marked) {
+        for (_, time_ms) in self.times_ms.iter_mut().filter(|(id, _)| is_overdue && is_marked(*id)) {
             time_ms.get_or_insert(MARKED_TIME_MS_MAX);
         }
     }
@@ -92,6 +92,8 @@ impl Sampler {
 pub(crate) struct CopyTimes {
     reported_at: MonoTime,
     by_broker: BTreeMap<NodeId, Times>,
+    /// The excluded broker that a leader last found too far behind, and when.
+    lagging: Option<(NodeId, MonoTime)>,
 }
 
 #[derive(Debug, Default)]
@@ -112,24 +114,39 @@ struct Distribution {
 }
 
 impl CopyTimes {
-    /// The time of a lone follower is left out unless it is `marked` already, because the leader's own link may be the cause.
+    /// The time of a lone follower is left out unless it is marked already, because the leader's own link may be the cause.
+    ///
+    /// A marked peer would hide a second slow broker. It is left out too, unless that makes an unmarked follower a lone one.
     pub fn record(
         &mut self,
         leader: NodeId,
-        marked: Option<NodeId>,
+        is_marked: impl Fn(NodeId) -> bool,
         sample: &[(NodeId, u32)],
         receipts_ms: &BTreeMap<NodeId, u32>,
     ) {
         let receipt_ms =
             |id: NodeId, time_ms: u32| if id == leader { 0 } else { receipts_ms.get(&id).copied().unwrap_or(time_ms) };
-        for (id, time_ms) in sample.iter().filter(|(id, _)| sample.len() > 2 || *id == leader || Some(*id) == marked) {
+        let peer_count_min = |id: NodeId| if id == leader || is_marked(id) { 1 } else { 2 };
+        for (id, time_ms) in sample.iter().filter(|(id, _)| sample.len() > peer_count_min(*id)) {
             let others = sample.iter().filter(|(other, _)| other != id);
+            let needs_marked = others.clone().filter(|(other, _)| !is_marked(*other)).count() < peer_count_min(*id);
+            let others = others.filter(|(other, _)| needs_marked || !is_marked(*other));
             let peers_receipt_ms = others.clone().map(|(other, time_ms)| receipt_ms(*other, *time_ms)).max();
 
             let times = self.by_broker.entry(*id).or_default();
             times.own.add(*time_ms, receipt_ms(*id, *time_ms));
             times.peers.add(others.map(|(_, time_ms)| *time_ms).max().unwrap_or(0), peers_receipt_ms.unwrap_or(0));
         }
+    }
+
+    /// Leaders repeat this with each tick, until the broker is recalled.
+    pub fn note_lagging(&mut self, now: MonoTime, id: NodeId) {
+        self.lagging = Some((id, now));
+    }
+
+    /// The ids of the excluded brokers that are too far behind this one (D7).
+    pub fn lagging_brokers(&self, now: MonoTime) -> Vec<i32> {
+        Vec::from_iter(self.lagging.filter(|(_, at)| now.since(*at) <= LAGGING_LIFETIME).map(|(id, _)| id.0))
     }
 
     /// Takes the samples since the last report, if one is due. Forgets a broker that has registered again, since it may have moved.
@@ -178,6 +195,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Short enough for the next report to reach the coordinators before the last one expires.
 const MARKED_TIME_MS_MAX: u32 = 5_000;
+const LAGGING_LIFETIME: Duration = Duration::from_secs(5);
 /// The coordinators count reports, so frequent heartbeats must not hasten their verdict.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_millis(1_500);
 
@@ -215,7 +233,7 @@ mod tests {
             sampler.appended(at(0), PartitionEpoch(0), Offset(7), IDS.into_iter());
 
             let samples = [5, 4_900, 5_100].map(|ms| {
-                sampler.limit_wait(at(ms), marked);
+                sampler.limit_wait(at(ms), |id| marked == Some(id));
                 sampler.progressed(at(ms), PartitionEpoch(0), |id| Some(Offset(9 - i64::from(id.0))))
             });
             assert_eq!(samples, [None, None, last]);
@@ -226,7 +244,7 @@ mod tests {
     fn a_report_has_the_medians_of_its_period_and_the_best_times_of_the_registration() {
         let mut times = CopyTimes::default();
         let mut third = |ms, epoch, samples: &[&[u32]]| {
-            samples.iter().for_each(|times_ms| times.record(IDS[0], None, &sample(times_ms), &BTreeMap::new()));
+            samples.iter().for_each(|times_ms| times.record(IDS[0], |_| false, &sample(times_ms), &BTreeMap::new()));
             let report = times.report(at(ms), |_| Some(BrokerEpoch(epoch)));
             report.get(2).map(|time| [time.median_ms, time.best_ms, time.peers_median_ms, time.peers_best_ms])
         };
@@ -244,17 +262,26 @@ mod tests {
         sampler.appended(at(0), PartitionEpoch(0), Offset(7), IDS.into_iter());
         sampler.note_receipts(at(2), |id| Some(Offset(9 - i64::from(id.0))));
         sampler.note_receipts(at(6), |_| Some(Offset(7)));
-        times.record(IDS[0], None, &sample(&[20, 20, 400]), sampler.receipts_ms());
+        times.record(IDS[0], |_| false, &sample(&[20, 20, 400]), sampler.receipts_ms());
 
         let third = times.report(at(400), |_| Some(BrokerEpoch(1)))[2];
         assert_eq!([third.median_ms, third.best_ms, third.peers_best_ms], [400, 6, 2]);
     }
 
     #[test]
+    fn a_marked_peer_is_left_out_unless_a_follower_would_be_alone() {
+        let mut times = CopyTimes::default();
+        times.record(IDS[0], |id| id == IDS[2], &sample(&[300, 2, 400]), &BTreeMap::new());
+
+        let report = times.report(at(0), |_| Some(BrokerEpoch(1)));
+        assert_eq!(Vec::from_iter(report.iter().map(|time| time.peers_median_ms)), [2, 400, 300]);
+    }
+
+    #[test]
     fn a_lone_follower_is_reported_only_while_it_is_marked() {
         for (marked, count) in [(None, 1), (Some(IDS[1]), 2)] {
             let mut times = CopyTimes::default();
-            times.record(IDS[0], marked, &sample(&[1, 400]), &BTreeMap::new());
+            times.record(IDS[0], |id| marked == Some(id), &sample(&[1, 400]), &BTreeMap::new());
             assert_eq!(times.report(at(0), |_| Some(BrokerEpoch(1))).len(), count);
         }
     }

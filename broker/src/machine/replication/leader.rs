@@ -16,11 +16,13 @@ use std::time::Duration;
 use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset, mutant};
 
 pub(crate) use self::handing_over::OwnOffsets;
+use self::slow_follower::Exclusion;
 #[doc(hidden)]
 pub use self::slow_follower::SlowBroker;
 use super::follower::{EpochEnd, FetchPosition};
 use super::handover::{Cause, Handover};
 use super::isr::{Isr, IsrMember, IsrProposal, ProposalAnswer};
+use super::rejoin::Rejoin;
 use super::replica::LogEnds;
 use crate::machine::image::{BrokerImage, PartitionImage};
 
@@ -57,10 +59,11 @@ pub struct Leader {
     /// An ISR member is stopping, and fewer than min ISR replicas will remain. Batches that were stored now would fail
     /// after the append, and producers would repeat them.
     is_losing_min_isr: bool,
-    /// Invariant: never the leader itself.
-    slow: Option<SlowBroker>,
-    /// A follower outside the ISR that the high watermark waits for (D6).
-    pub(super) rejoining: Option<NodeId>,
+    /// Invariant: followers only, and none that a move adds.
+    slow: Vec<SlowBroker>,
+    exclusion: Option<Exclusion>,
+    /// Of the followers that have fetched from outside the ISR, with the broker epoch in which they did.
+    rejoins: BTreeMap<NodeId, (BrokerEpoch, Rejoin)>,
 }
 
 /// A follower's progress in this epoch.
@@ -144,8 +147,9 @@ impl Leader {
             handover: Handover::Idle,
             is_closed: false,
             is_losing_min_isr: false,
-            slow: None,
-            rejoining: None,
+            slow: Vec::new(),
+            exclusion: None,
+            rejoins: BTreeMap::new(),
         };
         leader.set_replicas(registration, &[], log_end_offset, now);
         leader
@@ -311,7 +315,7 @@ impl Leader {
             return None;
         }
         // A member that has not fetched in this epoch stops the high watermark: `None` orders below every offset.
-        self.isr.maximal().chain(self.rejoining).map(|id| self.counted_by(id, own)).min()?
+        self.isr.maximal().chain(self.awaited_followers()).map(|id| self.counted_by(id, own)).min()?
     }
 
     /// A replica's counted offset, where `own` is the leader's; `None` if it has not fetched in this epoch.
@@ -344,7 +348,7 @@ impl Leader {
         high_watermark: Offset,
         by: Judgement<'_>,
     ) -> Option<IsrProposal> {
-        self.rejoining = self.rejoining_follower(log_end_offset, by);
+        self.check_exclusion(log_end_offset, by);
         if self.isr.is_settled()
             && let Some(isr) = self.wanted_isr(log_end_offset, high_watermark, by)
         {
@@ -357,6 +361,7 @@ impl Leader {
             };
             self.isr.propose(proposal);
         }
+        self.update_rejoins(log_end_offset, by);
 
         let mut due = self.isr.take_due();
         if mutant!("identical-retry") {

@@ -39,6 +39,7 @@ pub(crate) mod log_queue;
 pub mod loss_guard;
 pub mod move_pace;
 pub(crate) mod read_replica;
+mod rejoin;
 pub(crate) mod repair;
 pub mod replica;
 pub(crate) mod timed_size;

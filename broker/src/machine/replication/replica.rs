@@ -453,17 +453,17 @@ impl Replica {
 
     /// Comes before [`Replica::proposal`] (REPLICATION D5).
     #[doc(hidden)]
-    pub fn set_slow_broker(&mut self, slow: Option<SlowBroker>) {
+    pub fn set_slow_brokers(&mut self, now: MonoTime, slow: impl Iterator<Item = SlowBroker>) {
         if let Role::Leader(leader) = &mut self.role {
-            leader.set_slow_broker(slow);
+            leader.set_slow_brokers(now, slow);
         }
     }
 
-    /// Whether the high watermark waits for a follower outside the ISR (REPLICATION D6). [`Replica::proposal`] may end that, and the
-    /// driver then advances it.
+    /// Whether the high watermark waits for a follower outside the ISR (REPLICATION D6). [`Replica::proposal`] may end a wait, so the
+    /// driver advances it after that call.
     #[doc(hidden)]
     pub fn awaits_rejoin(&self) -> bool {
-        self.leader().is_some_and(|leader| leader.rejoining.is_some())
+        self.leader().is_some_and(|leader| leader.awaited_followers().next().is_some())
     }
 
     /// A leader that waited for the bucket serves from now on (REPLICATION S7). If its log was replaced meanwhile,

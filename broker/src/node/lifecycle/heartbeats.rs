@@ -160,6 +160,7 @@ impl BrokerLifecycle {
         let synced = self.services.partitions.have_synced_counted();
         let reached_brokers = self.services.reach().reached();
         let unreached_brokers = self.services.reach().unreached();
+        let lagging_brokers = self.services.partitions.connectivity.lagging_brokers(self.services.clock.mono());
         let report = self.services.resources.report();
         // A broker that keeps serving with a stuck disk copies nothing, so no leader may count on it.
         let stays_stuck = intent == HeartbeatIntent::Serve && self.services.disks.is_stuck();
@@ -184,6 +185,7 @@ impl BrokerLifecycle {
             stalled_replicas: resources::stalled_replicas(&self.services),
             access: Some(self.services.config.access()),
             copy_times: self.take_copy_times(),
+            lagging_brokers,
             coordinator_id: self.services.local_coordinator.get().copied(),
         };
 

@@ -5,7 +5,7 @@ use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime};
 use super::{PartitionWriter, fail_all};
 use crate::machine::replication::follower::FetchPosition;
 use crate::machine::replication::isr::{IsrProposal, ProposalAnswer};
-use crate::machine::replication::leader::{FetchVerdict, FollowerId};
+use crate::machine::replication::leader::{FetchVerdict, FollowerId, Leader};
 use crate::partition::replication::isr_queue::Outgoing;
 
 impl PartitionWriter {
@@ -84,13 +84,16 @@ impl PartitionWriter {
         self.replica.set_silent(|follower| self.partition.connectivity().contacts().is_silent(now, follower));
         let image = self.env.image.load();
         let broker_epoch = image.brokers.get(&self.replica.node()).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
-        self.replica.set_slow_broker(image.slow_broker());
+        self.replica.set_slow_brokers(now, image.slow_brokers());
 
         let awaited_rejoin = self.replica.awaits_rejoin();
         if let Some(proposal) = self.replica.proposal(now, broker_epoch, &image.brokers) {
             self.send_proposal(proposal);
         }
-        if awaited_rejoin && !self.replica.awaits_rejoin() {
+        if let Some(id) = self.replica.leader().and_then(Leader::lagging_follower) {
+            self.partition.connectivity().copy_times().note_lagging(now, id);
+        }
+        if awaited_rejoin {
             self.advance();
         }
     }
@@ -105,6 +108,7 @@ impl PartitionWriter {
 mod tests {
     use thalweg_model::{NodeId, Timestamp};
 
+    use crate::machine::partition::traffic::Counted;
     use crate::partition::writer::testing::{enqueue_one, led_by_us, writer};
     use crate::partition::writer::{Moment, RequiredAcks};
 
@@ -124,6 +128,25 @@ mod tests {
         writer.registered(&registration, None);
 
         assert_eq!(acks.take(ErrorCode::None)[0].error, ErrorCode::NotLeaderOrFollower);
+    }
+
+    /// Method: the first epoch is not 0, as in a topic that was created again.
+    #[tokio::test]
+    async fn only_the_first_leader_of_a_log_knows_its_traffic_at_once() {
+        let (_dir, mut writer) = writer();
+        let knows = |writer: &PartitionWriter| {
+            writer.partition().leader_traffic(Counted::Lasting, std::time::Duration::MAX).is_some()
+        };
+        let mut registration = led_by_us(&[NodeId(2)]);
+        writer.registered(&registration, None);
+        enqueue_one(&mut writer, RequiredAcks::Leader).await;
+        writer.write(Moment { mono: MonoTime(1), wall: Timestamp(1), may_lead: true });
+        assert!(knows(&writer));
+
+        registration.leader_epoch.0 += 1;
+        registration.partition_epoch.0 += 1;
+        writer.registered(&registration, None);
+        assert!(!knows(&writer));
     }
 
     /// Goal: a producer does not wait for a leader that is cut off until the way is open again (REPLICATION B4).

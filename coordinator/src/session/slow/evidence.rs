@@ -78,15 +78,15 @@ impl Evidence {
         self.0.remove(&id);
     }
 
-    /// The worst [`Evidence::verdict`].
-    pub fn slowest(&self) -> Option<CopyTime> {
-        self.0.keys().filter_map(|id| self.verdict(*id, None)).max_by_key(|time| time.median_ms)
+    pub fn brokers(&self) -> impl Iterator<Item = NodeId> {
+        self.0.keys().copied()
     }
 
     /// The broker's worst time, if more witnesses keep finding it slow than leaders find it normal.
     ///
     /// `marked_ms` is the time for which it has a mark. Leaders that have never seen it quick then count while half of that remains.
-    pub fn verdict(&self, id: NodeId, marked_ms: Option<u32>) -> Option<CopyTime> {
+    /// If `has_marked_peers`, a leader may have compared it with another slow broker, so only a short time counts as normal.
+    pub fn verdict(&self, id: NodeId, marked_ms: Option<u32>, has_marked_peers: bool) -> Option<CopyTime> {
         let (mut accusing, mut clearing_count, mut is_conclusive) = (Vec::new(), 0, marked_ms.is_some());
         for (witness, finding) in self.0.get(&id)? {
             let is_as_marked = marked_ms.is_some_and(|marked_ms| finding.time.median_ms >= marked_ms / 2);
@@ -97,7 +97,7 @@ impl Evidence {
                 is_conclusive |=
                     !matches!(witness, Witness::Leader(_)) || !are_peers_queued(&finding.time) || accusing.len() > 1;
             } else if finding.report_count == 0 && matches!(witness, Witness::Leader(_)) {
-                clearing_count += 1;
+                clearing_count += usize::from(!has_marked_peers || !is_as_slow_as_peers(&finding.time));
             }
         }
 
@@ -109,6 +109,10 @@ impl Evidence {
 
 fn is_slow(time: &CopyTime) -> bool {
     time.median_ms >= FLOOR_MS.max(time.peers_median_ms.saturating_mul(PEER_FACTOR))
+}
+
+fn is_as_slow_as_peers(time: &CopyTime) -> bool {
+    time.median_ms.min(time.peers_median_ms) >= FLOOR_MS
 }
 
 /// Whether records have never reached it about as quickly as its peers.

@@ -1,9 +1,9 @@
-//! Marks a broker that is much slower than its peers, and lifts the mark (REPLICATION D3, D7).
+//! Marks the brokers that are much slower than their peers, and lifts the marks (REPLICATION D3, D7).
 //!
 //! ```text
 //! no mark --slow, and it cannot be excluded--> Named
 //! no mark, Named, Recalled --slow, and it can be excluded--> Excluded
-//! Excluded --it is needed, the setting is off, or the wait is over--> Recalled
+//! Excluded --it is needed, it lags, the setting is off, or the wait is over--> Recalled
 //! Named --the wait is over--> no mark
 //! Recalled --the wait is over, and it has rejoined or has had the time to--> no mark
 //! any --it stops or is fenced--> no mark
@@ -32,8 +32,12 @@ pub(super) struct SlowWatch {
     reporters: BTreeMap<NodeId, Reporter>,
     /// Brokers that are fenced or stopping, or have not rejoined all ISRs since, with the time when they could begin to.
     absent: BTreeMap<NodeId, MonoTime>,
-    /// When a broker was last found slow, or this leadership began.
-    slow_at: MonoTime,
+    /// When each marked broker was last found slow, or this leadership began.
+    slow_at: BTreeMap<NodeId, MonoTime>,
+    /// When a broker last had a mark, or this leadership began.
+    marked_at: MonoTime,
+    /// Brokers that fell behind while they were excluded, and the end of the time in which they are not excluded again.
+    lagged: BTreeMap<NodeId, MonoTime>,
     /// Of all brokers together, so that a load that follows the leaders does not chase them around the cluster.
     exclusion_count: u32,
     next_round: MonoTime,
@@ -56,11 +60,11 @@ impl Session {
 
 impl SlowWatch {
     pub fn restore(state: &State, now: MonoTime) -> SlowWatch {
-        let marked = slow::marked(state);
+        let slow_at: BTreeMap<NodeId, MonoTime> = slow::marks(state).map(|(id, _)| (id, now)).collect_tree();
         // Which brokers are catching up is unknown, until the first round finds the others in sync.
-        let absent = state.brokers().map(|(id, _)| (id, now)).filter(|_| marked.is_none()).collect_tree();
-        let exclusion_count = marked.map_or(0, |(_, mark)| mark.exclusion_count);
-        SlowWatch { absent, slow_at: now, exclusion_count, ..SlowWatch::default() }
+        let absent = state.brokers().map(|(id, _)| (id, now)).filter(|_| slow_at.is_empty()).collect_tree();
+        let exclusion_count = slow::marks(state).map(|(_, mark)| mark.exclusion_count).max().unwrap_or(0);
+        SlowWatch { absent, slow_at, marked_at: now, exclusion_count, ..SlowWatch::default() }
     }
 
     /// Keeps only what concerns registered brokers, which bounds its size.
@@ -72,6 +76,10 @@ impl SlowWatch {
 
         let times = request.copy_times.iter().filter(|time| state.is_eligible(NodeId(time.broker_id)));
         self.evidence.reported(now, id, &Vec::from_iter(times.copied()));
+
+        for lagging in request.lagging_brokers.iter().copied().map(NodeId).filter(|id| slow::is_excluded(state, *id)) {
+            self.lagged.insert(lagging, now.plus(wait_after(self.exclusion_count) + REJOIN_TIME));
+        }
 
         let unreached = request.unreached_brokers.iter().map(|peer| NodeId(peer.broker_id));
         let unreached = unreached.filter(|peer| state.is_eligible(*peer)).collect_tree();
@@ -92,8 +100,7 @@ impl SlowWatch {
     /// Whether a round is due that reads all partitions of a broker.
     pub fn walks_replicas(&self, now: MonoTime, state: &State) -> bool {
         let is_walked = |id: &NodeId| state.is_eligible(*id) && state.replica_count(*id) > QUICK_REPLICAS_MAX;
-        now >= self.next_round
-            && self.absent.keys().chain(slow::marked(state).as_ref().map(|(id, _)| id)).any(is_walked)
+        now >= self.next_round && self.absent.keys().chain(self.slow_at.keys()).any(is_walked)
     }
 
     fn round(&mut self, now: MonoTime, state: &State) -> Option<MarkSlow> {
@@ -106,10 +113,11 @@ impl SlowWatch {
             return None;
         }
 
-        let (id, mark) = match slow::marked(state) {
-            Some((id, mark)) => (id, Some(self.reviewed(now, state, id, mark)).filter(|next| *next != Some(mark))?),
-            None => self.first_mark(now, state).map(|(id, mark)| (id, Some(mark)))?,
-        };
+        let reviews = Vec::from_iter(slow::marks(state).map(|(id, mark)| (id, mark, self.verdict(now, state, id))));
+        let changed = reviews.into_iter().find_map(|(id, mark, verdict)| {
+            Some((id, Some(self.reviewed(now, state, id, mark, verdict)).filter(|next| *next != Some(mark))?))
+        });
+        let (id, mark) = changed.or_else(|| self.first_mark(now, state).map(|(id, mark)| (id, Some(mark))))?;
         let broker_epoch = state.broker(id)?.epoch;
         self.is_proposing = true;
         Some(MarkSlow { broker_id: id.0, broker_epoch, mark })
@@ -119,46 +127,65 @@ impl SlowWatch {
         self.absent.retain(|id, _| state.is_eligible(*id) && !is_in_sync(state, *id));
         self.absent.extend(state.brokers().map(|(id, _)| (id, now)).filter(|(id, _)| !state.is_eligible(*id)));
         self.reporters.retain(|id, _| state.is_eligible(*id));
+        self.lagged.retain(|_, until| now < *until);
+        self.slow_at.retain(|id, _| mark_of(state, *id).is_some());
 
         self.evidence.expire(now);
         for (id, _) in self.absent.iter().filter(|(_, since)| now.since(**since) < CATCH_UP_TIME) {
             self.evidence.forget(*id);
         }
-        if now.since(self.slow_at) >= EXCLUSIONS_REMEMBERED {
+        if !self.slow_at.is_empty() {
+            self.marked_at = now;
+        } else if now.since(self.marked_at) >= EXCLUSIONS_REMEMBERED {
             self.exclusion_count = 0;
         }
     }
 
+    /// The broker's worst time, if it is slow. That restarts its wait.
+    fn verdict(&mut self, now: MonoTime, state: &State, id: NodeId) -> Option<CopyTime> {
+        let has_marked_peers = slow::marks(state).any(|(other, _)| other != id);
+        let time = self.evidence.verdict(id, mark_of(state, id).map(|mark| mark.median_ms), has_marked_peers)?;
+        self.slow_at.insert(id, now);
+        Some(time)
+    }
+
+    /// The mark for the slowest broker that has none.
     fn first_mark(&mut self, now: MonoTime, state: &State) -> Option<(NodeId, SlowMark)> {
-        let time = self.evidence.slowest()?;
+        let is_free =
+            |id: &NodeId| mark_of(state, *id).is_none() && slow::rival(state, *id, SlowStage::Named).is_none();
+        let unmarked = Vec::from_iter(self.evidence.brokers().filter(is_free));
+        let time =
+            unmarked.into_iter().filter_map(|id| self.verdict(now, state, id)).max_by_key(|time| time.median_ms)?;
         let id = NodeId(time.broker_id);
         if is_copying_a_move(state, id) {
             self.evidence.forget(id);
             return None;
         }
 
-        self.slow_at = now;
-        let stage = if self.can_exclude(state, id) { SlowStage::Excluded } else { SlowStage::Named };
+        let stage = if self.can_exclude(state, time) { SlowStage::Excluded } else { SlowStage::Named };
         Some((id, self.new_mark(time, stage)))
     }
 
     /// The mark as it should be now.
-    fn reviewed(&mut self, now: MonoTime, state: &State, id: NodeId, mark: SlowMark) -> Option<SlowMark> {
+    fn reviewed(
+        &mut self,
+        now: MonoTime,
+        state: &State,
+        id: NodeId,
+        mark: SlowMark,
+        verdict: Option<CopyTime>,
+    ) -> Option<SlowMark> {
         if !state.is_eligible(id) {
             return None;
         }
-        let verdict = self.evidence.verdict(id, Some(mark.median_ms));
-        if verdict.is_some() {
-            self.slow_at = now;
-        }
 
-        let normal_for = now.since(self.slow_at);
-        let wait = FIRST_WAIT * (1 << mark.exclusion_count.saturating_sub(1).min(WAIT_DOUBLINGS_MAX));
+        let normal_for = now.since(*self.slow_at.entry(id).or_insert(now));
+        let wait = wait_after(mark.exclusion_count);
         match (mark.stage(), verdict) {
-            (SlowStage::Excluded, _) if normal_for < wait && self.can_exclude(state, id) => Some(mark),
+            (SlowStage::Excluded, _) if normal_for < wait && self.can_spare(state, id) => Some(mark),
             (SlowStage::Excluded, _) => Some(SlowMark { stage: SlowStage::Recalled.into(), ..mark }),
             (SlowStage::Named | SlowStage::Recalled, Some(time))
-                if self.can_exclude(state, id) && !is_copying_a_move(state, id) =>
+                if self.can_exclude(state, time) && !is_copying_a_move(state, id) =>
             {
                 Some(self.new_mark(time, SlowStage::Excluded))
             }
@@ -181,18 +208,39 @@ impl SlowWatch {
         }
     }
 
-    /// Whether the setting allows it, and no broker that shares a partition with this one has a fault.
-    fn can_exclude(&self, state: &State, id: NodeId) -> bool {
+    /// Whether an exclusion may begin. A broker that is behind already would be recalled at once.
+    fn can_exclude(&self, state: &State, time: CopyTime) -> bool {
+        let id = NodeId(time.broker_id);
+        time.median_ms < EXCLUDED_TIME_MS_MAX
+            && slow::rival(state, id, SlowStage::Excluded).is_none()
+            && self.can_spare(state, id)
+            && is_in_sync(state, id)
+    }
+
+    /// Whether the setting allows it, the broker has not lagged, and no broker that shares a partition with it has a fault.
+    fn can_spare(&self, state: &State, id: NodeId) -> bool {
         let others = self.reporters.iter().filter(|(other, _)| **other != id);
         let unreached = others.flat_map(|(_, reporter)| &reporter.unreached);
         let short = state.brokers().map(|(other, _)| other).filter(|other| resources::has_shortage(state, *other));
         let mut faulty: BTreeSet<NodeId> = self.absent.keys().chain(unreached).copied().chain(short).collect_tree();
+        faulty.extend(
+            slow::marks(state).map(|(other, _)| other).filter(|other| *other != id && !is_in_sync(state, *other)),
+        );
         faulty.remove(&id);
 
         let is_needed =
             || state.partitions_on(id).flat_map(|(_, _, one)| &one.replicas).any(|one| faulty.contains(one));
-        slow::is_exclusion_enabled(state) && (faulty.is_empty() || !is_needed())
+        slow::is_exclusion_enabled(state) && !self.lagged.contains_key(&id) && (faulty.is_empty() || !is_needed())
     }
+}
+
+fn mark_of(state: &State, id: NodeId) -> Option<SlowMark> {
+    state.broker(id)?.slow_mark
+}
+
+/// How long an excluded broker must not be slow before it is recalled.
+fn wait_after(exclusion_count: u32) -> Duration {
+    FIRST_WAIT * (1 << exclusion_count.saturating_sub(1).min(WAIT_DOUBLINGS_MAX))
 }
 
 fn is_in_sync(state: &State, id: NodeId) -> bool {
@@ -207,6 +255,8 @@ fn is_copying_a_move(state: &State, id: NodeId) -> bool {
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 const FIRST_WAIT: Duration = Duration::from_secs(20);
 const WAIT_DOUBLINGS_MAX: u32 = 5;
+/// Leaders report an excluded follower that takes longer as lagging.
+const EXCLUDED_TIME_MS_MAX: u32 = 3_000;
 const REJOIN_TIME: Duration = Duration::from_secs(60);
 /// How long catching up excuses a broker. A slow one may never rejoin its busy partitions, while it delays the quiet ones.
 const CATCH_UP_TIME: Duration = Duration::from_secs(60);

@@ -119,7 +119,7 @@ fn a_move_excuses_a_broker_and_catching_up_does_for_a_minute() {
         cluster.leader.fail_over();
 
         assert_eq!(cluster.run(60, slow_disk), None);
-        assert_eq!(cluster.run(10, slow_disk), (!is_move).then_some((3, Excluded)));
+        assert_eq!(cluster.run(10, slow_disk), (!is_move).then_some((3, Named)), "it is out of an ISR already");
     }
 }
 
@@ -151,13 +151,55 @@ fn among_noise_only_the_slow_broker_is_ever_marked() {
 }
 
 #[test]
-fn a_second_slow_broker_is_not_marked() {
+fn every_slow_broker_is_named_but_only_one_is_excluded() {
     let mut cluster = Cluster::new(&[[1, 2, 3], [1, 2, 4]]);
     cluster.run(2, healthy);
-    assert_eq!(cluster.run(60, |_, replica| if replica < 3 { 3 } else { 100 * replica as u32 }), Some((4, Excluded)));
+    cluster.run(60, |_, replica| if replica < 3 { 3 } else { 100 * replica as u32 });
+    assert_eq!(cluster.marks(), [(3, Named), (4, Excluded)]);
+    assert!(matches!(cluster.apply_mark(3, Excluded), Outcome::Refused(_)));
 
-    let late = MarkSlow { broker_id: 3, broker_epoch: cluster.beats[2].broker_epoch, mark: Some(SlowMark::default()) };
-    assert!(matches!(cluster.leader.apply(&command(command::Kind::MarkSlow(late))), Outcome::Refused(_)));
+    cluster.run(60, slow_disk);
+    assert_eq!(cluster.marks(), [(3, Excluded)], "broker 4 has recovered");
+}
+
+#[test]
+fn a_second_slow_disk_of_the_same_partitions_is_named() {
+    let mut cluster = Cluster::of_three();
+    cluster.run(10, slow_disk);
+    cluster.leader.hand_over();
+
+    cluster.run(120, |_, replica| if replica == 1 { 3 } else { 400 });
+    assert_eq!(cluster.marks(), [(2, Named), (3, Excluded)]);
+}
+
+#[test]
+fn below_level_16_only_one_broker_has_a_mark() {
+    let mut cluster = Cluster::new(&[[1, 2, 3], [1, 2, 4]]);
+    let level = FeatureRecord { name: features::VERSION.into(), level: slow::LEVEL };
+    cluster.leader.plant([record::Kind::Feature(level)]);
+    cluster.run(2, healthy);
+
+    cluster.run(60, |_, replica| if replica < 3 { 3 } else { 100 * replica as u32 });
+    assert_eq!(cluster.marks(), [(4, Excluded)]);
+    assert!(matches!(cluster.apply_mark(3, Named), Outcome::Refused(_)));
+}
+
+#[test]
+fn a_broker_that_lags_is_recalled_and_not_excluded_again_for_a_while() {
+    let mut cluster = Cluster::of_three();
+    assert_eq!(cluster.run(10, slow_disk), Some((3, Excluded)));
+
+    let beat = BrokerHeartbeatRequest { lagging_brokers: vec![2, 3, 99], ..cluster.beats[0].clone() };
+    cluster.leader.call(Call::BrokerHeartbeat(beat));
+    assert_eq!(cluster.run(1, slow_disk), Some((3, Recalled)));
+    assert_eq!(cluster.run(75, slow_disk), Some((3, Recalled)));
+    assert_eq!(cluster.run(10, slow_disk), Some((3, Excluded)));
+}
+
+#[test]
+fn a_broker_that_is_seconds_behind_is_only_named() {
+    let mut cluster = Cluster::of_three();
+    assert_eq!(cluster.run(60, |_, replica| if replica == 3 { 4_000 } else { 3 }), Some((3, Named)));
 }
 
 fn healthy(_leader: i32, _replica: i32) -> u32 {
@@ -201,7 +243,7 @@ impl Cluster {
         cluster
     }
 
-    /// `time_ms` takes a leader and a replica. Returns the mark at the end.
+    /// `time_ms` takes a leader and a replica. Returns the first mark at the end.
     fn run(&mut self, seconds: usize, mut time_ms: impl FnMut(i32, i32) -> u32) -> Option<(i32, SlowStage)> {
         for mut beat in self.beats.clone().into_iter().cycle().take(2 * seconds) {
             beat.copy_times = self.copy_times(beat.broker_id, &mut time_ms);
@@ -212,14 +254,17 @@ impl Cluster {
     }
 
     fn copy_times(&mut self, leader: i32, time_ms: &mut impl FnMut(i32, i32) -> u32) -> Vec<CopyTime> {
-        let mut report = BTreeMap::new();
+        let (mut report, marks) = (BTreeMap::new(), self.marks());
+        let is_marked = |id: i32| marks.iter().any(|(marked, _)| *marked == id);
         for (_, _, led) in
             self.leader.machine.state().partitions().filter(|(_, _, one)| one.leader == Some(NodeId(leader)))
         {
             let sample = Vec::from_iter(led.replicas.iter().map(|id| (id.0, time_ms(leader, id.0))));
             for &(broker_id, median_ms) in &sample {
-                let peers_median_ms =
-                    sample.iter().filter(|(id, _)| *id != broker_id).map(|(_, ms)| *ms).max().unwrap();
+                let peers = sample.iter().filter(|(id, _)| *id != broker_id);
+                let skips_marked = broker_id == leader || is_marked(broker_id);
+                let compared = peers.clone().filter(|(id, _)| !skips_marked || !is_marked(*id));
+                let peers_median_ms = compared.map(|(_, ms)| *ms).max().or(peers.map(|(_, ms)| *ms).max()).unwrap();
                 let best = self.best_ms.entry((leader, broker_id)).or_insert((u32::MAX, u32::MAX));
                 *best = (best.0.min(median_ms), best.1.min(peers_median_ms));
                 let (best_ms, peers_best_ms) = *best;
@@ -233,7 +278,17 @@ impl Cluster {
     }
 
     fn mark(&self) -> Option<(i32, SlowStage)> {
-        slow::marked(self.leader.machine.state()).map(|(id, mark)| (id.0, mark.stage()))
+        self.marks().first().copied()
+    }
+
+    fn marks(&self) -> Vec<(i32, SlowStage)> {
+        slow::marks(self.leader.machine.state()).map(|(id, mark)| (id.0, mark.stage())).collect()
+    }
+
+    fn apply_mark(&mut self, broker_id: i32, stage: SlowStage) -> Outcome {
+        let broker_epoch = self.beats[broker_id as usize - 1].broker_epoch;
+        let mark = Some(SlowMark { stage: stage.into(), ..SlowMark::default() });
+        self.leader.apply(&command(command::Kind::MarkSlow(MarkSlow { broker_id, broker_epoch, mark })))
     }
 
     fn leaders(&self) -> Vec<i32> {

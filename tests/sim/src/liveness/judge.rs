@@ -62,7 +62,7 @@ impl World {
         }
     }
 
-    fn write_as_judge(&mut self, partition: usize) {
+    pub fn write_as_judge(&mut self, partition: usize) {
         let Some(leader) = self.partition(partition).and_then(|registered| registered.leader) else { return };
         let (request, values) = (partition as u64, vec![u64::MAX - self.now]);
         self.send(

@@ -8,6 +8,7 @@ mod links;
 mod liveness;
 mod mutants;
 mod producers;
+mod rejoin;
 mod retention;
 mod schemas;
 mod seeds;

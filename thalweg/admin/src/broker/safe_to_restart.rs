@@ -12,6 +12,7 @@ use thalweg_wire::health::{BrokerHealth, MemberHealth, MemberState, QuorumReport
 use crate::failure::{Failure, is_denial};
 use crate::health::brokers::replacement;
 use crate::health::obstacles::Survey;
+use crate::health::partitions::without_arriving_replicas;
 use crate::health::quorum::survey_quorum;
 use crate::health::token_keys;
 
@@ -52,6 +53,8 @@ pub async fn reasons(admin: &Admin, id: NodeId, small: SmallQuorum) -> Result<Ve
     };
     // Read again: the survey can take seconds.
     let mut cluster = admin.cluster().await?;
+    let settled = without_arriving_replicas(admin, &cluster).await;
+    count_standbys(&mut cluster, &settled, &survey, id);
     let impaired = discount_impaired(&mut cluster, &survey, id);
     let names = cluster.topics.keys().map(String::as_str);
     let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await?;
@@ -62,6 +65,18 @@ pub async fn reasons(admin: &Admin, id: NodeId, small: SmallQuorum) -> Result<Ve
         of_partitions.push(format!("broker(s) {ids} do not respond, have a stuck disk or cannot reach a replica"));
     }
     Ok(of_quorum.into_iter().chain(of_partitions).chain(token_keys::restart_reason(&survey, id)).collect())
+}
+
+/// Adds an excluded broker to the ISRs that it rejoins before the stop of `id` is approved. `settled` is `cluster` without the
+/// replicas that moves are still copying.
+fn count_standbys(cluster: &mut Metadata, settled: &Metadata, survey: &Survey, id: NodeId) {
+    let partitions = cluster.topics.values_mut().flat_map(|topic| &mut topic.partitions);
+    for (partition, settled) in partitions.zip(settled.topics.values().flat_map(|topic| &topic.partitions)) {
+        // A lone member has no successor for its handover, and no exclusion leaves one.
+        let counts = |standby: &NodeId| *standby != id && partition.isr.len() > 1 && !partition.isr.contains(standby);
+        let standby = survey.standby_of(settled).filter(counts);
+        partition.isr.extend(standby);
+    }
 }
 
 /// Removes the brokers other than `id` from the ISRs that they are about to leave, and returns them.
@@ -168,6 +183,27 @@ mod tests {
         assert!(is_safe(with(json!({"unreached": [3]})), 3));
         assert!(is_safe(with(json!({"disks": [{"is_stuck": true}]})), 2), "the impaired broker itself");
         assert!(is_safe(with(json!({"disks": [{"is_stuck": false}]})), 3));
+    }
+
+    #[test]
+    fn an_excluded_broker_counts_only_while_its_leader_finds_it_close() {
+        let is_safe = |of_leader, of_third, isr: &[i32]| {
+            let reports = [(1, of_leader), (3, of_third)];
+            let reports = reports.map(|(id, report)| (NodeId(id), serde_json::from_value(report).unwrap())).into();
+            let (survey, mut cluster) = (Survey { reports, ..Survey::default() }, cluster(&[1, 2, 3], &[1, 2, 3], isr));
+            let settled = cluster.clone();
+            count_standbys(&mut cluster, &settled, &survey, NodeId(1));
+            discount_impaired(&mut cluster, &survey, NodeId(1));
+            partition_reasons(&cluster, &[("t".to_owned(), isr.len())].into(), NodeId(1)).is_empty()
+        };
+        let (close, excluded) = (|| json!({"lagging_brokers": []}), || json!({"slowness": {"is_excluded": true}}));
+
+        assert!(is_safe(close(), excluded(), &[1, 2]));
+        assert!(!is_safe(close(), excluded(), &[1]));
+        assert!(!is_safe(json!({"lagging_brokers": [3]}), excluded(), &[1, 2]));
+        assert!(!is_safe(json!({}), excluded(), &[1, 2]), "an earlier release leads");
+        assert!(!is_safe(close(), json!({"slowness": {}}), &[1, 2]), "it is recalled and still behind");
+        assert!(!is_safe(close(), json!({"slowness": {"is_excluded": true}, "unreached": [2]}), &[1, 2]));
     }
 
     #[test]

@@ -8,7 +8,7 @@ pub mod clocks;
 pub(crate) mod fixture;
 mod links;
 pub(crate) mod obstacles;
-mod partitions;
+pub(crate) mod partitions;
 pub mod quorum;
 mod replicas;
 pub(crate) mod token_keys;
@@ -196,7 +196,7 @@ pub async fn examine(admin: &Admin, commands: &Commands) -> Result<Examination, 
     let mut of_brokers = vec![brokers::controller(&cluster, commands)];
     of_brokers.extend(registered.as_ref().map(|registered| brokers::registered(registered, &cluster, commands)));
     let mut settled = partitions::without_arriving_replicas(admin, &cluster).await;
-    let mut of_partitions = partitions::checks(&settled, &min_isrs, commands).to_vec();
+    let mut of_partitions = partitions::checks(&settled, &min_isrs, &survey, commands).to_vec();
     settled.brokers.retain(|id, _| !found.unavailable.contains(id));
     let (brokers, mut clocks, bucket, links, ()) = tokio::join!(
         join_all(settled.brokers.keys().map(|id| brokers::examine(admin, *id, commands))),

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use thalweg_client::Metadata;
 use thalweg_client::admin::Admin;
+use thalweg_client::{Metadata, PartitionInfo};
 use thalweg_common::format::list;
 use thalweg_common::time::span;
 use thalweg_model::NodeId;
@@ -67,6 +67,15 @@ impl Survey {
     /// The brokers that cannot fetch from `leader`.
     pub fn cut_from(&self, leader: NodeId) -> BTreeSet<NodeId> {
         self.reports.iter().filter(|(_, report)| report.unreached.contains(&leader.0)).map(|(id, _)| *id).collect_tree()
+    }
+
+    /// The excluded replica that rejoins the partition's ISR as soon as a member stops or fails (REPLICATION D7).
+    pub fn standby_of(&self, partition: &PartitionInfo) -> Option<NodeId> {
+        let lagging = self.reports.get(&partition.leader?)?.lagging_brokers.as_ref()?;
+        let is_excluded =
+            |id| self.reports.get(id).and_then(|report| report.slowness).is_some_and(|one| one.is_excluded);
+        let mut outside = partition.replicas.iter().filter(|id| !partition.isr.contains(id));
+        outside.find(|id| is_excluded(*id) && !lagging.contains(&id.0) && !partition.offline.contains(id)).copied()
     }
 
     pub fn judge(&self, cluster: &Metadata, commands: &Commands) -> Examination {
@@ -149,14 +158,14 @@ fn describe_disk(id: NodeId, disk: &DiskDelay) -> Fault {
 fn describe_slowness(id: NodeId, slowness: Slowness, commands: &Commands) -> Fault {
     let Slowness { median_ms, peers_median_ms, is_excluded } = slowness;
     let outlook = if is_excluded {
-        let recall = commands.line("cluster config set slow.broker.exclusion.enable false");
-        format!(
-            "it is excluded from leading and from the ISRs that can spare it, and returns when it is quick again; \
-             to restart another broker before then, bring it back with {recall}"
-        )
+        "it is excluded from leading and from the ISRs that can spare it, and returns when it is quick again or is needed"
+            .to_owned()
     } else {
         let setting = commands.line("cluster config get slow.broker.exclusion.enable");
-        format!("acks=all waits for it while another broker has a fault, or if this is false: {setting}")
+        format!(
+            "acks=all waits for it while it cannot keep up, while another broker has a fault or is excluded, or if this \
+             is false: {setting}"
+        )
     };
     Fault {
         problem: format!(
@@ -238,7 +247,7 @@ mod tests {
         let reports = [(NodeId(1), report(&[3])), (NodeId(2), report(&[3])), (NodeId(3), report(&[1, 2]))].into();
         let (cluster, commands) = (cluster(&[1, 2, 3], &[1, 2, 3], &[1, 2]), Commands::default());
         let mut found = Survey { reports, ..Survey::default() }.judge(&cluster, &commands);
-        found.checks.extend(partitions::checks(&cluster, &[("t".to_owned(), 2)].into(), &commands));
+        found.checks.extend(partitions::checks(&cluster, &[("t".to_owned(), 2)].into(), &Survey::default(), &commands));
         let causes: Vec<String> = found.failures().into_iter().map(|one| one.cause.problem).collect();
         assert_eq!(causes, ["broker(s) 1,2 cannot fetch from broker 3"]);
         assert!(found.tolerated().is_empty());

@@ -7,6 +7,7 @@ use thalweg_client::{ClientError, Metadata, PartitionInfo};
 use thalweg_model::NodeId;
 
 use super::Check;
+use super::obstacles::Survey;
 use crate::commands::Commands;
 
 /// Leaves out the replicas that a move adds and that are not in sync yet. They stay if the moves cannot be read.
@@ -51,7 +52,12 @@ fn lacks_replica(partition: &PartitionInfo) -> bool {
 }
 
 /// `min_isrs`: `min.insync.replicas` by topic.
-pub fn checks(cluster: &Metadata, min_isrs: &BTreeMap<String, i64>, commands: &Commands) -> [Check; 3] {
+pub(super) fn checks(
+    cluster: &Metadata,
+    min_isrs: &BTreeMap<String, i64>,
+    survey: &Survey,
+    commands: &Commands,
+) -> [Check; 3] {
     let min_isr = |topic: &str| min_isrs.get(topic).and_then(|least| usize::try_from(*least).ok());
     let is_short = |topic: &str, partition: &PartitionInfo| {
         // A topic with fewer copies than that takes writes from them all.
@@ -71,7 +77,8 @@ pub fn checks(cluster: &Metadata, min_isrs: &BTreeMap<String, i64>, commands: &C
     }
     let has_spares = cluster.topics.values().all(|topic| {
         let mut lacking = topic.partitions.iter().filter(|one| lacks_replica(one));
-        lacking.all(|one| min_isr(&topic.name).is_some_and(|least| one.isr.len() > least))
+        let copy_count = |one: &PartitionInfo| one.isr.len() + usize::from(survey.standby_of(one).is_some());
+        lacking.all(|one| min_isr(&topic.name).is_some_and(|least| copy_count(one) > least))
     });
     [
         check(cluster, "every partition has a leader", "have no leader", &start, |_, one| one.leader.is_none()),
@@ -119,6 +126,8 @@ const SHOWN_MAX: usize = 10;
 
 #[cfg(test)]
 mod tests {
+    use thalweg_wire::obstacles::{Obstacles, Slowness};
+
     use super::*;
     use crate::health::fixture;
 
@@ -132,19 +141,36 @@ mod tests {
     fn a_missing_replica_is_tolerated_while_the_isr_is_above_its_minimum() {
         for (isr, min_isr, is_tolerated) in [(&[1, 2][..], 1, true), (&[1, 2], 2, false), (&[1], 1, false)] {
             let cluster = fixture::cluster(&[1, 2, 3], &[1, 2, 3], isr);
-            let [_, in_sync, _] = checks(&cluster, &[("t".to_owned(), min_isr)].into(), &Commands::default());
+            let [_, in_sync, _] =
+                checks(&cluster, &[("t".to_owned(), min_isr)].into(), &Survey::default(), &Commands::default());
             assert_eq!((in_sync.has_failed(), in_sync.is_tolerated), (true, is_tolerated), "{isr:?} {min_isr}");
         }
     }
 
     #[test]
+    fn an_excluded_replica_that_stays_close_is_a_spare() {
+        for (lagging_brokers, is_tolerated) in [(Vec::new(), true), (vec![3], false)] {
+            let of_leader = Obstacles { lagging_brokers: Some(lagging_brokers), ..Obstacles::default() };
+            let slowness = Some(Slowness { is_excluded: true, ..Slowness::default() });
+            let reports = [(NodeId(1), of_leader), (NodeId(3), Obstacles { slowness, ..Obstacles::default() })].into();
+            let (survey, cluster) =
+                (Survey { reports, ..Survey::default() }, fixture::cluster(&[], &[1, 2, 3], &[1, 2]));
+
+            let [_, in_sync, _] = checks(&cluster, &[("t".to_owned(), 2)].into(), &survey, &Commands::default());
+            assert_eq!((in_sync.has_failed(), in_sync.is_tolerated), (true, is_tolerated));
+        }
+    }
+
+    #[test]
     fn each_kind_of_bad_partition_is_named() {
-        let checked = |cluster: &Metadata| checks(cluster, &[("t".to_owned(), 3)].into(), &Commands::default());
+        let checked = |cluster: &Metadata| {
+            checks(cluster, &[("t".to_owned(), 3)].into(), &Survey::default(), &Commands::default())
+        };
         let good = |cluster: &Metadata| checked(cluster).map(|check| check.fault.is_none());
         assert_eq!(good(&cluster(Some(1), &[1, 2])), [true, true, true]);
         assert_eq!(good(&cluster(None, &[1, 2])), [false, true, true]);
         assert_eq!(good(&cluster(Some(1), &[1])), [true, false, false]);
-        let [.., unread] = checks(&cluster(Some(1), &[1]), &BTreeMap::new(), &Commands::default());
+        let [.., unread] = checks(&cluster(Some(1), &[1]), &BTreeMap::new(), &Survey::default(), &Commands::default());
         assert!(unread.is_unknown && unread.fault.is_some());
         let [leader, ..] = checked(&cluster(None, &[]));
         assert_eq!(leader.detail, "1 of 1: t-0");

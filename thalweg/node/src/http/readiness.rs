@@ -4,7 +4,8 @@
 //! A node only waits for leaders that exist, and serves while it waits, so a cold start cannot deadlock. Once it has caught
 //! up it stays ready; otherwise a load peak could take every node out of a load balancer at once. The exception is a broker
 //! that has stopped serving, because its leases have ended, a disk is stuck or its metadata is too old, or that cannot
-//! read the bucket while others can.
+//! read the bucket while others can. So is a slow broker between its recall and its return to the ISRs. An excluded one is ready,
+//! because it is at most a few seconds behind, and another broker's stop brings it back.
 //!
 //! A node without a broker stays ready without a quorum. Its readiness only decides whether an orchestrator starts the other
 //! coordinators and publishes its name to them, and they need both to elect a leader.
@@ -13,9 +14,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use thalweg_broker::machine::image::Image;
 use thalweg_broker::machine::node::catch_up::CatchUp;
 use thalweg_broker::{Services, quorum_probe};
 use thalweg_coordinator::Coordinator;
+use thalweg_model::NodeId;
 use thalweg_wire::health::MemberState;
 
 use crate::node::config::NodeConfig;
@@ -70,19 +73,74 @@ impl CatchUpGate {
         if let Some(obstacle) = broker.and_then(|broker| broker.bucket_obstacle()) {
             return Err(obstacle.to_owned());
         }
-        if let Some(broker) = broker.filter(|_| !self.has_been_in_sync.load(Ordering::Relaxed)) {
-            let CatchUp { replica_count, behind_count, leaderless_count } =
-                CatchUp::of(&broker.image(), broker.node_id());
-            if behind_count > 0 {
-                return Err(format!("catching up: {behind_count} of {replica_count} replicas are not in sync"));
-            }
-            self.has_been_in_sync.fetch_or(leaderless_count == 0, Ordering::Relaxed);
-        }
+        broker.map_or(Ok(()), |broker| self.check_replicas(&broker.image(), broker.node_id()))?;
         if self.is_coordinator_behind.load(Ordering::Relaxed) {
             return Err("catching up: the coordinator is not in sync with a leader".to_owned());
         }
         Ok(())
     }
+
+    fn check_replicas(&self, image: &Image, node: NodeId) -> Result<(), String> {
+        let is_excused = match image.slow_brokers().find(|slow| slow.id == node) {
+            Some(slow) => slow.is_excluded,
+            None => self.has_been_in_sync.load(Ordering::Relaxed),
+        };
+        if is_excused {
+            return Ok(());
+        }
+
+        let CatchUp { replica_count, behind_count, leaderless_count } = CatchUp::of(image, node);
+        if behind_count > 0 {
+            self.has_been_in_sync.store(false, Ordering::Relaxed);
+            return Err(format!("catching up: {behind_count} of {replica_count} replicas are not in sync"));
+        }
+        self.has_been_in_sync.fetch_or(leaderless_count == 0, Ordering::Relaxed);
+        Ok(())
+    }
 }
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+#[cfg(test)]
+mod tests {
+    use thalweg_broker::machine::image::ImageBuilder;
+    use thalweg_proto::v1::record::Kind;
+    use thalweg_proto::v1::{self, SlowStage};
+
+    use super::*;
+
+    /// Broker 1 leads the only partition, and broker 2 has this mark.
+    fn image(stage: Option<SlowStage>, isr: &[i32]) -> Image {
+        let slow_mark = stage.map(|stage| v1::SlowMark { stage: stage.into(), ..Default::default() });
+        let (topic_id, replicas, isr) = (vec![1; 16], vec![1, 2], isr.to_vec());
+        let kinds = [
+            Kind::Broker(v1::BrokerRecord { id: 2, slow_mark, ..Default::default() }),
+            Kind::Topic(v1::TopicRecord { name: "t".into(), topic_id: topic_id.clone().into(), ..Default::default() }),
+            Kind::Partition(v1::PartitionRecord {
+                topic_id: topic_id.into(),
+                replicas,
+                isr,
+                leader: 1,
+                ..Default::default()
+            }),
+        ];
+
+        let mut builder = ImageBuilder::default();
+        let records = kinds.map(|kind| v1::Record { kind: Some(kind) }).to_vec();
+        builder.apply(&v1::FeedItem { index: 1, records, ..Default::default() });
+        builder.image()
+    }
+
+    #[test]
+    fn a_slow_broker_is_ready_while_it_is_excluded_but_not_from_its_recall_until_it_is_in_sync() {
+        let gate = CatchUpGate::default();
+        let is_ready = |stage, isr: &[i32]| gate.check_replicas(&image(stage, isr), NodeId(2)).is_ok();
+
+        assert!(!is_ready(None, &[1]), "it has just started");
+        assert!(is_ready(Some(SlowStage::Excluded), &[1]));
+        assert!(is_ready(None, &[1, 2]) && is_ready(None, &[1]), "ordinary lag");
+        assert!(!is_ready(Some(SlowStage::Recalled), &[1]));
+        assert!(!is_ready(None, &[1]), "the mark has ended first");
+        assert!(is_ready(Some(SlowStage::Recalled), &[1, 2]));
+    }
+}

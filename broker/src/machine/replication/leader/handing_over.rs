@@ -57,7 +57,7 @@ impl Leader {
         }
 
         // The wait for a rejoining follower ends with the next input. Until then it keeps batches unanswered.
-        let is_drained = self.backlog(own) == 0 && self.rejoining.is_none();
+        let is_drained = self.backlog(own) == 0 && self.awaited_followers().next().is_none();
         if self.handover.is_ready(by.now, is_forced || is_drained) {
             let smaller_isr = self.without_laggards(&successors, own, by);
             let is_election = smaller_isr.is_none();

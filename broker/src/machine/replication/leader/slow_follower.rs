@@ -1,13 +1,14 @@
-//! Keeps a slow broker out of an ISR that can spare it, and brings it back (REPLICATION D5, D6).
+//! Keeps an excluded broker out of an ISR that can spare it, and waits for followers to rejoin (REPLICATION D5 to D7).
 
 use std::time::Duration;
 
-use thalweg_model::{NodeId, Offset};
+use thalweg_model::{MonoTime, NodeId, Offset};
 
 use super::{Judgement, Leader};
 use crate::machine::replication::handover::Handover;
+use crate::machine::replication::rejoin::{Position, Standing};
 
-/// The broker that the coordinators have excluded for being slow, or have recalled since.
+/// A broker that the coordinators have excluded for being slow, or have recalled since.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlowBroker {
@@ -15,48 +16,108 @@ pub struct SlowBroker {
     pub is_excluded: bool,
 }
 
+/// A leader's view of the excluded follower.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Exclusion {
+    id: NodeId,
+    known_since: MonoTime,
+    /// Once set, it stays until the coordinators end the exclusion, so that the ISR does not change back and forth.
+    has_lagged: bool,
+}
+
 impl Leader {
-    pub(crate) fn set_slow_broker(&mut self, slow: Option<SlowBroker>) {
-        self.slow = slow.filter(|slow| slow.id != self.node && self.replicas.contains(&slow.id));
+    pub(crate) fn set_slow_brokers(&mut self, now: MonoTime, slow: impl Iterator<Item = SlowBroker>) {
+        // A move ends only when its new replicas are in sync.
+        let is_follower = |id: NodeId| id != self.node && self.replicas.contains(&id) && !self.adding.contains(&id);
+        let slow = Vec::from_iter(slow.filter(|slow| is_follower(slow.id)));
+
+        let known = |id| self.exclusion.filter(|exclusion| exclusion.id == id);
+        let excluded = slow.iter().find(|slow| slow.is_excluded).map(|slow| slow.id);
+        self.exclusion = excluded.map(|id| known(id).unwrap_or(Exclusion { id, known_since: now, has_lagged: false }));
+        self.slow = slow;
+    }
+
+    /// The excluded follower, if the coordinators must recall it because it has fallen behind (D7).
+    #[doc(hidden)]
+    pub fn lagging_follower(&self) -> Option<NodeId> {
+        self.exclusion.filter(|exclusion| exclusion.has_lagged).map(|exclusion| exclusion.id)
     }
 
     /// The replicas whose copy times say something about their brokers. The others are catching up, or opening their logs.
     pub(crate) fn timed_replicas(&self) -> impl Iterator<Item = NodeId> {
-        let slow = self.slow.map(|slow| slow.id).filter(|id| !self.adding.contains(id));
-        let is_timed = move |id: NodeId| self.isr.agreed().contains(&id) || slow == Some(id);
+        let is_timed = |id: NodeId| self.isr.agreed().contains(&id) || self.slow.iter().any(|slow| slow.id == id);
         let followers =
             self.followers.iter().filter(move |(id, progress)| progress.fetched.is_some() && is_timed(**id));
         followers.map(|(id, _)| *id).chain([self.node])
     }
 
-    /// The slow follower, if the ISR is to do without it.
+    /// The followers outside the ISR that the high watermark waits for (D6).
+    pub(crate) fn awaited_followers(&self) -> impl Iterator<Item = NodeId> {
+        self.rejoins.iter().filter(|(_, (_, rejoin))| rejoin.is_waiting()).map(|(id, _)| *id)
+    }
+
+    pub(super) fn check_exclusion(&mut self, log_end_offset: Offset, by: Judgement<'_>) {
+        let Some(exclusion) = &mut self.exclusion else { return };
+        let lacking_since = match self.followers.get(&exclusion.id) {
+            Some(progress) if progress.fetched.is_some_and(|fetched| fetched.is_silent) => exclusion.known_since,
+            Some(progress) if progress.has_everything(log_end_offset) => by.now,
+            Some(progress) => progress.mark.1,
+            None => exclusion.known_since,
+        };
+        exclusion.has_lagged |= by.now.since(lacking_since) > EXCLUDED_LAG_MAX.min(by.lag_max);
+    }
+
+    /// The excluded follower, if the ISR is to do without it.
     pub(super) fn spared_follower(&self, log_end_offset: Offset, by: Judgement<'_>) -> Option<NodeId> {
-        // A move ends only when its new replicas are in sync, and enough members remain.
-        let slow = self.slow.filter(|slow| slow.is_excluded && !self.adding.contains(&slow.id))?;
+        let excluded = self.exclusion.filter(|exclusion| !exclusion.has_lagged)?.id;
         let stays = |id: NodeId| {
             by.brokers.get(&id).is_some_and(|broker| !broker.fenced && !broker.shutting_down)
                 && !self.removing.contains(&id)
                 && (id == self.node || !self.lags(id, log_end_offset, by))
         };
-        let rest_count = self.isr.agreed().iter().filter(|id| **id != slow.id && stays(**id)).count();
-        (rest_count >= self.min_isr().max(MEMBERS_MIN)).then_some(slow.id)
+        let rest = Vec::from_iter(self.isr.agreed().iter().copied().filter(|id| *id != excluded && stays(*id)));
+
+        let spans_racks = |ids: &[NodeId]| {
+            let mut racks = ids.iter().filter_map(|id| by.brokers.get(id)?.rack.as_ref());
+            racks.next().is_some_and(|first| racks.any(|rack| rack != first))
+        };
+        let keeps_racks = spans_racks(&rest) || !spans_racks(&self.replicas);
+        (rest.len() >= self.min_isr().max(MEMBERS_MIN) && keeps_racks).then_some(excluded)
     }
 
-    /// The slow follower, if it is to rejoin and is close enough for the high watermark to wait for it. Under steady writes it
-    /// would otherwise never reach the high watermark, as L6 requires.
-    pub(super) fn rejoining_follower(&self, log_end_offset: Offset, by: Judgement<'_>) -> Option<NodeId> {
-        let id = self.slow.map(|slow| slow.id).filter(|id| !self.isr.agreed().contains(id))?;
-        let progress = self.followers.get(&id)?;
-        let is_current = self.eligible(id, by)?.broker_epoch == progress.fetched?.broker_epoch;
-        let is_close = by.now.since(progress.caught_up_at) <= REJOIN_LAG_MAX && !self.lags(id, log_end_offset, by);
+    /// Begins and ends the waits for followers outside the ISR.
+    pub(super) fn update_rejoins(&mut self, log_end_offset: Offset, by: Judgement<'_>) {
+        let mut rejoins = std::mem::take(&mut self.rejoins);
+        rejoins.retain(|id, (epoch, _)| {
+            self.followers.get(id).and_then(|progress| progress.fetched).is_some_and(|last| last.broker_epoch == *epoch)
+        });
 
+        let spared = self.spared_follower(log_end_offset, by);
         // A handover must answer every stored batch once the ISR has it (H2).
-        let is_wanted = self.handover == Handover::Idle && self.spared_follower(log_end_offset, by).is_none();
-        (is_current && is_close && is_wanted).then_some(id)
+        let is_open = self.handover == Handover::Idle && !self.recovering;
+        for (id, progress) in &self.followers {
+            let is_member = self.isr.maximal().any(|member| member == *id);
+            let Some(fetched) = progress.fetched.filter(|_| !is_member || rejoins.contains_key(id)) else { continue };
+
+            let is_eligible = self.eligible(*id, by).is_some_and(|broker| broker.broker_epoch == fetched.broker_epoch);
+            let is_kept_out = spared == Some(*id);
+            let standing = Standing {
+                is_wanted: is_open && is_eligible && !is_member && !is_kept_out && !fetched.is_silent,
+                is_recalled: !is_kept_out && self.slow.iter().any(|slow| slow.id == *id),
+            };
+            let position = Position {
+                counted: fetched.counted,
+                log_end_offset: fetched.log_end_offset,
+                caught_up_at: progress.caught_up_at,
+            };
+            let (_, rejoin) = rejoins.entry(*id).or_insert_with(|| (fetched.broker_epoch, Default::default()));
+            rejoin.update(by.now, position, standing, by.lag_max);
+        }
+        self.rejoins = rejoins;
     }
 }
 
 /// Speed is never a reason to commit a record on one disk.
 const MEMBERS_MIN: usize = 2;
-/// Also bounds the wait of producers, if the follower stops.
-const REJOIN_LAG_MAX: Duration = Duration::from_secs(5);
+/// An excluded follower must be able to rejoin while another broker waits for the approval of its stop (H5).
+const EXCLUDED_LAG_MAX: Duration = Duration::from_secs(3);

@@ -1,11 +1,13 @@
-//! Rules D5 and D6. Broker 3 is slow.
+//! Rules D5 to D7. Broker 3 is slow.
+
+use std::ops::Range;
 
 use super::*;
 
 /// Broker 2 has counted all five records, and broker 3 the first `counted`.
 fn leader_with(isr: &[i32], min_isr: usize, counted: i64, is_excluded: bool) -> Node {
     let mut leader = leading(isr, min_isr, 5);
-    leader.replica.set_slow_broker(Some(SlowBroker { id: NodeId(3), is_excluded }));
+    leader.replica.set_slow_brokers(at(0), [SlowBroker { id: NodeId(3), is_excluded }].into_iter());
     leader.fetched(1, life(2), 5, 5);
     leader.fetched(1, life(3), 5, counted);
     leader
@@ -31,26 +33,137 @@ fn a_move_brings_it_back_only_if_the_move_needs_it() {
         let mut leader = leader_with(&[1, 2], 2, 5, true);
         let (replicas, adding, removing) = (nodes(&[1, 2, 3, 4]), nodes(&[added]), nodes(&[removed]));
         leader.registered(&PartitionImage { replicas, adding, removing, ..registration(1, 1, 2, &[1, 2]) });
+        leader.replica.set_slow_brokers(at(2), [SlowBroker { id: NodeId(3), is_excluded: true }].into_iter());
 
         assert_eq!(leader.proposal(2).map(|proposal| proposal.isr), is_needed.then(|| members(&[1, 2, 3])));
     }
 }
 
 #[test]
-fn after_its_recall_the_high_watermark_waits_until_it_joins_or_has_stalled() {
-    for has_stalled in [false, true] {
-        let mut leader = leader_with(&[1, 2], 2, 4, false);
-        assert_eq!(leader.proposal(2), None, "it lacks a committed record");
-        leader.append(3, 5);
-        leader.fetched(4, life(2), 10, 10);
-        assert_eq!(leader.high_watermark(), 5);
+fn it_stays_in_the_isr_if_the_rest_would_lie_in_one_rack() {
+    for (racks, is_spared) in [("aab", false), ("aba", true), ("abc", true), ("aaa", true)] {
+        let mut brokers = brokers();
+        brokers.values_mut().zip(racks.chars()).for_each(|(broker, rack)| broker.rack = Some(rack.to_string()));
 
-        if has_stalled {
-            assert_eq!(leader.proposal(5_100), None);
-            assert_eq!(leader.replica.advance_high_watermark(), Some(Offset(10)));
-        } else {
-            leader.fetched(400, life(3), 10, 5);
-            assert_eq!(leader.proposal(400).unwrap().isr, members(&[1, 2, 3]));
-        }
+        let proposed = |isr| leader_with(isr, 2, 5, true).replica.proposal(at(2), BrokerEpoch(11), &brokers);
+        assert_eq!(proposed(&[1, 2, 3]).is_some(), is_spared, "{racks}");
+        assert_eq!(proposed(&[1, 2]).is_some(), !is_spared, "{racks}");
     }
 }
+
+#[test]
+fn a_follower_with_any_steady_delay_joins_and_delays_no_write_for_longer_than_as_a_member() {
+    for delay_ms in [150, 400, 1_500, 4_000, 9_000] {
+        let run = Run::of(None, 60_000, |ms| Some(ms - delay_ms));
+        assert!(run.joined_ms.is_some_and(|ms| ms <= 6 * delay_ms + 500), "{delay_ms}: {run:?}");
+        assert!(run.waits.len() == 1 && run.longest_wait_ms() <= delay_ms + STEP_MS, "{delay_ms}: {run:?}");
+    }
+}
+
+#[test]
+fn a_follower_that_gains_or_loses_ground_delays_no_write() {
+    let gaining = Run::of(None, 60_000, |ms| Some(ms * 3 / 2 - 8_000));
+    assert!(gaining.joined_ms.is_some() && gaining.longest_wait_ms() <= 300, "{gaining:?}");
+
+    let losing = Run::of(None, 120_000, |ms| Some(ms / 2 - 200));
+    assert!(losing.joined_ms.is_none() && losing.waits.is_empty(), "{losing:?}");
+}
+
+#[test]
+fn failed_waits_are_short_and_their_pauses_grow() {
+    let mut leader = leading(&[1, 2], 2, 0);
+    let run = Run::drive(&mut leader, 120_000, |ms, is_awaited| (!is_awaited).then_some(ms - 400));
+
+    let pauses = Vec::from_iter(run.waits.windows(2).map(|pair| pair[1].start - pair[0].end));
+    assert!(run.joined_ms.is_none() && run.longest_wait_ms() <= 1_100, "{run:?}");
+    assert!(pauses.len() >= 3 && pauses.windows(2).all(|pair| pair[1] > pair[0] * 3 / 2), "{pauses:?}");
+}
+
+#[test]
+fn an_excluded_follower_delays_no_write_while_it_stays_close() {
+    let run = Run::of(Some(true), 60_000, |ms| Some(ms - 2_500));
+    assert!(run.joined_ms.is_none() && run.waits.is_empty() && run.lagged_ms.is_none(), "{run:?}");
+}
+
+#[test]
+fn an_excluded_follower_that_falls_behind_is_reported_and_sets_the_pace_for_a_minute() {
+    let run = Run::of(Some(true), 120_000, |ms| Some(ms / 6));
+
+    let lagged_ms = run.lagged_ms.unwrap();
+    assert!((3_000..8_000).contains(&lagged_ms) && run.waits[0].start == lagged_ms, "{run:?}");
+    assert!(run.waits.windows(2).all(|pair| pair[1].start - pair[0].end == STEP_MS), "{run:?}");
+    assert_eq!((run.waits.len(), run.longest_wait_ms()), (8, 8_000));
+}
+
+#[test]
+fn a_recalled_follower_is_awaited_at_once_but_not_after_it_has_stalled() {
+    let close = Run::of(Some(false), 60_000, |ms| Some(ms - 2_000));
+    assert!(close.joined_ms.is_some_and(|ms| ms <= 2_200), "{close:?}");
+
+    let stalled = Run::of(Some(false), 60_000, |ms| (ms < 1_000).then_some(ms - 2_000));
+    assert!(stalled.waits.last().is_some_and(|wait| wait.end <= 1_100 + LAG_MAX_MS as i64), "{stalled:?}");
+}
+
+#[test]
+fn a_recalled_follower_that_copies_the_whole_log_again_is_not_awaited() {
+    let mut leader = leading(&[1, 2], 2, 5);
+    leader.replica.set_slow_brokers(at(100_000), [SlowBroker { id: NodeId(3), is_excluded: false }].into_iter());
+    leader.fetched(100_000, life(2), 5, 5);
+    leader.fetched(100_000, life(3), 1, 1);
+
+    assert_eq!((leader.proposal(100_000), leader.replica.awaits_rejoin()), (None, false));
+}
+
+/// The leader appends a record in each step, and broker 2 counts it at once. Broker 3 is outside the ISR.
+#[derive(Debug, Default)]
+struct Run {
+    joined_ms: Option<i64>,
+    lagged_ms: Option<i64>,
+    /// The periods in which the high watermark stayed below the log end.
+    waits: Vec<Range<i64>>,
+}
+
+impl Run {
+    /// `copied_ms` gives the time up to which broker 3 has counted the records, or `None` if it does not fetch.
+    fn of(is_excluded: Option<bool>, duration_ms: i64, copied_ms: impl Fn(i64) -> Option<i64>) -> Run {
+        let mut leader = leading(&[1, 2], 2, 0);
+        let slow = is_excluded.map(|is_excluded| SlowBroker { id: NodeId(3), is_excluded });
+        leader.replica.set_slow_brokers(at(0), slow.into_iter());
+        Run::drive(&mut leader, duration_ms, |ms, _| copied_ms(ms))
+    }
+
+    fn drive(leader: &mut Node, duration_ms: i64, copied_ms: impl Fn(i64, bool) -> Option<i64>) -> Run {
+        let mut run = Run::default();
+        leader.append(0, BACKLOG as usize);
+        for ms in (STEP_MS..duration_ms).step_by(STEP_MS as usize) {
+            let (now, was_awaited) = (ms as u64, leader.replica.awaits_rejoin());
+            leader.append(now, 1);
+            let end = leader.end().0;
+            leader.fetched(now, life(2), end, end);
+            if let Some(copied_ms) = copied_ms(ms, was_awaited) {
+                let counted = (BACKLOG + copied_ms.div_euclid(STEP_MS)).min(end);
+                leader.fetched(now, life(3), counted, counted);
+            }
+            if leader.high_watermark() < end {
+                run.waits.last_mut().expect("only a wait holds the high watermark").end = ms;
+            }
+
+            if let Some(proposal) = leader.proposal(now) {
+                assert_eq!(proposal.isr, members(&[1, 2, 3]));
+                return Run { joined_ms: Some(ms), ..run };
+            }
+            leader.replica.advance_high_watermark();
+            run.waits.extend((!was_awaited && leader.replica.awaits_rejoin()).then_some(ms..ms));
+            run.lagged_ms = run.lagged_ms.or(leader.replica.leader().unwrap().lagging_follower().map(|_| ms));
+        }
+        run
+    }
+
+    fn longest_wait_ms(&self) -> i64 {
+        self.waits.iter().map(|wait| wait.end - wait.start).max().unwrap_or(0)
+    }
+}
+
+const STEP_MS: i64 = 50;
+/// The records from before the run.
+const BACKLOG: i64 = 200;
