@@ -8,6 +8,7 @@ use thalweg_model::NodeId;
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{AlterReassignmentsRequest, BrokerRecord, MarkBroker, Reassignment, UnregisterBroker};
 
+use crate::registry::joins::{has_joined_in_place_of, is_same_address};
 use crate::registry::state::State;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -39,21 +40,21 @@ impl Step {
     }
 }
 
-/// In order; empty if there is nothing to do now.
+/// In order, and for one Raft entry: a new leader could not tell that only the first was applied. Empty if there is nothing to do now.
 pub(crate) fn next_steps(state: &State) -> Vec<Step> {
     let fenced = state.brokers().filter(|(_, broker)| broker.fenced);
     fenced.map(|(id, broker)| steps_for(state, id, broker)).find(|steps| !steps.is_empty()).unwrap_or_default()
 }
 
 fn steps_for(state: &State, old: NodeId, lost: &BrokerRecord) -> Vec<Step> {
-    let mut there = state.brokers().filter(|(id, broker)| state.is_eligible(*id) && address(broker).eq(address(lost)));
+    let eligible = state.brokers().filter(|(id, _)| state.is_eligible(*id));
+    let mut there = eligible.filter(|(_, broker)| is_same_address(&broker.endpoints, &lost.endpoints));
     let (Some((new, successor)), None) = (there.next(), there.next()) else { return Vec::new() };
     if successor.epoch < lost.epoch {
         return Vec::new();
     }
     match (is_retiring(lost), is_retiring(successor)) {
-        // Only a first start counts: brokers that restart together may swap their addresses.
-        (false, false) if successor.incarnation == 1 && new > old => vec![Step::Begin { old, new }],
+        (false, false) if has_joined_in_place_of(successor, lost) && new > old => vec![Step::Begin { old, new }],
         (false, true) if new < old => vec![Step::Reopen(new), Step::Begin { old, new }],
         (true, false) if state.takes_replicas(new) => hand_over(state, old, new).into_iter().collect(),
         _ => Vec::new(),
@@ -91,18 +92,11 @@ fn hand_over(state: &State, old: NodeId, new: NodeId) -> Option<Step> {
 pub(super) fn successor(state: &State, old: NodeId) -> Option<NodeId> {
     let lost = state.broker(old).filter(|broker| broker.fenced && is_retiring(broker))?;
     let mut newer = state.brokers().filter(|(_, broker)| broker.epoch > lost.epoch && !broker.draining);
-    newer.find(|(_, broker)| address(broker).eq(address(lost))).map(|(id, _)| id)
+    newer.find(|(_, broker)| is_same_address(&broker.endpoints, &lost.endpoints)).map(|(id, _)| id)
 }
 
 fn is_retiring(broker: &BrokerRecord) -> bool {
     broker.cordoned && broker.draining
-}
-
-/// All endpoints of the listener that other brokers use. A single one, such as a container bridge's, may exist on every machine.
-fn address(broker: &BrokerRecord) -> impl Iterator<Item = (&str, u32)> {
-    let first = broker.endpoints.first().map(|endpoint| &endpoint.listener);
-    let endpoints = broker.endpoints.iter().filter(move |endpoint| Some(&endpoint.listener) == first);
-    endpoints.map(|endpoint| (endpoint.host.as_str(), endpoint.port))
 }
 
 const COPYING_MAX: usize = 16;
@@ -110,13 +104,18 @@ const BEGUN_AT_ONCE_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {
-    use thalweg_model::TopicId;
+    use thalweg_model::{Timestamp, TopicId};
     use thalweg_proto::metadata::{Record, record};
-    use thalweg_proto::v1::{Endpoint, TopicRecord};
+    use thalweg_proto::v1::{
+        Endpoint, FenceBroker, Levels, LogDir, RaiseLevel, RegisterBroker, RegisterBrokerRequest, TopicRecord,
+        UnfenceBroker,
+    };
 
     use super::*;
+    use crate::registry::context::{Context, Seed};
     use crate::registry::election::Partition;
     use crate::registry::state::{id_bytes, record_of_partition};
+    use crate::registry::{decide_command, features};
 
     const TOPIC: TopicId = TopicId([1; 16]);
 
@@ -208,5 +207,87 @@ mod tests {
         let returned = BrokerRecord { epoch: 9, incarnation: 2, ..marked(live(2, "b")) };
         let expected = [Step::Reopen(NodeId(2)), Step::Begin { old: NodeId(3), new: NodeId(2) }];
         assert_eq!(steps(&[live(1, "a"), returned, fenced(3, "b")], &[]), expected);
+    }
+
+    /// Registries that commands change.
+    struct Cluster {
+        state: State,
+        index: u64,
+    }
+
+    impl Cluster {
+        /// Brokers 1 and 2 run on the hosts a and b.
+        fn at_level(level: u32) -> Cluster {
+            let mut cluster = Cluster { state: State::default(), index: 0 };
+            cluster.apply(features::founding_at([1; 16], level));
+            cluster.start(1, 1, "a");
+            cluster.start(2, 1, "b");
+            cluster
+        }
+
+        fn apply(&mut self, kind: Kind) {
+            self.index += 1;
+            let context = Context { index: self.index, time: Timestamp(0), seed: Seed::new(1, 2), default_min_isr: 1 };
+            let (outcome, records) = decide_command(&self.state, &context, &kind);
+            assert!(!records.is_empty(), "{outcome:?}");
+            records.iter().for_each(|record| self.state.replay_record(record).unwrap());
+        }
+
+        fn start(&mut self, broker_id: i32, incarnation: u64, host: &str) {
+            let request = RegisterBrokerRequest {
+                broker_id,
+                incarnation,
+                endpoints: live(broker_id, host).endpoints,
+                log_dirs: vec![LogDir { dir_id: vec![broker_id as u8; 16].into(), ..LogDir::default() }],
+                levels: Some(Levels::ours()),
+                ..RegisterBrokerRequest::default()
+            };
+            self.apply(Kind::RegisterBroker(RegisterBroker { request: Some(request) }));
+            self.apply(Kind::UnfenceBroker(UnfenceBroker { broker_id, broker_epoch: self.index as i64 }));
+        }
+
+        fn steps_after_fencing(mut self, broker_id: i32) -> Vec<Step> {
+            let broker_epoch = self.state.broker(NodeId(broker_id)).unwrap().epoch;
+            self.apply(Kind::FenceBroker(FenceBroker { broker_id, broker_epoch }));
+            next_steps(&self.state)
+        }
+    }
+
+    /// The steps once broker 2 is fenced after these starts, each with its broker, incarnation and host.
+    fn steps_after(level: u32, starts: &[(i32, u64, &str)]) -> Vec<Step> {
+        let mut cluster = Cluster::at_level(level);
+        starts.iter().for_each(|&(id, incarnation, host)| cluster.start(id, incarnation, host));
+        cluster.steps_after_fencing(2)
+    }
+
+    const BEGIN: Step = Step::Begin { old: NodeId(2), new: NodeId(3) };
+
+    #[test]
+    fn a_replacement_may_restart_before_and_after_it_joins_from_level_16() {
+        for starts in [&[(3, 1, "b"), (3, 2, "b"), (3, 3, "b")][..], &[(3, 2, "b")]] {
+            assert_eq!(steps_after(15, starts), []);
+            assert_eq!(steps_after(16, starts), [BEGIN]);
+        }
+    }
+
+    #[test]
+    fn a_broker_that_moved_to_the_address_or_was_there_first_replaces_nothing() {
+        for starts in [
+            &[(3, 1, "c"), (3, 2, "b")][..],
+            &[(3, 1, "c"), (3, 2, "b"), (3, 3, "b")],
+            &[(3, 1, "b"), (3, 2, "c")],
+            &[(3, 1, "b"), (2, 2, "b"), (3, 2, "b")],
+        ] {
+            assert_eq!(steps_after(16, starts), [], "{starts:?}");
+        }
+    }
+
+    #[test]
+    fn a_join_just_before_finalize_outlasts_a_restart_after_it() {
+        let mut cluster = Cluster::at_level(15);
+        cluster.start(3, 1, "b");
+        cluster.apply(Kind::RaiseLevel(RaiseLevel { level: 16, brokers: Vec::new() }));
+        cluster.start(3, 2, "b");
+        assert_eq!(cluster.steps_after_fencing(2), [BEGIN]);
     }
 }

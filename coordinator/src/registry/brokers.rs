@@ -22,7 +22,7 @@ use super::context::Context;
 use super::election::{Partition, Rules, without};
 use super::outcome::Outcome;
 use super::state::{State, record_of_partition, topic_id};
-use super::{durability, error, features, handover, min_isr, ok, refusals, replicas, tokens};
+use super::{durability, error, features, handover, joins, min_isr, ok, refusals, replicas, tokens};
 
 /// What a registration reveals about the records that the broker held before. Ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -132,7 +132,8 @@ pub(crate) fn register_broker(
         access: stored.and_then(|stored| stored.access),
         fencing_index: fencing_index(state, context),
         slow_mark: None,
-        joined_epoch: None,
+        joined_epoch: (level >= joins::LEVEL)
+            .then(|| stored.map_or(epoch, |stored| joins::kept_epoch(stored, request))),
     };
 
     let outcome = accepted(state, &broker);

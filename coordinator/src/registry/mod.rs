@@ -20,6 +20,7 @@ pub mod groups;
 mod handover;
 pub mod hash;
 pub mod isr;
+pub(crate) mod joins;
 pub mod keys;
 pub mod leaders;
 pub(crate) mod limits;

@@ -56,6 +56,20 @@ fn each_rejoins(shape: Shape, lost: &[usize]) {
     assert_eq!(nodes.read("t"), "a\nb\nc\n");
 }
 
+/// Goal: a replacement stays one. Method: it restarts as soon as it has registered, which is before the old broker's session ends.
+#[test]
+fn a_node_that_restarts_right_after_it_has_joined_gets_the_old_replicas() {
+    let mut nodes = Nodes::with_topic(Shape::Token, "t");
+    wipe(&mut nodes, 3);
+    nodes.start(3);
+    let meta = nodes.data(3).join("logs/meta.properties");
+    nodes.until("the new broker's registration", |_| meta.exists());
+    nodes.kill(3);
+    nodes.start(3);
+    await_rejoin(&page(), &mut nodes, 3, "t");
+    assert_eq!(nodes.partition("t")["replicas"], json!([1, 2, 4]));
+}
+
 /// Goal: a second cluster ends when the first one calls, and its records are kept. A single node of the first cluster proves
 /// nothing, and does not stop it. Method: the founder starts with a new disk while the others are down.
 #[test]

@@ -387,10 +387,17 @@ impl Members {
             }
         };
         tokio::time::timeout(CHANGE_TIMEOUT, founded).await.map_err(|_| ProposeError::Unknown)?;
-        match self.batcher.submit(command(kind)).await?.outcome {
-            Outcome::Refused(refused) => Err(MembersError::Refused(refused)),
-            _ => Ok(()),
+        self.decide_all(vec![kind]).await
+    }
+
+    /// Applies commands in one entry if they fit into one, and returns the first refusal.
+    pub(super) async fn decide_all(&self, kinds: Vec<Kind>) -> Result<(), MembersError> {
+        for outcome in self.batcher.submit_all(kinds.into_iter().map(command).collect()).await?.outcomes {
+            if let Outcome::Refused(refused) = outcome {
+                return Err(MembersError::Refused(refused));
+            }
         }
+        Ok(())
     }
 
     /// Makes one change of the membership, and returns once it is committed.

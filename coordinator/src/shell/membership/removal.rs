@@ -20,8 +20,6 @@ use crate::error::ProposeError;
 use crate::planner::coordinators::{Racks, ranked_spares};
 use crate::planner::drains::check_removal;
 use crate::planner::removal::{Voter, without};
-use crate::registry::features::command;
-use crate::registry::outcome::Outcome;
 use crate::registry::{error, ok};
 use crate::shell::raft::blocking::blocking;
 
@@ -136,13 +134,7 @@ async fn begin_drain(members: &Members, broker_ids: &[i32]) -> Result<(), Member
         check_removal(view.state(), &ids).map(|()| ids).map_err(refused)
     })?;
     let marks = ids.iter().map(|id| MarkBroker { broker_id: id.0, cordoned: None, draining: Some(true) });
-    let commands = marks.map(Kind::MarkBroker).map(command).collect();
-    for outcome in members.batcher.submit_all(commands).await?.outcomes {
-        if let Outcome::Refused(cause) = outcome {
-            return Err(MembersError::Refused(cause));
-        }
-    }
-    Ok(())
+    members.decide_all(marks.map(Kind::MarkBroker).collect()).await
 }
 
 fn check_drained(members: &Members, id: NodeId) -> Result<(), MembersError> {

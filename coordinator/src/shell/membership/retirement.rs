@@ -39,10 +39,9 @@ pub async fn run(members: &Members) {
                 Step::Remove(old) => info!(%old, "removing a replaced broker, which has no replicas left"),
                 Step::Reopen(_) | Step::Move(_) => {}
             }
-            if let Err(cause) = members.decide(step.command()).await {
-                warn!(%cause, "a replaced broker cannot be retired yet");
-                break;
-            }
+        }
+        if let Err(cause) = members.decide_all(steps.iter().map(Step::command).collect()).await {
+            warn!(%cause, "a replaced broker cannot be retired yet");
         }
         last = (steps, Instant::now());
     }
