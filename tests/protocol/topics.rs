@@ -15,11 +15,12 @@ use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterReplicaLogDirsRequest, BrokerId, CreatePartitionsRequest, CreateTopicsRequest,
     DeleteTopicsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
     DescribeProducersRequest, DescribeTopicPartitionsRequest, IncrementalAlterConfigsRequest,
-    ListConfigResourcesRequest,
+    ListConfigResourcesRequest, OffsetForLeaderEpochRequest,
 };
 use thalweg_tests::calls::{
     append, create_topic, delete_topic, init_producer_id, list_offset, metadata, produce, text, topic_id, topic_name,
@@ -199,6 +200,34 @@ fn a_recreated_topic_is_a_new_one() {
     until("Kafka's leader serves", || !target.is_kafka() || list_offset(&mut conn, &topic, 0, -1).0 == 0);
     assert_eq!(list_offset(&mut conn, &topic, 0, -1).1, 0);
     assert_eq!(append(&mut conn, &topic, Batch::values(&["new"]).encode()), 0);
+}
+
+/// Unlike on Kafka, its leader epochs continue. So a client accepts its metadata, and a consumer learns that its records are gone.
+#[test]
+fn a_recreated_topic_starts_above_the_leader_epochs_of_its_name() {
+    let target = target();
+    if target.is_kafka() {
+        println!("not run: Kafka starts each topic in epoch 0");
+        return;
+    }
+    let mut conn = target.conn();
+    let topic = target.topic(&mut conn);
+    let epochs = |conn: &mut Conn| {
+        let described = metadata(conn, 12, Some(&[&topic]), false);
+        Vec::from_iter(described.topics[0].partitions.iter().map(|partition| partition.leader_epoch))
+    };
+    let old = epochs(&mut conn)[0];
+    assert_eq!(delete_topic(&mut conn, &topic), 0);
+    assert_eq!(create_topic(&mut conn, &topic, 1, &[]).error_code, 0);
+    assert_eq!(widen(&mut conn, &topic, 2, false), 0);
+    assert_eq!(epochs(&mut conn), [old + 1; 2]);
+
+    append(&mut conn, &topic, Batch::values(&["new"]).encode());
+    let partition = OffsetForLeaderPartition::default().with_current_leader_epoch(old + 1).with_leader_epoch(old);
+    let asked = OffsetForLeaderTopic::default().with_topic(topic_name(&topic)).with_partitions(vec![partition]);
+    let answer = conn.call(4, &OffsetForLeaderEpochRequest::default().with_topics(vec![asked]));
+    let end = &answer.topics[0].partitions[0];
+    assert_eq!((end.error_code, end.leader_epoch, end.end_offset), (0, old, 0));
 }
 
 fn widen(conn: &mut Conn, topic: &str, count: i32, validate_only: bool) -> i16 {

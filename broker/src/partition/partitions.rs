@@ -252,7 +252,9 @@ impl Partition {
             let rates = self.rates();
             (rates.2.span(), rates.2.per_second(traffic))
         };
-        let is_new = || self.leader_epoch() == Some(LeaderEpoch(0)) || self.view().size_bytes() == 0;
+        let is_first_leader =
+            || self.leader_epoch().is_some_and(|own| self.view().epoch_for(Offset::ZERO) == Some(own));
+        let is_new = || is_first_leader() || self.view().size_bytes() == 0;
         (span > span_min || is_new()).then_some(per_second)
     }
 

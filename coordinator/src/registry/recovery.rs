@@ -34,7 +34,9 @@ pub struct Source {
 pub fn plan(state: &State, source: Source, now: Timestamp, absent_brokers: &[i32]) -> Option<RecoveryRecord> {
     let epochs = state.partitions().map(|(_, _, partition)| partition.leader_epoch.0.max(partition.partition_epoch.0));
     let generations = state.groups().map(|(_, group)| group.generation_id);
-    let highest = epochs.chain(generations).chain(state.recovery().map(|last| last.epoch_floor)).max().unwrap_or(0);
+    let last_floor = state.recovery().map(|last| last.epoch_floor);
+    let highest =
+        epochs.chain(generations).chain(last_floor).fold(state.deleted_topics.highest_leader_epoch(), i32::max);
     let highest = i64::from(highest).max(i64::try_from(source.term).ok()?);
     let age_seconds = source.time.map_or(0, |time| now.0.saturating_sub(time.0).max(0) / 1_000);
     let floor =

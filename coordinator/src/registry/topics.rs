@@ -5,7 +5,7 @@ mod candidates;
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::collect::CollectTree;
-use thalweg_model::{ErrorCode, NodeId, TopicConfig, TopicId, TopicName};
+use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, TopicConfig, TopicId, TopicName};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
@@ -17,6 +17,7 @@ use thalweg_proto::v1::{
 use self::candidates::Candidates;
 pub use super::compat::topics::{create, delete, grow};
 use super::context::{Context, Seed};
+use super::deleted_topics::first_leader_epoch;
 use super::election::Partition;
 use super::min_isr::{self, MIN_ISR};
 use super::resources::{self, ReplicaCounts};
@@ -176,8 +177,9 @@ impl Placed {
             records.push(config_record(&topic.name, MIN_ISR, Some(factor.to_string())));
         }
         let min_isr = min_isr::of_new_topic(state, context, topic);
+        let leader_epoch = first_leader_epoch(state, &topic.name);
         for (index, replicas) in self.replicas.iter().enumerate() {
-            records.push(record_of_partition(self.id, index as i32, &on_live(state, replicas, min_isr)));
+            records.push(record_of_partition(self.id, index as i32, &on_live(state, replicas, min_isr, leader_epoch)));
         }
         records
     }
@@ -283,9 +285,10 @@ fn growth(
         assigned(state, &topic.assignments, now, Some(factor))?
     };
     counts.add(state, &replicas)?;
-    let partitions = replicas.iter().enumerate();
-    let record = |i, replicas: &[NodeId]| record_of_partition(stored.id, now + i, &on_live(state, replicas, min_isr));
-    Ok(partitions.map(|(i, replicas)| record(i as i32, replicas)).collect())
+    // An earlier topic of this name may have had these partitions.
+    let leader_epoch = first_leader_epoch(state, &topic.name);
+    let partitions = replicas.iter().map(|replicas| on_live(state, replicas, min_isr, leader_epoch));
+    Ok(partitions.zip(now..).map(|(partition, index)| record_of_partition(stored.id, index, &partition)).collect())
 }
 
 fn find<'a>(state: &'a State, topic: &'a TopicRef) -> Result<(&'a str, TopicId), KafkaError> {
@@ -390,8 +393,8 @@ fn assigned(
 /// If that ISR is below min ISR, nothing can be committed, so the other replicas lack nothing and enter the ELR.
 /// Otherwise a partition that was created on one live replica would need an unclean election if that disk failed,
 /// although it has no committed record.
-fn on_live(state: &State, replicas: &[NodeId], min_isr: i32) -> Partition {
-    let mut partition = Partition::new(replicas.to_vec());
+fn on_live(state: &State, replicas: &[NodeId], min_isr: i32, leader_epoch: LeaderEpoch) -> Partition {
+    let mut partition = Partition { leader_epoch, ..Partition::new(replicas.to_vec()) };
     let (isr, others) = partition.isr.iter().copied().partition(|id| state.is_eligible(*id));
     partition.isr = isr;
     if partition.isr.len() < min_isr::bounded(min_isr, replicas.len())

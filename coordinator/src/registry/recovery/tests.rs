@@ -7,13 +7,15 @@ use thalweg_model::TopicId;
 use thalweg_model::acl::{Acl, Operation, ResourceType};
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::{
-    AdoptLogs, Catalog, CatalogPartition, CatalogTopic, ConfigRecord, LogReport, QuotaRecord, ShareKey, TopicRecord,
+    AdoptLogs, Catalog, CatalogPartition, CatalogTopic, ConfigRecord, DeletedTopicRecord, LogReport, QuotaRecord,
+    ShareKey, TopicRecord,
 };
 
 use super::registries::{Origin, Registry, describe};
 use super::*;
 use crate::registry::adoption;
 use crate::registry::context::{Context, Seed};
+use crate::registry::deleted_topics::first_leader_epoch;
 use crate::registry::outcome::Outcome;
 use crate::registry::state::id_bytes;
 use crate::shell::backup::Registries;
@@ -178,6 +180,23 @@ fn the_level_returns_unless_lost_acls_would_open_the_cluster() {
         ]);
         let state = restored(&source, catalog_of(&source, in_catalog, Vec::new()), is_safe);
         assert_eq!(state.feature_level(features::VERSION), expected, "{before}, {in_catalog}, {is_safe}");
+    }
+}
+
+/// Goal: a restore forgets deleted topics, but clients may still know their epochs.
+#[test]
+fn after_a_restore_every_name_starts_above_all_earlier_leader_epochs() {
+    let deleted = DeletedTopicRecord {
+        topic_id: id_bytes(TOPIC),
+        name: "t".into(),
+        next_leader_epoch: 900_000_000,
+        ..DeletedTopicRecord::default()
+    };
+    let level = Kind::Feature(FeatureRecord { name: features::VERSION.into(), level: 16 });
+    let source = replayed([level, Kind::DeletedTopic(deleted)]);
+    let state = restored(&source, catalog_of(&source, 16, Vec::new()), true);
+    for name in ["t", "newer-than-the-backup"] {
+        assert_eq!(first_leader_epoch(&state, name).0, 900_001_000);
     }
 }
 

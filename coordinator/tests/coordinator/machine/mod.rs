@@ -2,6 +2,7 @@
 
 mod links;
 mod racks;
+mod recreation;
 mod retention_groups;
 mod tiering;
 

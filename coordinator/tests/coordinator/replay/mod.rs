@@ -3,6 +3,7 @@
 mod handovers;
 mod links;
 mod racks;
+mod recreation;
 mod released;
 mod schemas;
 mod standby;
@@ -669,7 +670,7 @@ fn digest(batches: &[CommandBatch]) -> u64 {
 /// digest it gave. If this fails, nodes of two versions would drift apart: put the change behind a feature level.
 #[test]
 fn recorded_commands_still_give_the_recorded_state() {
-    let recordings: [(&[u8], &str); 13] = [
+    let recordings: [(&[u8], &str); 14] = [
         (include_bytes!("../../golden/level-1.bin"), include_str!("../../golden/level-1.digest")),
         (include_bytes!("../../golden/level-4.bin"), include_str!("../../golden/level-4.digest")),
         (include_bytes!("../../golden/level-5.bin"), include_str!("../../golden/level-5.digest")),
@@ -683,6 +684,7 @@ fn recorded_commands_still_give_the_recorded_state() {
         (include_bytes!("../../golden/level-13.bin"), include_str!("../../golden/level-13.digest")),
         (include_bytes!("../../golden/level-14.bin"), include_str!("../../golden/level-14.digest")),
         (include_bytes!("../../golden/level-15.bin"), include_str!("../../golden/level-15.digest")),
+        (include_bytes!("../../golden/level-16.bin"), include_str!("../../golden/level-16.digest")),
     ];
     for (bytes, recorded) in recordings {
         let batches = entries(bytes);
@@ -722,13 +724,14 @@ fn record_commands() {
     let mut machine = Machine::default();
     let mut bytes = Vec::new();
     let mut batches = Vec::new();
-    for i in 0..2_320 + standby::STEP_COUNT {
+    for i in 0..RECREATION_AT + recreation::STEP_COUNT {
         // Schemas depend on no other registry.
         let commands = if i < 2_000 { kind().boxed() } else { schemas::commands().boxed() };
         let kind = commands.new_tree(&mut runner).unwrap().current();
         let kind = match i {
             0 => features::founding_at([5; 16], features::LEVEL - 1),
             RAISED_AT => raise(machine.state()),
+            RECREATION_AT.. => recreation::command_at(machine.state(), i - RECREATION_AT),
             2_320.. => standby::command_at(machine.state(), i - 2_320),
             2_200..2_320 => handovers::command_at(machine.state(), i as usize - 2_200),
             2_100..2_200 => racks::command_at(machine.state(), i as usize - 2_100),
@@ -767,4 +770,5 @@ fn raise(state: &State) -> Kind {
 }
 
 const RAISED_AT: u64 = 150;
-const RELEASED_LEVELS: std::ops::RangeInclusive<u32> = 1..=14;
+const RECREATION_AT: u64 = 2_320 + standby::STEP_COUNT;
+const RELEASED_LEVELS: std::ops::RangeInclusive<u32> = 1..=15;
