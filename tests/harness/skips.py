@@ -1,4 +1,4 @@
-"""A check that lacks a prerequisite prints a line `not run: REASON`. tests/run and tests/tier then report it as skipped."""
+"""A check that lacks a prerequisite prints a line `not run: REASON`. tests/run and tests/check then report it as skipped."""
 
 import re
 
