@@ -1,6 +1,5 @@
 //! rustls settings from PEM files. Errors name a file and never quote its contents.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -10,6 +9,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
+use thalweg_world::fs;
 use thiserror::Error;
 
 use crate::algorithms;

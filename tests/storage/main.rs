@@ -8,5 +8,6 @@ mod damaged_replicas;
 mod full_disk;
 mod held_positions;
 mod journal;
+mod late_mounts;
 mod retention_groups;
 mod tiering;

@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 use thalweg_model::Timestamp;
 
+use crate::fs::PinnedDir;
+
 #[doc(hidden)]
 pub mod blocks;
 mod real;
@@ -37,8 +39,7 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// Creates a directory and its missing parents; fine if it exists. Durable once the parents are synced.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// As [`Disk::create_dir_all`], but creates no parent. A parent that has disappeared, as on a lost mount, would come back on the
-    /// wrong disk.
+    /// As [`Disk::create_dir_all`], but creates no parent.
     ///
     /// # Errors
     /// `NotFound` if the parent is missing, and whatever the file system says.
@@ -69,10 +70,17 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// Bytes of the file system of `path`, free or not.
     fn total_bytes(&self, path: &Path) -> io::Result<u64>;
 
-    /// The device and inode numbers of `path`. A disk without such numbers returns zeros for every path.
+    /// Keeps all operations below `path` on the directory that is there now, until the answer is dropped. `None` on a disk without
+    /// mounts.
     #[doc(hidden)]
-    fn inode(&self, _path: &Path) -> io::Result<(u64, u64)> {
-        Ok((0, 0))
+    fn pin(&self, _path: &Path) -> io::Result<Option<PinnedDir>> {
+        Ok(None)
+    }
+
+    /// As [`crate::fs::check_pinned`].
+    #[doc(hidden)]
+    fn check_pinned(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
     }
 
     /// Locks a file, created if missing, until the answer is dropped.

@@ -9,6 +9,8 @@ pub mod descriptors;
 #[cfg(target_os = "linux")]
 pub mod disk;
 #[doc(hidden)]
+pub mod fs;
+#[doc(hidden)]
 pub mod names;
 pub mod net;
 #[doc(hidden)]

@@ -7,6 +7,8 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use crate::fs::resolved;
+
 /// The permissions of a new file, before the umask applies.
 #[derive(Clone, Copy, Debug)]
 pub enum Access {
@@ -23,8 +25,12 @@ pub enum Access {
 /// Any I/O error. The old file remains, unless only the sync of the directory failed.
 pub fn replace(path: &Path, bytes: &[u8], access: Access) -> io::Result<()> {
     path.file_name().ok_or(ErrorKind::IsADirectory)?;
+    resolved(path, |path| replace_resolved(path, bytes, access))
+}
+
+fn replace_resolved(path: &Path, bytes: &[u8], access: Access) -> io::Result<()> {
     let dir = path.with_file_name(".");
-    remove_leftovers(&dir);
+    let _ = remove_resolved_leftovers(&dir);
 
     let temporary = dir.join(format!("{TEMPORARY_PREFIX}{:016x}", rand::random::<u64>()));
     let mut file = File::options().write(true).create_new(true).mode(access as u32).open(&temporary)?;
@@ -43,7 +49,11 @@ pub fn replace(path: &Path, bytes: &[u8], access: Access) -> io::Result<()> {
 
 /// Tries to remove the temporary files of killed writers, since they may hold secrets.
 pub fn remove_leftovers(dir: &Path) {
-    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+    let _ = resolved(dir, remove_resolved_leftovers);
+}
+
+fn remove_resolved_leftovers(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)?.flatten() {
         // An empty file may belong to a writer that is about to lock it.
         if entry.file_name().to_string_lossy().starts_with(TEMPORARY_PREFIX)
             && entry.metadata().is_ok_and(|found| found.is_file() && found.len() > 0)
@@ -52,6 +62,7 @@ pub fn remove_leftovers(dir: &Path) {
             let _ = fs::remove_file(entry.path());
         }
     }
+    Ok(())
 }
 
 const TEMPORARY_PREFIX: &str = ".thalweg-next-";

@@ -1,6 +1,5 @@
 //! The files in which a broker keeps its logins for the sources of links.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,15 +8,17 @@ use std::time::Duration;
 
 use thalweg_proto::v1;
 use thalweg_wire::link::LinkLogin;
+use thalweg_world::fs;
 use thalweg_world::whole_file::{self, Access};
 use tokio::sync::{Mutex, Notify};
 use tracing::warn;
 
 use crate::cluster::context::ClusterContext;
+use crate::partition::manager::ReplicaManager;
 
 /// Each log directory has a copy, so that the loss of one does not stop a link.
 pub(crate) struct Logins {
-    dirs: Arc<[PathBuf]>,
+    manager: Arc<ReplicaManager>,
     /// Held while files are written or removed.
     changing: Mutex<()>,
     has_new_file: AtomicBool,
@@ -25,19 +26,14 @@ pub(crate) struct Logins {
 }
 
 impl Logins {
-    pub(super) fn new(dirs: Vec<PathBuf>) -> Logins {
-        Logins {
-            dirs: dirs.into(),
-            changing: Mutex::new(()),
-            has_new_file: AtomicBool::new(false),
-            stored: Notify::new(),
-        }
+    pub(super) fn new(manager: Arc<ReplicaManager>) -> Logins {
+        Logins { manager, changing: Mutex::new(()), has_new_file: AtomicBool::new(false), stored: Notify::new() }
     }
 
     /// `None` unless a directory has the link's current login.
     pub(super) async fn read(&self, link: &v1::LinkRecord) -> Option<LinkLogin> {
-        let (dirs, name) = (Arc::clone(&self.dirs), file_name(link));
-        let read = move || dirs.iter().find_map(|dir| serde_json::from_slice(&fs::read(dir.join(&name)).ok()?).ok());
+        let (dirs, name) = (self.dirs(), file_name(link));
+        let read = move || dirs.iter().find_map(|dir| serde_json::from_slice(&fs::read(&dir.join(&name)).ok()?).ok());
         tokio::task::spawn_blocking(read).await.ok()?
     }
 
@@ -47,10 +43,10 @@ impl Logins {
     /// No directory takes the file.
     pub async fn store(&self, link: &v1::LinkRecord, login: &LinkLogin) -> io::Result<()> {
         let _changing = self.changing.lock().await;
-        let (dirs, name, bytes) = (Arc::clone(&self.dirs), file_name(link), serde_json::to_vec(login)?);
+        let (dirs, name, bytes) = (self.dirs(), file_name(link), serde_json::to_vec(login)?);
         let write_in = move |dir: &PathBuf| whole_file::replace(&dir.join(&name), &bytes, Access::Owner);
-        let write = move || dirs.iter().map(write_in).reduce(Result::or).unwrap_or(Ok(()));
-        let written = tokio::task::spawn_blocking(write).await?;
+        let write = move || dirs.iter().map(write_in).reduce(Result::or);
+        let written = tokio::task::spawn_blocking(write).await?.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()));
         self.has_new_file.store(true, Ordering::Release);
         self.stored.notify_one();
         written
@@ -64,7 +60,7 @@ impl Logins {
             let used: Vec<String> =
                 cluster.image().links().filter(|link| link.has_login).map(|link| file_name(link)).collect();
             if self.has_new_file.swap(false, Ordering::AcqRel) || checked.as_ref() != Some(&used) {
-                let (dirs, kept) = (Arc::clone(&self.dirs), used.clone());
+                let (dirs, kept) = (self.dirs(), used.clone());
                 let _ =
                     tokio::task::spawn_blocking(move || dirs.iter().for_each(|dir| remove_others(dir, &kept))).await;
             }
@@ -76,6 +72,11 @@ impl Logins {
             }
         }
     }
+
+    /// Only the directories that the broker has opened. The path of another may come to name any disk.
+    fn dirs(&self) -> Vec<PathBuf> {
+        self.manager.dirs().map(|dirs| dirs.paths()).unwrap_or_default()
+    }
 }
 
 fn file_name(link: &v1::LinkRecord) -> String {
@@ -85,15 +86,15 @@ fn file_name(link: &v1::LinkRecord) -> String {
 
 fn remove_others(dir: &Path, kept: &[String]) {
     whole_file::remove_leftovers(dir);
-    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
+    for name in fs::names(dir).unwrap_or_default() {
+        let (path, name) = (dir.join(&name), name.to_string_lossy().into_owned());
         // A partition's directory may have the same prefix.
         if name.starts_with(PREFIX)
             && !kept.contains(&name)
-            && entry.file_type().is_ok_and(|kind| kind.is_file())
-            && let Err(error) = fs::remove_file(entry.path())
+            && fs::metadata(&path).is_ok_and(|found| found.is_file())
+            && let Err(error) = fs::remove_file(&path)
         {
-            warn!(%error, file = %entry.path().display(), "cannot remove the unused login of a link");
+            warn!(%error, file = %path.display(), "cannot remove the unused login of a link");
         }
     }
 }

@@ -31,7 +31,7 @@ pub(crate) struct Links {
 
 impl Links {
     pub fn new(manager: Arc<ReplicaManager>) -> Links {
-        let logins = Logins::new(manager.config.log_dirs.clone());
+        let logins = Logins::new(Arc::clone(&manager));
         Links {
             manager,
             logins,

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use thalweg_model::{NodeId, TopicId};
@@ -16,8 +17,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
 use super::lifecycle::{self, BrokerLifecycle};
-use super::maintenance;
-use super::shutdown;
+use super::{dir_paths, maintenance, shutdown};
 use crate::api::services::Services;
 use crate::config::keys;
 use crate::config::security::{self, Protocol};
@@ -144,7 +144,7 @@ impl Broker {
 
     /// Stops in order: leaderships move away, connections end, logs are flushed and closed, the directories are marked clean.
     pub async fn shutdown(self) {
-        let was_ready = self.ready.borrow().is_ready();
+        let was_ready = self.ready.borrow().is_ready() || self.life.stops_in_order.load(Ordering::Acquire);
         if !was_ready {
             // It may be waiting for a coordinator that never comes.
             self.life.stop.cancel();
@@ -213,12 +213,16 @@ async fn run(
         life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(reloads));
     }
 
-    if opened.is_none()
-        && let Ok(Some(id)) = cluster_id.wait_for(Option::is_some).await.as_deref()
-    {
-        life.services.coordinators.bind(&id.to_base64());
-    }
-    let dirs = match life.begin(disk, opened, &listeners).await {
+    let begun = async {
+        if opened.is_none() {
+            let known = async { cluster_id.wait_for(Option::is_some).await.ok().and_then(|id| *id) };
+            if let Some(id) = dir_paths::while_empty(&*disk, &services.config.log_dirs, known).await? {
+                services.coordinators.bind(&id.to_base64());
+            }
+        }
+        life.begin(disk, opened, &listeners).await
+    };
+    let dirs = match begun.await {
         Ok(dirs) => dirs,
         Err(error) => {
             error!(%error, "the broker does not come up");
@@ -227,11 +231,13 @@ async fn run(
         }
     };
     for validator in services.token_validators() {
-        let log_dirs = dirs.all().iter().map(|dir| dir.path().to_owned()).collect();
+        let log_dirs = dirs.paths();
         life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(Arc::clone(validator).keep_stored(log_dirs)));
     }
     let maintenance = maintenance::run(Arc::clone(services), Arc::clone(&dirs), life.ready.clone(), life.stop.clone());
     life.tasks.spawn(maintenance);
+    life.tasks
+        .spawn(life.stop.clone().run_until_cancelled_owned(fail_if_displaced(Arc::clone(&life), Arc::clone(&dirs))));
     life.tasks.spawn(maintenance::retain(Arc::clone(services), Arc::clone(&dirs), life.stop.clone()));
     let held_space = super::held_space::run(services.replica_manager(), Arc::clone(&dirs));
     life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(held_space));
@@ -274,6 +280,15 @@ async fn run(
         life.tasks.spawn(listener.run(services, limits, budget, connections.clone(), life.stop.clone()));
     }
     Some(dirs)
+}
+
+async fn fail_if_displaced(life: Arc<BrokerLifecycle>, dirs: Arc<LogDirs>) {
+    let cause = dir_paths::until_all_displaced(dirs).await;
+    error!(%cause, "the broker stops, and writes nothing to the directory that is now at that path");
+    life.ready.send_modify(|readiness| {
+        life.stops_in_order.store(readiness.is_ready(), Ordering::Release);
+        *readiness = Readiness::Failed(cause.to_string());
+    });
 }
 
 fn check(config: &BrokerConfig) -> Result<(), BrokerError> {

@@ -7,6 +7,7 @@ mod liveness;
 mod outage_watch;
 mod registration;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{error, warn};
 
 use self::registration::{Registrar, new_dir, registration};
-use super::{bucket_settings, catalog, log_report, safeguards};
+use super::{bucket_settings, catalog, dir_paths, log_report, safeguards};
 use crate::Readiness;
 use crate::api::services::Services;
 use crate::cluster::catch_up;
@@ -52,6 +53,8 @@ pub struct BrokerLifecycle {
     lease: Mutex<Lease>,
     /// Set before the failure that it causes.
     pub(super) dismissal: OnceLock<Dismissal>,
+    /// The broker was ready when it failed, and nothing is wrong with its logs or its place in the cluster.
+    pub(super) stops_in_order: AtomicBool,
 }
 
 impl BrokerLifecycle {
@@ -67,6 +70,7 @@ impl BrokerLifecycle {
             tasks: TaskTracker::new(),
             lease: Mutex::default(),
             dismissal: OnceLock::new(),
+            stops_in_order: AtomicBool::new(false),
         })
     }
 
@@ -94,8 +98,11 @@ impl BrokerLifecycle {
                 // created.
                 request.log_dirs = new_ids.iter().map(|id| new_dir(id.0)).collect();
                 request.incarnation = 1;
-                log_report::send_if_needed(&self.services, &disk, &request, Vec::new()).await;
-                let answer = self.register(&mut Registrar { request: request.clone(), is_registered: false }).await?;
+                let registered = async {
+                    log_report::send_if_needed(&self.services, &disk, &request, Vec::new()).await;
+                    self.register(&mut Registrar { request: request.clone(), is_registered: false }).await
+                };
+                let answer = dir_paths::while_empty(&*disk, &config.log_dirs, registered).await??;
                 let identity = Identity { cluster_id: answer.cluster_id, node_id: NodeId(answer.broker_id) };
                 open_dirs(Arc::clone(&disk), config, &identity, &new_ids)?
             }

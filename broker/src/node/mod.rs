@@ -4,6 +4,7 @@ mod bounds_report;
 pub mod broker;
 mod bucket_settings;
 pub mod catalog;
+mod dir_paths;
 mod disk_monitor;
 mod disk_report;
 mod group_metrics;

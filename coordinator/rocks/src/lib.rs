@@ -6,7 +6,7 @@ mod manifest;
 mod mark;
 mod verify;
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -15,6 +15,7 @@ use rocksdb::{
     IteratorMode, Options, ReadOptions, SnapshotWithThreadMode, WriteBatch,
 };
 use thalweg_coordinator::store::{Batch, FileFault, KvStore, Op, Snapshots, Space, View, Visit, create_dir_durable};
+use thalweg_world::fs::{self, PinnedDir};
 
 use mark::{Mark, Position};
 pub use verify::salvage;
@@ -27,6 +28,8 @@ pub struct RocksStore {
     path: PathBuf,
     memory_bytes: usize,
     _lock: DirLock,
+    /// Of the database and the store. Dropped last, because closing the database deletes the files that it does not know.
+    _pins: [PinnedDir; 2],
 }
 
 impl RocksStore {
@@ -56,25 +59,35 @@ impl RocksStore {
         // RocksDB syncs what is in its directory, not that the directory is there. A coordinator whose directory a loss of
         // power takes back would come up empty, and found another cluster with others like it.
         create_dir_durable(&path.join("db")).map_err(at)?;
+        let store_dir = PinnedDir::open(path).map_err(at)?;
+        let db_dir = PinnedDir::open(&path.join("db")).map_err(at)?;
         let lock = DirLock::take(path).map_err(at)?;
-        verify::verify(path, Position::read(mark_path).map_err(at)?).map_err(at)?;
+        verify::verify(path, &db_dir, Position::read(mark_path).map_err(at)?).map_err(at)?;
         // One small cache for all: each keyspace would otherwise get one of 32 MiB, for registries that live in memory anyway.
         let cache = Cache::new_lru_cache(memory_bytes / 16);
         // Each keyspace has up to two. One of the two keyspaces of the state is idle, which leaves room for the cache.
         let buffer_bytes = memory_bytes / (2 * Space::ALL.len());
         let spaces =
             Space::ALL.map(|space| ColumnFamilyDescriptor::new(space.name(), space_options(&cache, buffer_bytes)));
-        let db =
-            DB::open_cf_descriptors(&db_options(), path.join("db"), spaces).map_err(|cause| at(io_error(&cause)))?;
+        let db = DB::open_cf_descriptors(&db_options(), db_dir.stable_path(), spaces)
+            .map_err(|cause| at(io_error(&cause)))?;
         let snapshots = Snapshots::in_dir(&path.join("snapshots")).map_err(at)?;
         // Opening has flushed the recovered writes to synced tables.
         let mark = Mark::create(mark_path, path.join("db"), position(&db)?).map_err(at)?;
-        Ok(RocksStore { db, snapshots, mark, path: path.to_owned(), memory_bytes, _lock: lock })
+        Ok(RocksStore {
+            db,
+            snapshots,
+            mark,
+            path: path.to_owned(),
+            memory_bytes,
+            _lock: lock,
+            _pins: [db_dir, store_dir],
+        })
     }
 
     /// Whether the store in `path` found damage while it was open.
     pub fn has_reported_damage(path: &Path) -> bool {
-        path.join(DAMAGE_NOTE).exists()
+        fs::exists(&path.join(DAMAGE_NOTE)).unwrap_or(false)
     }
 
     /// Leaves a note of damage for the next start. A compaction reads blocks of deleted keys, which the check at start skips.
@@ -82,7 +95,7 @@ impl RocksStore {
         let error = io_error(cause);
         if error.kind() == io::ErrorKind::InvalidData {
             // Without the note the damage is found again later.
-            drop(fs::write(self.path.join(DAMAGE_NOTE), error.to_string()));
+            drop(fs::write(&self.path.join(DAMAGE_NOTE), error.to_string().as_bytes()));
         }
         error
     }
@@ -179,7 +192,7 @@ struct DirLock(File);
 
 impl DirLock {
     fn take(path: &Path) -> io::Result<DirLock> {
-        let dir = File::open(path)?;
+        let dir = fs::open(path)?;
         match dir.try_lock() {
             Ok(()) => Ok(DirLock(dir)),
             Err(TryLockError::WouldBlock) => Err(io::Error::new(io::ErrorKind::ResourceBusy, IN_USE)),
@@ -261,7 +274,7 @@ fn space_options(cache: &Cache, write_buffer_bytes: usize) -> Options {
 }
 
 fn io_error(cause: &rocksdb::Error) -> io::Error {
-    let text = cause.to_string();
+    let text = fs::with_given_paths(cause.as_ref());
     let kind = match (FileFault::of(&text), cause.kind()) {
         (Some(FileFault::Locked), _) => return io::Error::new(io::ErrorKind::ResourceBusy, IN_USE),
         // RocksDB reports a table that it cannot open as corruption, whatever the reason.

@@ -1,8 +1,10 @@
 //! The synced part of RocksDB's MANIFEST. RocksDB takes a shortened MANIFEST for a torn one, and drops the tables that it lacks.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
+
+use thalweg_world::fs;
 
 /// The first `length` bytes of the MANIFEST with this file number. A later prefix compares greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,7 +25,7 @@ impl ManifestPrefix {
             file.sync_data()?;
         }
         if number != self.number {
-            File::open(dir)?.sync_all()?;
+            fs::sync_dir(dir)?;
         }
         Ok(ManifestPrefix {
             number,
@@ -48,10 +50,10 @@ impl ManifestPrefix {
 }
 
 fn open_current(dir: &Path) -> io::Result<(u64, File)> {
-    let current = fs::read_to_string(dir.join("CURRENT"))?;
+    let current = fs::read_to_string(&dir.join("CURRENT"))?;
     let name = current.trim_end();
     let number = name.strip_prefix("MANIFEST-").and_then(|number| number.parse().ok());
     let number =
         number.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the file CURRENT names no MANIFEST"))?;
-    Ok((number, File::open(dir.join(name))?))
+    Ok((number, fs::open(&dir.join(name))?))
 }

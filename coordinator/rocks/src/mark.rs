@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use thalweg_world::fs;
 use thalweg_world::whole_file::{self, Access};
 use tracing::warn;
 
@@ -35,7 +36,7 @@ impl Position {
     /// `None` if there is no mark or no intact slot.
     pub fn read(path: &Path) -> io::Result<Option<Position>> {
         let mut bytes = Vec::new();
-        match File::open(path) {
+        match fs::open(path) {
             Ok(file) => file.take(SLOT_COUNT * SLOT_BYTES).read_to_end(&mut bytes)?,
             Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(cause) => return Err(cause),
@@ -90,7 +91,7 @@ impl Mark {
         }
         whole_file::replace(path, &slots, Access::Everyone)?;
 
-        let file = File::options().write(true).open(path)?;
+        let file = fs::open_with(path, File::options().write(true))?;
         let shared = Arc::new(Shared { file, db_dir, position: Mutex::new(position) });
         let (stop, stopped) = mpsc::channel();
         let syncing = Arc::clone(&shared);

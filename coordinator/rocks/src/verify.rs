@@ -1,23 +1,23 @@
 //! Checks a database before it is opened for writing, which would discard everything after the first damaged record.
 
-use std::fs;
 use std::io;
 use std::path::Path;
 
 use rocksdb::{DB, DBRecoveryMode, IteratorMode};
 use thalweg_coordinator::store::{Batch, KvStore, MemStore, Space};
+use thalweg_world::fs::{self, PinnedDir};
 
 use crate::mark::Position;
 use crate::{DAMAGE_NOTE, db_options, io_error, ordered, position, walk};
 
 /// Changes no file. Fails with `InvalidData` if the store in `path` is damaged or has less than `mark`.
-pub(crate) fn verify(path: &Path, mark: Option<Position>) -> io::Result<()> {
-    if let Ok(note) = fs::read(path.join(DAMAGE_NOTE)) {
+pub(crate) fn verify(path: &Path, db_dir: &PinnedDir, mark: Option<Position>) -> io::Result<()> {
+    if let Ok(note) = fs::read(&path.join(DAMAGE_NOTE)) {
         return Err(damaged(format!("damage was found while it was in use: {}", String::from_utf8_lossy(&note))));
     }
     let dir = path.join("db");
     let (has_wal, has_tables) = (newest_file(&dir, "log")?.is_some(), newest_file(&dir, "sst")?.is_some());
-    if !dir.join("CURRENT").try_exists()? {
+    if !fs::exists(&dir.join("CURRENT"))? {
         let is_new = mark.is_none() && !has_wal && !has_tables;
         return if is_new { Ok(()) } else { Err(damaged("the database or its file CURRENT is missing")) };
     }
@@ -29,7 +29,7 @@ pub(crate) fn verify(path: &Path, mark: Option<Position>) -> io::Result<()> {
         None if has_tables && !has_wal => return Err(damaged("the write-ahead log is missing")),
         None => DBRecoveryMode::TolerateCorruptedTailRecords,
     };
-    let db = open_read_only(&dir, mode)?;
+    let db = open_read_only(db_dir.stable_path(), mode)?;
     if let Some(mark) = mark {
         let found = position(&db)?;
         if found.sequence < mark.sequence {
@@ -51,7 +51,7 @@ pub(crate) fn verify(path: &Path, mark: Option<Position>) -> io::Result<()> {
 /// `InvalidData`: a table or the MANIFEST is damaged or missing. Other kinds: the disk failed.
 pub fn salvage(path: &Path, mark_path: &Path) -> io::Result<MemStore> {
     let dir = path.join("db");
-    let db = open_read_only(&dir, DBRecoveryMode::PointInTime)?;
+    let db = fs::resolved(&dir, |dir| open_read_only(dir, DBRecoveryMode::PointInTime))?;
     if let Some(mark) = Position::read(mark_path)? {
         // An old copy of the whole directory is consistent. An old MANIFEST with a current log lacks the writes in between.
         let is_old_copy = newest_file(&dir, "log")?.is_some_and(|number| number < mark.oldest_wal);
@@ -80,7 +80,9 @@ fn open_read_only(dir: &Path, mode: DBRecoveryMode) -> io::Result<DB> {
     let opened = DB::list_cf(&options, dir).and_then(|names| DB::open_cf_for_read_only(&options, dir, names, false));
     opened.map_err(|cause| match cause.kind() {
         // A damaged table footer names an unknown format.
-        rocksdb::ErrorKind::NotSupported | rocksdb::ErrorKind::InvalidArgument => damaged(cause.to_string()),
+        rocksdb::ErrorKind::NotSupported | rocksdb::ErrorKind::InvalidArgument => {
+            damaged(fs::with_given_paths(cause.as_ref()))
+        }
         _ => io_error(&cause),
     })
 }
@@ -101,8 +103,8 @@ fn read_all(db: &DB, mut visit: impl FnMut(Space, &[u8], &[u8])) -> io::Result<(
 /// The highest file number with this extension.
 fn newest_file(dir: &Path, extension: &str) -> io::Result<Option<u64>> {
     let mut newest = None;
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
+    for name in fs::names(dir)? {
+        let path = Path::new(&name);
         if path.extension().is_some_and(|found| found == extension) {
             newest = newest.max(path.file_stem().and_then(|stem| stem.to_str()?.parse::<u64>().ok()));
         }

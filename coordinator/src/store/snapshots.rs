@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use thalweg_world::disk::create_dir_durable;
+use thalweg_world::fs;
 use thalweg_world::sync::Mutex;
 
 /// Holds the newest snapshot, and those that are being written.
@@ -37,11 +38,10 @@ impl Snapshots {
     /// The directory cannot be made, read or cleaned.
     pub fn in_dir(path: &Path) -> io::Result<Snapshots> {
         create_dir_durable(path)?;
-        for entry in std::fs::read_dir(path)? {
-            let entry = entry?;
-            let name = entry.file_name().to_string_lossy().into_owned();
+        for entry in fs::names(path)? {
+            let name = entry.to_string_lossy();
             if name.ends_with(UNFINISHED) && !name.starts_with(&*RUN_ID) {
-                std::fs::remove_file(entry.path())?;
+                fs::remove_file(&path.join(entry))?;
             }
         }
         Ok(Snapshots(Place::Dir { path: path.to_owned() }))
@@ -57,7 +57,7 @@ impl Snapshots {
             Place::Dir { path } => {
                 let path =
                     path.join(format!("{}-{}{UNFINISHED}", *RUN_ID, NEXT_NUMBER.fetch_add(1, Ordering::Relaxed)));
-                let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
+                let file = fs::open_with(&path, OpenOptions::new().read(true).write(true).create(true).truncate(true))?;
                 Content::Writing { file, path }
             }
         }))
@@ -76,8 +76,8 @@ impl Snapshots {
             }
             (Place::Dir { path: dir }, Content::Writing { file, path }) => {
                 file.sync_all()?;
-                std::fs::rename(path, dir.join(NEWEST))?;
-                File::open(dir)?.sync_all()
+                fs::rename(path, &dir.join(NEWEST))?;
+                fs::sync_dir(dir)
             }
             _ => Err(io::Error::new(io::ErrorKind::InvalidInput, "this snapshot file was made by another store")),
         }
@@ -93,7 +93,7 @@ impl Snapshots {
                 let newest = newest.lock();
                 Ok(newest.as_ref().map(|bytes| SnapshotFile(Content::Memory(Cursor::new(bytes.to_vec())))))
             }
-            Place::Dir { path } => match File::open(path.join(NEWEST)) {
+            Place::Dir { path } => match fs::open(&path.join(NEWEST)) {
                 Ok(file) => Ok(Some(SnapshotFile(Content::Reading(file)))),
                 Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(None),
                 Err(cause) => Err(cause),
@@ -165,7 +165,7 @@ impl Drop for SnapshotFile {
     fn drop(&mut self) {
         if let Content::Writing { path, .. } = &self.0 {
             // Fails after it was published, which is fine; a leftover is removed at the next start.
-            drop(std::fs::remove_file(path));
+            drop(fs::remove_file(path));
         }
     }
 }

@@ -124,7 +124,7 @@ impl LogDir {
     /// A file cannot be read or written. No intact batch is lost by that.
     pub fn salvage(&self, tp: &TopicPartition, config: &LogConfig, leader_epoch: LeaderEpoch) -> io::Result<Survey> {
         let partition_dir = self.partition_dir(tp);
-        self.state.create_folder(&partition_dir.path)?;
+        partition_dir.disk.create_dir(&partition_dir.path)?;
         partition_dir.disk.sync_dir(self.path())?;
         self.mark_damaged(tp)?;
         journal::marker::remove_all(

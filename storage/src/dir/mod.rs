@@ -80,11 +80,11 @@ impl LogDir {
     ) -> Result<LogDir, LogDirError> {
         let io = |source| LogDirError::Io { path: path.to_owned(), source };
         make_dir(&*disk, path).map_err(io)?;
+        let pin = disk.pin(path).map_err(io)?;
         let lock = disk.lock(&path.join(LOCK)).map_err(|source| match source.kind() {
             io::ErrorKind::WouldBlock => LogDirError::InUse { path: path.to_owned() },
             _ => io(source),
         })?;
-        let inode = disk.inode(path).map_err(io)?;
         let meta = check_meta(&*disk, path, identity)?;
         journal::replay::replay(&disk, path, &meta).map_err(io)?;
         let marks = failure_mark::read(&*disk, path).map_err(io)?;
@@ -105,11 +105,11 @@ impl LogDir {
         let state = DirState::new(
             disk,
             path.to_owned(),
-            inode,
             config.reserve_bytes,
             [recovery_points, log_starts.unwrap_or_default(), high_watermarks.unwrap_or_default(), cleaned],
             &marks,
             lock,
+            pin,
         );
         Ok(LogDir {
             state: Arc::new(state),
@@ -168,14 +168,14 @@ impl LogDir {
     }
 
     /// The shortage that keeps this dir from taking writes now, or that refused one since the last call. Blocks on the disk.
-    ///
-    /// Takes a dir that is gone from its path offline. Its open files would go on working, so an idle dir would not notice.
     pub fn poll_shortage(&self) -> Option<Shortage> {
-        if let Err(cause) = self.state.check_present() {
-            self.state.fail("checking the directory", &cause);
-            return None;
-        }
         self.state.space.poll()
+    }
+
+    /// For a dir whose path no longer leads to it (REPLICATION G12). Its files go on working, so no operation notices.
+    #[doc(hidden)]
+    pub fn take_offline(&self, cause: &io::Error) {
+        self.state.fail("checking the directory", cause);
     }
 
     /// A write or sync failed; nothing is changed here any more.
@@ -260,7 +260,7 @@ impl LogDir {
         }
         self.change("making a partition", || {
             self.state.forget(std::slice::from_ref(tp))?;
-            self.state.create_folder(&dir)?;
+            disk.create_dir(&dir)?;
             write_topic_id(disk, &dir, topic_id)
         })?;
         self.open_partition(tp, topic_id, config)

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use thalweg_model::{NodeId, TopicId, TopicPartition};
-use thalweg_world::disk::{Disk, OpenMode};
+use thalweg_world::disk::Disk;
 
 use crate::checkpoint;
 use crate::dir_state::meta_properties::{self, MetaError, MetaProperties};
@@ -39,16 +39,6 @@ pub(crate) fn make_dir(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     }
     disk.create_dir_all(path)?;
     to_sync.into_iter().rev().try_for_each(|dir| disk.sync_dir(dir))
-}
-
-/// Whether the directory that was opened with these `inode` numbers is gone from `path`. A detached mount leaves no directory there, or
-/// the bare mount point.
-///
-/// One sign alone is not enough: a cleaner of old files may remove `meta.properties`, and some file systems change inode numbers.
-pub(crate) fn is_gone(disk: &dyn Disk, path: &Path, inode: (u64, u64)) -> bool {
-    let is_missing = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
-    disk.inode(path).map_or_else(is_missing, |found| found != inode)
-        && disk.open(&path.join(META), OpenMode::Read).is_err_and(is_missing)
 }
 
 /// Reads and compares `meta.properties`; writes it on first use.

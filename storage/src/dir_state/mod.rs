@@ -9,13 +9,14 @@ pub(crate) mod space;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard};
 
 use thalweg_model::{Offset, TopicName, TopicPartition};
 use thalweg_world::Shortage;
 use thalweg_world::disk::{Disk, DiskLock};
+use thalweg_world::fs::PinnedDir;
 use thalweg_world::sync::Mutex;
 use tracing::error;
 
@@ -32,8 +33,6 @@ use crate::view::ReadView;
 pub(crate) struct DirState {
     pub disk: Arc<dyn Disk>,
     pub path: PathBuf,
-    /// Of `path`, when it was opened.
-    inode: (u64, u64),
     pub space: FreeSpace,
     pub tail_buffer: Arc<TailBuffer>,
     pub cleaned: CleanerCheckpoint,
@@ -46,6 +45,8 @@ pub(crate) struct DirState {
     checkpoints: Mutex<Checkpoints>,
     /// Released when the last log is gone.
     _lock: Box<dyn DiskLock>,
+    /// Keeps every operation on the directory that was locked (REPLICATION G12).
+    _pin: Option<PinnedDir>,
 }
 
 #[derive(Debug, Default)]
@@ -64,11 +65,11 @@ impl DirState {
     pub fn new(
         disk: Arc<dyn Disk>,
         path: PathBuf,
-        inode: (u64, u64),
         reserve_bytes: u64,
         [recovery_points, log_starts, high_watermarks, cleaned]: [OffsetCheckpoint; 4],
         marks: &FailureMarks,
         lock: Box<dyn DiskLock>,
+        pin: Option<PinnedDir>,
     ) -> DirState {
         DirState {
             space: FreeSpace::new(Arc::clone(&disk), path.clone(), reserve_bytes),
@@ -76,7 +77,6 @@ impl DirState {
             tail_buffer: Arc::default(),
             disk,
             path,
-            inode,
             offline: AtomicBool::new(false),
             doubtful: AtomicBool::new(marks.own),
             marked: Mutex::new(marks.own),
@@ -88,27 +88,12 @@ impl DirState {
                 ..Checkpoints::default()
             }),
             _lock: lock,
+            _pin: pin,
         }
     }
 
     pub fn is_offline(&self) -> bool {
         self.offline.load(Ordering::Acquire)
-    }
-
-    /// Fails if the directory is gone from its path, so that new files would land on another disk (REPLICATION G2).
-    pub fn check_present(&self) -> io::Result<()> {
-        if identity::is_gone(&*self.disk, &self.path, self.inode) {
-            return Err(io::Error::other("the log directory is gone or was replaced; check that its disk is mounted"));
-        }
-        Ok(())
-    }
-
-    /// Creates a folder directly in the directory; fine if it exists. Durable once the directory is synced.
-    pub fn create_folder(&self, path: &Path) -> io::Result<()> {
-        self.check_present()?;
-        self.disk.create_dir(path)?;
-        // The directory may have gone in between. If it goes later, the folder goes with it.
-        self.check_present()
     }
 
     /// Takes the directory offline: after an error it is unknown what reached the disk, so nothing is retried.
@@ -117,7 +102,7 @@ impl DirState {
     pub fn fail(&self, what: &str, cause: &io::Error) {
         let is_missing = matches!(cause.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof);
         let is_readable = || self.disk.list(&self.path).err().is_none_or(|error| Shortage::of(&error).is_some());
-        if is_missing && is_readable() && self.check_present().is_ok() {
+        if is_missing && is_readable() && self.disk.check_pinned(&self.path).is_ok() {
             error!(path = %self.path.display(), %cause, "{what} failed: a file was removed or shortened");
             return;
         }
@@ -147,7 +132,6 @@ impl DirState {
     pub fn mark_failed(&self, cause: &str) -> io::Result<()> {
         let mut marked = self.marked.lock();
         if !*marked {
-            self.check_present()?;
             failure_mark::write(&*self.disk, &self.path, None, cause)?;
             *marked = true;
         }

@@ -148,7 +148,6 @@ impl Writer {
         let is_missing = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
         self.is_other_missing |= dir.disk.open(&self.other.path, OpenMode::Read).is_err_and(is_missing);
         if self.is_other_missing {
-            dir.check_present()?;
             (self.other.file, self.other.len) = (dir.disk.open(&self.other.path, OpenMode::CreateOrWrite)?, 0);
             dir.disk.sync_dir(&dir.path)?;
             self.is_other_missing = false;

@@ -136,7 +136,7 @@ impl PartitionLog {
 
     fn move_log_file(&self, base_offset: Offset, to: &Path) -> io::Result<()> {
         let disk = &self.partition_dir.disk;
-        self.dir.create_folder(to)?;
+        disk.create_dir(to)?;
         disk.sync_dir(&self.dir.path)?;
         let name = partition_dir::file_name(base_offset, LOG);
         disk.rename(&self.partition_dir.path.join(&name), &to.join(name))?;

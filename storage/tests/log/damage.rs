@@ -124,59 +124,45 @@ fn a_removed_directory_fails_its_log_only_and_its_offsets_are_not_used_again() {
 }
 
 #[test]
-fn a_log_directory_that_disappears_goes_offline_and_is_not_created_again() {
+fn a_log_directory_that_is_removed_goes_offline_and_is_not_created_again() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("logs");
     for disk in [Arc::new(RealDisk) as Arc<dyn Disk>, Arc::new(SimDisk::new())] {
         let dir = LogDir::open(Arc::clone(&disk), &path, &identity(), LogDirConfig::default()).unwrap();
-        disk.rename(&path, &root.path().join("unmounted")).unwrap();
+        fs::remove_dir_all(&path).or_else(|_| disk.remove_dir_all(&path)).unwrap();
 
         assert!(dir.salvage(&tp(), &small_config(), LeaderEpoch(1)).is_err());
         assert!(matches!(open_log(&dir, small_config()), Err(OpenError::LogDirOffline)));
-        assert!(dir.is_offline() && disk.list(&path).is_err());
+        assert!(dir.is_offline() && !path.exists());
     }
 }
 
-/// Method: an empty directory takes the log directory's place, as a mount point does when its disk is detached.
+/// Method: a directory with a copy of the identity takes the log directory's place, as a snapshot that is mounted over it.
 #[test]
-fn a_log_directory_that_is_replaced_goes_offline_and_its_replacement_stays_empty() {
-    let first_steps: [fn(&LogDir, &mut PartitionLog); 4] = [
-        |dir, _| assert!(dir.create_partition(&other_tp(), TOPIC_ID, small_config()).is_err()),
-        |_, log| assert!(log.roll_if_due(Timestamp(i64::MAX / 2)).is_err()),
-        |dir, _| assert_eq!(dir.poll_shortage(), None),
-        |dir, _| {
-            assert!(dir.salvage(&other_tp(), &small_config(), LeaderEpoch(1)).is_err());
-            dir.poll_shortage();
-        },
-    ];
-    for (number, first_step) in first_steps.into_iter().enumerate() {
-        let (root, dir, mut log) = on_real_disk();
-        fs::rename(dir.path(), root.path().join("detached")).unwrap();
-        fs::create_dir(dir.path()).unwrap();
+fn a_log_directory_that_is_replaced_writes_nothing_to_its_replacement() {
+    let (root, dir, mut log) = on_real_disk();
+    let opened = root.path().join("opened");
+    fs::rename(dir.path(), &opened).unwrap();
+    fs::create_dir(dir.path()).unwrap();
+    fs::copy(opened.join("meta.properties"), dir.path().join("meta.properties")).unwrap();
 
-        first_step(&dir, &mut log);
-        assert!(dir.is_offline(), "{number}");
-        assert!(!dir.notes_its_failure(), "{number}: another directory must hold the marker");
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0, "{number}");
-    }
+    log.roll_if_due(Timestamp(i64::MAX / 2)).unwrap();
+    dir.create_partition(&other_tp(), TOPIC_ID, small_config()).unwrap();
+    dir.write_checkpoints().unwrap();
+    assert!(opened.join(other_tp().to_string()).is_dir());
+    dir.take_offline(&RealDisk.check_pinned(dir.path()).unwrap_err());
+
+    assert!(dir.is_offline() && dir.notes_its_failure());
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
 #[test]
-fn a_log_directory_stays_online_if_only_its_identity_file_or_only_its_inode_changes() {
-    for is_inode_changed in [false, true] {
-        let (root, dir, _log) = on_real_disk();
-        let (meta, old) = (dir.path().join("meta.properties"), root.path().join("old"));
-        if is_inode_changed {
-            fs::rename(dir.path(), &old).unwrap();
-            fs::create_dir(dir.path()).unwrap();
-            fs::copy(old.join("meta.properties"), meta).unwrap();
-        } else {
-            fs::remove_file(meta).unwrap();
-        }
+fn a_log_directory_stays_online_without_its_identity_file() {
+    let (_root, dir, _log) = on_real_disk();
+    fs::remove_file(dir.path().join("meta.properties")).unwrap();
 
-        dir.poll_shortage();
-        dir.create_partition(&other_tp(), TOPIC_ID, small_config()).unwrap();
-    }
+    RealDisk.check_pinned(dir.path()).unwrap();
+    dir.create_partition(&other_tp(), TOPIC_ID, small_config()).unwrap();
 }
 
 /// A log with one batch.

@@ -171,7 +171,7 @@ fn failed_disk(_: &mut Section, nodes: &mut Nodes) {
     fs::rename(logs(nodes, 3), &detached).unwrap();
     fs::create_dir(logs(nodes, 3)).unwrap();
     nodes.await_exit(3);
-    assert!(nodes.log(3).contains("the log dir goes offline"));
+    assert!(nodes.log(3).contains("once its disk is in place"));
     fs::remove_dir_all(logs(nodes, 3)).unwrap();
     fs::rename(&detached, logs(nodes, 3)).unwrap();
     nodes.start(3);

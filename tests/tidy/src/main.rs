@@ -4,6 +4,7 @@
 
 mod compat;
 mod debug_output;
+mod file_access;
 mod layers;
 mod names;
 mod rules;
@@ -27,6 +28,7 @@ fn main() -> Result<ExitCode> {
         check_file(name, text, &mut breaches);
         layers::check(name, text, &mut breaches);
         debug_output::check(name, text, &mut breaches);
+        file_access::check(name, text, &mut breaches);
     }
     compat::check(&sources, &mut breaches);
     rules::check_invariants(&sources, &mut breaches);

@@ -1,11 +1,12 @@
 //! Asks the file system what removing a file would free.
 
-use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use rustix::ioctl::{Updater, ioctl, opcode};
+
+use crate::fs;
 
 /// Less than the file's length where ZFS has compressed it.
 pub fn allocated_bytes(path: &Path) -> io::Result<u64> {
@@ -18,7 +19,7 @@ pub fn allocated_bytes(path: &Path) -> io::Result<u64> {
 /// The file system does not report shared extents, as ZFS and NFS.
 #[expect(unsafe_code, reason = "no crate we have wraps FS_IOC_FIEMAP")]
 pub fn is_shared(path: &Path) -> io::Result<bool> {
-    let file = File::open(path)?;
+    let file = fs::open(path)?;
     let metadata = file.metadata()?;
     if metadata.nlink() > 1 {
         return Ok(true);

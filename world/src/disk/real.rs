@@ -1,14 +1,14 @@
 //! The machine's file system.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use rustix::fs::{FallocateFlags, FlockOperation, OFlags};
+use rustix::fs::{FallocateFlags, FlockOperation, OFlags, StatVfs};
 use rustix::io::{Errno, ReadWriteFlags};
 use rustix::mm;
 use thalweg_model::Timestamp;
@@ -16,6 +16,7 @@ use thalweg_model::Timestamp;
 use super::recent_writes::RecentWrites;
 use super::waiting::may_wait;
 use super::{DirEntry, Disk, DiskFile, DiskLock, OpenMode};
+use crate::fs::{self, PinnedDir};
 use crate::shortage::sync_failure;
 use crate::sync::Mutex;
 
@@ -39,7 +40,7 @@ impl Disk for RealDisk {
                 options.write(true).create_new(true);
             }
         }
-        let file = options.open(path)?;
+        let file = fs::open_with(path, &options)?;
         // With relatime, each read after an append would update the inode. Only the file's owner may set this.
         let _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
         Ok(Arc::new(RealFile { file, has_sync_failed: Mutex::new(false), recent_writes: Mutex::default() }))
@@ -50,8 +51,8 @@ impl Disk for RealDisk {
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        match fs::create_dir(path) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
+        match fs::resolved(path, |path| std::fs::create_dir(path)) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && fs::is_dir(path) => Ok(()),
             created => created,
         }
     }
@@ -69,42 +70,33 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        File::open(path)?.sync_all().map_err(sync_failure)
+        fs::open(path)?.sync_all().map_err(sync_failure)
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        let mut entries = Vec::new();
-        for entry in fs::read_dir(path)? {
-            let entry = entry?;
-            let Ok(name) = entry.file_name().into_string() else { continue };
-            // A file may be deleted between the listing and this look.
-            let metadata = match entry.metadata() {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                other => other?,
-            };
-            let len = if metadata.is_dir() { 0 } else { metadata.len() };
-            entries.push(DirEntry { name, is_dir: metadata.is_dir(), len });
-        }
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(entries)
+        fs::resolved(path, list)
     }
 
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
-        let stat = rustix::fs::statvfs(path)?;
+        let stat = statvfs(path)?;
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 
     fn total_bytes(&self, path: &Path) -> io::Result<u64> {
-        let stat = rustix::fs::statvfs(path)?;
+        let stat = statvfs(path)?;
         Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
     }
 
-    fn inode(&self, path: &Path) -> io::Result<(u64, u64)> {
-        fs::metadata(path).map(|metadata| (metadata.dev(), metadata.ino()))
+    fn pin(&self, path: &Path) -> io::Result<Option<PinnedDir>> {
+        PinnedDir::open(path).map(Some)
+    }
+
+    fn check_pinned(&self, path: &Path) -> io::Result<()> {
+        fs::check_pinned(path)
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+        let file = fs::open_with(path, OpenOptions::new().read(true).write(true).create(true).truncate(false))?;
         let flock = |operation| rustix::fs::flock(&file, operation);
         match take_locks(flock, |operation| rustix::fs::fcntl_lock(&file, operation)) {
             Ok(()) => Ok(Box::new(RealLock(file))),
@@ -112,6 +104,27 @@ impl Disk for RealDisk {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+fn list(resolved: &Path) -> io::Result<Vec<DirEntry>> {
+    let mut entries = Vec::new();
+    for entry in std::fs::read_dir(resolved)? {
+        let entry = entry?;
+        let Ok(name) = entry.file_name().into_string() else { continue };
+        // A file may be deleted between the listing and this look.
+        let metadata = match entry.metadata() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            other => other?,
+        };
+        let len = if metadata.is_dir() { 0 } else { metadata.len() };
+        entries.push(DirEntry { name, is_dir: metadata.is_dir(), len });
+    }
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(entries)
+}
+
+fn statvfs(path: &Path) -> io::Result<StatVfs> {
+    fs::resolved(path, |path| Ok(rustix::fs::statvfs(path)?))
 }
 
 /// flock keeps out a second holder in this process as well. The record lock is the one that the JVM takes, so that a Kafka broker
@@ -334,15 +347,15 @@ pub fn create_dir_durable(path: &Path) -> io::Result<()> {
         Some(parent) => parent,
         None => return Ok(()),
     };
-    let was_there = path.is_dir();
+    let was_there = fs::is_dir(path);
     if !was_there {
-        if !parent.is_dir() {
+        if !fs::is_dir(parent) {
             create_dir_durable(parent)?;
         }
         // Another process may be faster.
         fs::create_dir_all(path)?;
     }
-    match File::open(parent).and_then(|parent| parent.sync_all()) {
+    match fs::sync_dir(parent) {
         Err(error) if was_there && error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         other => other,
     }
@@ -353,7 +366,7 @@ pub fn create_dir_durable(path: &Path) -> io::Result<()> {
 /// # Errors
 /// There is no space, or the file system has no `fallocate`.
 pub fn preallocate(path: &Path, bytes: u64) -> io::Result<()> {
-    let file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
+    let file = fs::open_with(path, OpenOptions::new().write(true).create(true).truncate(false))?;
     Ok(rustix::fs::fallocate(&file, FallocateFlags::KEEP_SIZE, 0, bytes)?)
 }
 

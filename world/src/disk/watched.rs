@@ -18,6 +18,7 @@ use tokio::task::block_in_place;
 
 use super::{DirEntry, Disk, DiskFile, DiskLock, OpenMode};
 
+use crate::fs::PinnedDir;
 use crate::sync::Mutex;
 
 /// Records each operation in the [`Watch`] of the directory that it concerns.
@@ -162,8 +163,12 @@ impl Disk for WatchedDisk {
         self.timed(path, "statfs", || self.disk.total_bytes(path))
     }
 
-    fn inode(&self, path: &Path) -> io::Result<(u64, u64)> {
-        yielding(|| self.timed(path, "stat", || self.disk.inode(path)))
+    fn pin(&self, path: &Path) -> io::Result<Option<PinnedDir>> {
+        yielding(|| self.timed(path, "open", || self.disk.pin(path)))
+    }
+
+    fn check_pinned(&self, path: &Path) -> io::Result<()> {
+        yielding(|| self.timed(path, "stat", || self.disk.check_pinned(path)))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {

@@ -231,6 +231,12 @@ impl LogDirs {
         &self.dirs
     }
 
+    /// Of the directories that were opened, also those that have gone offline since.
+    #[doc(hidden)]
+    pub fn paths(&self) -> Vec<PathBuf> {
+        self.dirs.iter().map(|dir| dir.path().to_owned()).collect()
+    }
+
     /// The largest number of lives that any directory has seen, this one included.
     pub fn incarnation(&self) -> u64 {
         self.dirs.iter().map(|dir| dir.incarnation()).max().unwrap_or(1)

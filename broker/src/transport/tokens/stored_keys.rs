@@ -3,7 +3,6 @@
 //! Dates and ages use the latest bound of the guarded clock, as the expiry of tokens does. So a wall clock that jumps back does
 //! not make a copy younger. One that jumps ahead makes it unusable only until it is corrected, because age deletes no file.
 
-use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,6 +10,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use thalweg_model::Timestamp;
+use thalweg_world::fs;
 use thalweg_world::sync::Mutex;
 use thalweg_world::whole_file::{self, Access};
 use tokio::task::spawn_blocking;
@@ -42,9 +42,10 @@ impl StoredKeys {
     pub async fn read(&self, log_dirs: &[PathBuf], now: Timestamp, is_reported: bool) -> Option<Arc<Jwks>> {
         let (log_dirs, url, listener) = (log_dirs.to_vec(), self.url.clone(), self.listener.as_str());
         let newest = move || {
-            let files = log_dirs.iter().flat_map(|dir| fs::read_dir(dir).into_iter().flatten().flatten());
-            let copies = files.filter(|file| file.file_name().to_string_lossy().starts_with(PREFIX));
-            copies.filter_map(|file| read_copy(&file.path(), &url)).max_by_key(|copy| copy.loaded_at)
+            let files =
+                log_dirs.iter().flat_map(|dir| fs::names(dir).into_iter().flatten().map(move |name| (dir, name)));
+            let copies = files.filter(|(_, name)| name.to_string_lossy().starts_with(PREFIX));
+            copies.filter_map(|(dir, name)| read_copy(&dir.join(name), &url)).max_by_key(|copy| copy.loaded_at)
         };
         let copy = spawn_blocking(newest).await.ok()??;
 
@@ -83,7 +84,7 @@ impl StoredKeys {
 /// For a listener that stores no keys now. Its copy would miss each withdrawal, and count again once the settings are changed back.
 pub(super) async fn discard(listener: &str, log_dirs: &[PathBuf]) {
     for path in paths_of(listener, log_dirs) {
-        match spawn_blocking(move || fs::remove_file(path)).await {
+        match spawn_blocking(move || fs::remove_file(&path)).await {
             Ok(Err(cause)) if cause.kind() != io::ErrorKind::NotFound => {
                 warn!(listener, %cause, "the stored JWKS is no longer renewed, but cannot be removed");
             }
@@ -112,7 +113,7 @@ fn write_copy(path: &Path, url: &str, jwks: &Jwks) -> io::Result<()> {
 /// `None` for a file that is damaged or belongs to another URL.
 fn read_copy(path: &Path, url: &str) -> Option<Jwks> {
     let mut bytes = Vec::new();
-    File::open(path).ok()?.take(FILE_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+    fs::open(path).ok()?.take(FILE_BYTES_MAX).read_to_end(&mut bytes).ok()?;
     let copy = serde_json::from_slice::<Value>(&bytes).ok().filter(|copy| copy["url"] == url)?;
     Jwks::parse(copy["jwks"].as_str()?.to_owned(), Timestamp(copy["downloaded_ms"].as_i64()?)).ok()
 }

@@ -1,6 +1,5 @@
 //! Replaces the store of a stopped coordinator, for `coordinator recover` and `cluster restore`.
 
-use std::fs::File;
 use std::io::{self, BufReader, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -55,7 +54,7 @@ pub struct StoppedNode {
     dir: CoordinatorDir,
     store: io::Result<MemStore>,
     pub broker: Option<Identity>,
-    _lock: File,
+    _lock: data_dir::DataDirLock,
 }
 
 impl Target {

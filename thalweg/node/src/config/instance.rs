@@ -1,6 +1,5 @@
 //! The file `instance.toml` of a node that is started with `--instance`.
 
-use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -8,6 +7,7 @@ use anyhow::{Context, Error, Result};
 use serde::{Deserialize, Serialize};
 use thalweg_storage::checkpoint;
 use thalweg_world::disk::RealDisk;
+use thalweg_world::fs;
 
 use super::CoordinatorSection;
 

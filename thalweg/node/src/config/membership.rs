@@ -1,12 +1,12 @@
 //! The file `node.toml`: the cluster and the ids that a node got when it joined.
 
-use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 use thalweg_coordinator::CoordinatorPeer;
 use thalweg_world::disk::create_dir_durable;
+use thalweg_world::fs;
 use thalweg_world::whole_file::{self, Access};
 
 use super::{NodeConfig, Role};

@@ -2,7 +2,7 @@
 //!
 //! The sync mark and the list of members lie outside the store's folder, so that they outlast its loss.
 
-use std::fs::{self, File};
+use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ use std::sync::Arc;
 use thalweg_coordinator::{CoordinatorPeer, KvStore, MemStore};
 use thalweg_coordinator_rocks::RocksStore;
 use thalweg_storage::checkpoint;
-use thalweg_world::Clock;
 use thalweg_world::disk::RealDisk;
+use thalweg_world::{Clock, fs};
 use tracing::warn;
 
 /// The caller holds the lock of the data directory.
@@ -30,10 +30,15 @@ impl CoordinatorDir {
         self.data_dir.join("coordinator")
     }
 
+    /// The folders that an open store pins.
+    pub(crate) fn pinned_paths(&self) -> [PathBuf; 2] {
+        [self.store_path(), self.store_path().join("db")]
+    }
+
     /// # Errors
     /// `InvalidData` if the store is damaged, missing or outdated.
     pub fn open(&self, memory_bytes: usize) -> io::Result<RocksStore> {
-        if let Ok(reason) = fs::read(self.store_path().join(OUTDATED)) {
+        if let Ok(reason) = fs::read(&self.store_path().join(OUTDATED)) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, String::from_utf8_lossy(&reason)));
         }
         open_private(&self.store_path(), &self.data_dir.join(MARK), memory_bytes)
@@ -54,15 +59,14 @@ impl CoordinatorDir {
     /// The old mark goes last, so an interruption leaves a store that is refused and never one that passes for a first start.
     pub fn replace(&self, fill: impl FnOnce(&Arc<dyn KvStore>) -> io::Result<()>) -> io::Result<Option<PathBuf>> {
         let (path, next) = (self.store_path(), self.data_dir.join("coordinator.next"));
-        if next.try_exists()? {
+        if fs::exists(&next)? {
             fs::remove_dir_all(&next)?;
         }
         let store: Arc<dyn KvStore> = Arc::new(open_private(&next, &next.join(MARK), FILL_MEMORY_BYTES)?);
         fill(&store)?;
         drop(store);
-        let kept = path.try_exists()?.then(|| self.next_replaced()).transpose()?;
-        let rename =
-            |from: &Path, to: &Path| fs::rename(from, to).and_then(|()| File::open(&self.data_dir)?.sync_all());
+        let kept = fs::exists(&path)?.then(|| self.next_replaced()).transpose()?;
+        let rename = |from: &Path, to: &Path| fs::rename(from, to).and_then(|()| fs::sync_dir(&self.data_dir));
         if let Some(kept) = &kept {
             rename(&path, kept)?;
         }
@@ -84,10 +88,9 @@ impl CoordinatorDir {
     /// The replaced stores with their numbers, oldest first.
     fn replaced(&self) -> io::Result<Vec<(i64, PathBuf)>> {
         let mut stores = Vec::new();
-        for entry in fs::read_dir(&self.data_dir)? {
-            let path = entry?.path();
-            let number = path.file_name().and_then(|name| name.to_str()?.strip_prefix(REPLACED)?.parse::<i64>().ok());
-            stores.extend(number.map(|number| (number, path)));
+        for name in fs::names(&self.data_dir)? {
+            let number = name.to_str().and_then(|name| name.strip_prefix(REPLACED)?.parse::<i64>().ok());
+            stores.extend(number.map(|number| (number, self.data_dir.join(name))));
         }
         stores.sort_unstable();
         Ok(stores)
@@ -103,7 +106,7 @@ impl CoordinatorDir {
 
     /// The other members, as last recorded; none if the file is missing or damaged.
     pub fn members(&self) -> Vec<CoordinatorPeer> {
-        let text = fs::read_to_string(self.data_dir.join(MEMBERS)).unwrap_or_default();
+        let text = fs::read_to_string(&self.data_dir.join(MEMBERS)).unwrap_or_default();
         text.lines().filter_map(|line| line.parse().ok()).collect()
     }
 
@@ -118,7 +121,7 @@ fn open_private(path: &Path, mark: &Path, memory_bytes: usize) -> io::Result<Roc
     let store = RocksStore::open_with_memory(path, mark, memory_bytes)?;
     let mode = fs::metadata(path)?.permissions().mode();
     if mode & 0o007 != 0
-        && let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o7770))
+        && let Err(error) = fs::set_permissions(path, Permissions::from_mode(mode & 0o7770))
     {
         warn!(path = %path.display(), %error, "all users of this machine can read the coordinator's store; chmod o= it");
     }
@@ -141,7 +144,7 @@ mod tests {
         let data_dir = tempfile::tempdir().unwrap();
         let named = |suffix: &str| data_dir.path().join(format!("{REPLACED}{suffix}"));
         let suffixes = ["9", "10", "11", "12", "10.saved"];
-        suffixes.iter().for_each(|suffix| fs::create_dir(named(suffix)).unwrap());
+        suffixes.iter().for_each(|suffix| std::fs::create_dir(named(suffix)).unwrap());
         let dir = CoordinatorDir::new(data_dir.path());
         drop(dir.open(FILL_MEMORY_BYTES).unwrap());
         assert!(dir.replace(|_| Ok(())).unwrap().unwrap().exists());
@@ -153,7 +156,7 @@ mod tests {
     fn a_clock_that_was_ahead_does_not_change_which_stores_are_kept() {
         let data_dir = tempfile::tempdir().unwrap();
         let first = data_dir.path().join(format!("{REPLACED}32503680000000"));
-        fs::create_dir(&first).unwrap();
+        std::fs::create_dir(&first).unwrap();
         let dir = CoordinatorDir::new(data_dir.path());
         drop(dir.open(FILL_MEMORY_BYTES).unwrap());
         let later = [(); 3].map(|()| dir.replace(|_| Ok(())).unwrap().unwrap());

@@ -1,15 +1,15 @@
 //! Disk space set aside so that a node can start, and an operator can delete topics, on a disk that something else has filled.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use thalweg_world::disk::{Disk, RealDisk, preallocate};
+use thalweg_world::fs;
 use tracing::warn;
 
 /// Gives the reserve in `dir` back to the file system if that is nearly full.
 pub fn release_if_needed(dir: &Path) {
-    if RealDisk.free_bytes(dir).is_ok_and(|free_bytes| free_bytes < BYTES) && fs::remove_file(dir.join(NAME)).is_ok() {
+    if RealDisk.free_bytes(dir).is_ok_and(|free_bytes| free_bytes < BYTES) && fs::remove_file(&dir.join(NAME)).is_ok() {
         warn!(dir = %dir.display(), bytes = BYTES, "the disk is full; using the space that was set aside");
     }
 }

@@ -1,6 +1,6 @@
 //! The files of a node's identity, and the choice of the certificate to use.
 
-use std::fs::{self, Permissions};
+use std::fs::Permissions;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -14,6 +14,7 @@ use thalweg_security::certified::{Certified, Trust};
 use thalweg_security::subject::{Claims, Subject, now};
 use thalweg_security::tls::Identity;
 use thalweg_world::disk::create_dir_durable;
+use thalweg_world::fs;
 use tracing::warn;
 
 use crate::node::config::NodeConfig;
@@ -67,7 +68,7 @@ impl Files {
             return Ok(());
         }
         let write = || {
-            if !self.own.exists() {
+            if !fs::is_dir(&self.own) {
                 create_dir_durable(&self.own)?;
                 fs::set_permissions(&self.own, Permissions::from_mode(0o700))?;
             }
@@ -90,7 +91,7 @@ impl Files {
         let mut hasher = DefaultHasher::new();
         let provided = [CA_CERTIFICATE, CA_KEY, "node.pem", "node.key"].map(|name| self.provided.join(name));
         for path in provided.iter().chain([&self.own.join(CA_KEY)]) {
-            path.metadata()
+            fs::metadata(path)
                 .ok()
                 .map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec()))
                 .hash(&mut hasher);

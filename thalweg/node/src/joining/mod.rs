@@ -5,7 +5,6 @@
 mod ask;
 pub mod follow;
 
-use std::fs;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -15,6 +14,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use thalweg_broker::config::security::Protocol;
 use thalweg_coordinator::JoinToken;
 use thalweg_node_tls::Mode;
+use thalweg_world::fs;
 use tokio::net::TcpSocket;
 use tokio::time::{Instant, sleep};
 use tracing::info;
@@ -127,7 +127,7 @@ fn check_is_new(config: &NodeConfig) -> Result<()> {
     }
     let stores = [config.data_dir.join("coordinator")].into_iter();
     let metas = crate::node::config::log_dirs(config).into_iter().map(|dir| dir.join("meta.properties"));
-    let found: Vec<PathBuf> = stores.chain(metas).filter(|path| path.exists()).collect();
+    let found: Vec<PathBuf> = stores.chain(metas).filter(|path| fs::metadata(path).is_ok()).collect();
     let Some(found) = found.first() else { return Ok(()) };
     let cluster = cluster_of(found).map(|id| format!(", of cluster {id}")).unwrap_or_default();
     bail!(

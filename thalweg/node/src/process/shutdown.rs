@@ -50,17 +50,25 @@ impl Shutdown {
     pub fn listen(&self, runtime: &Runtime) -> Result<()> {
         let _entered = runtime.enter();
         let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-        let (stages, signalled) = (self.stages.clone(), self.signalled.clone());
+        let request = self.requester();
         // Ends with the runtime.
         runtime.spawn(async move {
             tokio::select! {
                 _ = interrupt.recv() => {}
                 _ = terminate.recv() => {}
             }
-            let _ = stages.send(Stage::Requested);
-            signalled.cancel();
+            request();
         });
         Ok(())
+    }
+
+    /// A function that stops the node as a signal does.
+    pub fn requester(&self) -> impl FnOnce() + Send + use<> {
+        let (stages, signalled) = (self.stages.clone(), self.signalled.clone());
+        move || {
+            let _ = stages.send(Stage::Requested);
+            signalled.cancel();
+        }
     }
 
     /// Returns once a signal has arrived.

@@ -4,10 +4,10 @@
 //! called that leader back.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::Duration;
-use std::{fmt, fs};
 
 use anyhow::{Context, Error, Result, bail};
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,7 @@ use thalweg_proto::v1::DescribeCoordinatorsRequest;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_storage::checkpoint;
 use thalweg_world::disk::RealDisk;
+use thalweg_world::fs;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Endpoint;
 use tracing::{error, warn};
@@ -157,10 +158,8 @@ pub fn resume(config: &NodeConfig) -> Result<()> {
 }
 
 fn may_have_partitions(log_dir: &Path) -> bool {
-    let is_partition =
-        |entry: fs::DirEntry| TopicPartition::from_dir_name(&entry.file_name().to_string_lossy()).is_some();
-    match fs::read_dir(log_dir) {
-        Ok(mut entries) => entries.any(|entry| entry.map_or(true, is_partition)),
+    match fs::names(log_dir) {
+        Ok(names) => names.iter().any(|name| TopicPartition::from_dir_name(&name.to_string_lossy()).is_some()),
         Err(cause) => cause.kind() != ErrorKind::NotFound,
     }
 }
@@ -169,8 +168,8 @@ fn remove(dir: &Path, names: &[&str]) -> io::Result<()> {
     let present = |result: io::Result<()>| {
         result.or_else(|cause| if cause.kind() == ErrorKind::NotFound { Ok(()) } else { Err(cause) })
     };
-    names.iter().try_for_each(|name| present(fs::remove_file(dir.join(name))))?;
-    present(fs::File::open(dir).and_then(|dir| dir.sync_all()))
+    names.iter().try_for_each(|name| present(fs::remove_file(&dir.join(name))))?;
+    present(fs::sync_dir(dir))
 }
 
 const FILE: &str = "recalled.toml";

@@ -21,8 +21,8 @@ use thalweg_broker::{Broker, Readiness};
 use thalweg_coordinator::Coordinator;
 use thalweg_coordinator::store::ReopeningStore;
 use thalweg_proto::dismissal::Dismissal;
-use thalweg_world::Clock;
 use thalweg_world::descriptors::Budget;
+use thalweg_world::{Clock, fs};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -31,8 +31,9 @@ use tracing::info;
 use self::addresses::Addresses;
 use self::roles::{broker_config, check_safeguards, cluster_id, start_coordinator};
 use crate::node::clock_watch::ClockWatch;
-use crate::node::config::{NodeConfig, Role, log_dirs};
+use crate::node::config::{NodeConfig, Role};
 use crate::node::data_dir::coordinator::CoordinatorDir;
+use crate::node::data_dir::watch::PathWatch;
 use crate::node::data_dir::{lock_data_dir, reserve};
 use crate::node::http::metrics::Exposition;
 use crate::node::http::schemas::{Port, Schemas};
@@ -83,17 +84,31 @@ pub fn run(config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(&Nod
 }
 
 /// Not generic, so that the node is compiled once, in this crate.
-fn run_boxed(mut config: NodeConfig, stop_with: StopWith, when_ready: Box<dyn FnOnce(&Node) + '_>) -> Result<()> {
+fn run_boxed(config: NodeConfig, stop_with: StopWith, when_ready: Box<dyn FnOnce(&Node) + '_>) -> Result<()> {
     Budget::raise();
     let _lock = lock_data_dir(&config.data_dir)?;
     let properties = config.parsed_properties()?;
     memory::log_budget(&properties);
 
     let shutdown = Shutdown::new(properties.read(keys::NODE_SHUTDOWN_TIMEOUT_MS))?;
+    let paths = [config.data_dir.clone()].into_iter().chain(CoordinatorDir::new(&config.data_dir).pinned_paths());
+    let watch = PathWatch::start(paths.collect(), shutdown.requester())?;
+    let outcome = run_roles(config, stop_with, &shutdown, when_ready);
+    watch.finish().and(outcome)
+}
+
+fn run_roles(
+    mut config: NodeConfig,
+    stop_with: StopWith,
+    shutdown: &Shutdown,
+    when_ready: Box<dyn FnOnce(&Node) + '_>,
+) -> Result<()> {
     // Two runtimes: produce load must not starve Raft.
     let net = runtime("net", None)?;
     shutdown.listen(&net)?;
-    let ControlFlow::Continue(store) = net.block_on(prepare(&mut config, stop_with, &shutdown))? else { return Ok(()) };
+    let ControlFlow::Continue(store) = net.block_on(prepare(&mut config, stop_with, shutdown))? else { return Ok(()) };
+    // Only `prepare` moves directories.
+    fs::keep_pinned_until_exit();
     // The node's identity implies some.
     let properties = config.parsed_properties()?;
     check_safeguards(&config, &properties)?;
@@ -107,7 +122,7 @@ fn run_boxed(mut config: NodeConfig, stop_with: StopWith, when_ready: Box<dyn Fn
         None => None,
     };
     let outcome =
-        net.block_on(serve(&config, properties, clocks, coordinator.as_ref(), stop_with, &shutdown, when_ready));
+        net.block_on(serve(&config, properties, clocks, coordinator.as_ref(), stop_with, shutdown, when_ready));
     shutdown.reached(Stage::BrokerStopped);
     // A restart skips the shutdown of the coordinator, which may hang on a failed store. To the store it is a crash.
     let outcome = outcome.map_err(|error| {
@@ -262,7 +277,7 @@ async fn serve(
         ready = until_ready(broker, readiness.clone()).and_then(|()| first_user::create(broker)) => match ready {
             Err(error) => Err(error),
             Ok(()) => {
-                let log_dirs = log_dirs(config).into_iter().filter(|_| node.broker.is_some());
+                let log_dirs = broker.and_then(|broker| broker.services().dirs()).into_iter().flat_map(|dirs| dirs.paths());
                 // Ends with the runtime.
                 tokio::spawn(reserve::maintain(log_dirs.chain(coordinator.map(|_| config.data_dir.clone())).collect()));
                 tokio::spawn(rejoin::record_membership(config.clone()));

@@ -4,7 +4,6 @@
 //! Each role starts anew once the cluster has refused it, and its data is moved aside, never deleted.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use axum::Router;
 use futures_util::future::{BoxFuture, join_all};
 use thalweg_broker::topic_metrics::MetricsDetail;
 use thalweg_proto::dismissal::Dismissal;
-use thalweg_world::Clock;
+use thalweg_world::{Clock, fs};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
@@ -48,7 +47,7 @@ pub async fn resume(config: &mut NodeConfig) -> Result<()> {
         // If the broker was removed too, its registration with the next certificate is refused.
         Refused::Certificate => {
             let certificate = identity::certificate_path(config);
-            if certificate.exists() {
+            if fs::metadata(&certificate).is_ok() {
                 fs::remove_file(&certificate).with_context(|| format!("cannot delete {}", certificate.display()))?;
             }
             warn!("this broker's certificate was revoked, and is replaced");
@@ -164,7 +163,7 @@ fn move_aside(dir: &Path) -> io::Result<()> {
     let aside = dir.with_file_name(format!("{name}.removed-{}", Clock::real().wall().0));
     match fs::rename(dir, &aside) {
         Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(()),
-        moved => moved.and_then(|()| File::open(aside.join(".."))?.sync_all()),
+        moved => moved.and_then(|()| fs::sync_dir(&aside.join(".."))),
     }
 }
 

@@ -39,7 +39,7 @@ pub fn has_topic(data_dir: &Path, id: TopicId) -> Result<bool> {
 }
 
 fn append(data_dir: &Path, line: &str) -> io::Result<()> {
-    let mut file = File::options().create(true).append(true).open(data_dir.join(FILE))?;
+    let mut file = thalweg_world::fs::open_with(&data_dir.join(FILE), File::options().create(true).append(true))?;
     file.write_all(format!("{line}\n").as_bytes())?;
     file.sync_all()
 }

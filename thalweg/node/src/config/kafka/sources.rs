@@ -8,6 +8,7 @@ use anyhow::{Result, anyhow, bail, ensure};
 use thalweg_broker::config::jaas;
 use thalweg_storage::checkpoint;
 use thalweg_world::disk::{RealDisk, create_dir_durable};
+use thalweg_world::fs;
 
 use super::image::{Image, MountedFile};
 use super::secrets::{self, Outcome};
@@ -260,9 +261,9 @@ pub fn mark_if_new(data_dir: &Path) -> io::Result<()> {
 
 impl Choices {
     fn load(data_dir: &Path) -> Choices {
-        let has = |name: &str| data_dir.join(name).exists();
+        let has = |name: &str| fs::metadata(&data_dir.join(name)).is_ok();
         // No file has the empty path, so a marker that cannot be read stops the node.
-        let path = || std::fs::read_to_string(data_dir.join(MOUNTED_FILE)).unwrap_or_default();
+        let path = || fs::read_to_string(&data_dir.join(MOUNTED_FILE)).unwrap_or_default();
         Choices {
             uses_variables: has(VARIABLES),
             mounted_file: has(MOUNTED_FILE).then(|| PathBuf::from(path())),
@@ -283,16 +284,17 @@ impl Choices {
         ];
         for (name, text) in markers {
             let marker = data_dir.join(name);
+            let exists = fs::metadata(&marker).is_ok();
             match text {
                 // An interrupted first start may have recorded another path.
                 Some(text)
-                    if !marker.exists()
+                    if !exists
                         || (name == MOUNTED_FILE && Choices::load(data_dir).mounted_file != self.mounted_file) =>
                 {
                     create_dir_durable(data_dir)?;
                     checkpoint::replace(&RealDisk, &marker, text.as_bytes())?;
                 }
-                None if marker.exists() => std::fs::remove_file(&marker)?,
+                None if exists => fs::remove_file(&marker)?,
                 Some(_) | None => {}
             }
         }
