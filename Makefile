@@ -63,14 +63,8 @@ $(CHECKS):
 quick ci full deep: all-packages
 	@tests/check $@ $(FROM:%=--from %) $(ALLOW_SKIP:%=--allow-skip %)
 
-packages:
-	@deploy/system-packages
-
-test-packages:
-	@deploy/system-packages test
-
-all-packages:
-	@deploy/system-packages all
+packages test-packages all-packages:
+	@deploy/system-packages $(filter test all,$(@:-packages=))
 
 build: packages
 	@$(call rocksdb_beside,--dev)
