@@ -11,6 +11,7 @@ mod links;
 mod metadata_lag;
 mod metrics;
 mod moves;
+mod old_versions;
 mod partial_reads;
 mod quorum_away;
 mod recovery;

@@ -28,6 +28,7 @@ fn a_leader_serves_while_its_followers_grant_it() {
     };
     assert!(fetch(0).records.is_some_and(|records| !records.is_empty()));
     assert_eq!(fetch(end + 1).error_code, ErrorCode::OffsetNotAvailable.code());
+    assert_eq!(Fetch { version: 10, ..Fetch::default() }.one(&mut conn, "t", end + 1).error_code, refused);
     assert_eq!([0, 1].map(|partition| list_offset(&mut conn, "alone", partition, -1).0), [refused; 2]);
     until("it names itself", || metadata(&mut conn, 9, Some(&["t"]), false).topics[0].partitions[0].error_code == 0);
     until("it is ready", || !cluster.http_get(leader, "/health/ready").contains("not serving"));

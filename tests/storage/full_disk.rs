@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use thalweg_tests::batch::{Batch, Record};
-use thalweg_tests::calls::{append, create_topic, delete_topic, produce, read_from, topic_name};
+use thalweg_tests::calls::{append, create_topic, delete_topic, produce, produce_at, read_from, topic_name};
 use thalweg_tests::{Cli, Node, tethered, until};
 
 /// A data directory on a tmpfs. `None` in the outer process, which runs the test again in a user and mount namespace.
@@ -54,6 +54,8 @@ fn reads_continue_and_both_stores_resume_once_space_is_freed() {
     append(&mut conn, "t", Batch::values(&["a"]).encode());
     fill(&dir);
     assert_eq!(produce(&mut conn, "t", Batch::values(&[&"x".repeat(100_000)]).encode()).error_code, 56);
+    let large = || Batch::values(&[&"x".repeat(100_000)]).encode();
+    assert_eq!([3, 4].map(|version| produce_at(&mut conn, version, "t", large()).error_code), [6, 56]);
     let name = |number| format!("{number:0>200}");
     let topic = |number| {
         CreatableTopic::default().with_name(topic_name(&name(number))).with_num_partitions(1).with_replication_factor(1)

@@ -12,6 +12,7 @@ use thalweg_world::send::Part;
 use thiserror::Error;
 
 use crate::config::ListenerConfig;
+use crate::machine::api::error_codes;
 
 /// One request.
 #[derive(Clone, Debug)]
@@ -83,6 +84,7 @@ impl RequestContext {
 
     pub(crate) fn encode<M: Message>(&self, mut response: M) -> Result<Reply, CloseReason> {
         response.shorten_fields();
+        error_codes::adapt(&mut response, self.version());
         let mut out = BytesMut::new();
         header::encode_response(&mut out, self.version(), self.header.correlation_id, &response)
             .map_err(|source| CloseReason::Unwritable { api: self.header.api, source })?;

@@ -122,7 +122,10 @@ macro_rules! released_handlers {
                 cx: &crate::compat::api::RequestContext,
                 request: thalweg_wire::messages::$request,
             ) -> <thalweg_wire::messages::$request as thalweg_wire::Request>::Response {
-                crate::api::$($handler)::+(services, &cx.to_current(), request).await
+                let cx = cx.to_current();
+                let mut response = crate::api::$($handler)::+(services, &cx, request).await;
+                crate::machine::api::error_codes::adapt(&mut response, cx.version());
+                response
             }
         }
     )+};

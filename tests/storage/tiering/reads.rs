@@ -99,6 +99,10 @@ fn missing_objects_are_error_56_and_leave_the_replica_in_service() {
     objects.iter().for_each(|path| fs::remove_file(path).unwrap());
     let fetch = Fetch { max_wait_ms: 600_000, ..Fetch::default() };
     assert_eq!(fetch.one(&mut conn, "tiered", 0).error_code, 56);
+    assert_eq!(
+        [4, 5, 6].map(|version| Fetch { version, ..fetch.clone() }.one(&mut conn, "tiered", 0).error_code),
+        [6, 6, 56]
+    );
     assert_eq!(special(&mut conn, -2), 0);
     objects.iter().zip(contents).for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
     until("the objects are read again", || fetch.one(&mut conn, "tiered", 0).error_code == 0);

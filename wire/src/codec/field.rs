@@ -34,6 +34,10 @@ pub trait Field: Sized {
     /// Shortens each string that is too long to be written. For responses, where a message may quote a name of the full length,
     /// and where a value may have been stored before there was a limit.
     fn shorten_strings(&mut self) {}
+
+    /// [`Structure::map_error_codes`] on each structure in this field.
+    #[doc(hidden)]
+    fn map_nested_error_codes(&mut self, _map: &dyn Fn(i16) -> i16) {}
 }
 
 /// A type with a null on the wire.
@@ -79,6 +83,10 @@ pub trait Structure: Sized + Default {
 
     /// [`Field::shorten_strings`] on each field.
     fn shorten_fields(&mut self) {}
+
+    /// Applies `map` to the fields `error_code` and `partition_error_code`, at every depth.
+    #[doc(hidden)]
+    fn map_error_codes(&mut self, _map: &dyn Fn(i16) -> i16) {}
 
     /// Reads the section of tagged fields; skips what is unknown.
     ///
@@ -239,6 +247,10 @@ impl<T: Field> Field for Vec<T> {
     fn shorten_strings(&mut self) {
         self.iter_mut().for_each(T::shorten_strings);
     }
+
+    fn map_nested_error_codes(&mut self, map: &dyn Fn(i16) -> i16) {
+        self.iter_mut().for_each(|item| item.map_nested_error_codes(map));
+    }
 }
 
 impl<T: Field> Nullable for Vec<T> {
@@ -274,6 +286,10 @@ impl<T: Nullable> Field for Option<T> {
 
     fn shorten_strings(&mut self) {
         self.iter_mut().for_each(T::shorten_strings);
+    }
+
+    fn map_nested_error_codes(&mut self, map: &dyn Fn(i16) -> i16) {
+        self.iter_mut().for_each(|item| item.map_nested_error_codes(map));
     }
 }
 

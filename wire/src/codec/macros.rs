@@ -129,6 +129,10 @@ macro_rules! structure {
                 $(if_document! { $field {} else { $crate::codec::Field::shorten_strings(&mut self.$field); } })*
             }
 
+            fn map_error_codes(&mut self, _map: &dyn Fn(i16) -> i16) {
+                $(map_error_code!($field, self.$field, _map);)*
+            }
+
             fn fields() -> Vec<$crate::codec::FieldSpec> {
                 vec![$($crate::codec::FieldSpec {
                     name: stringify!($field),
@@ -170,6 +174,10 @@ macro_rules! structure {
 
             fn shorten_strings(&mut self) {
                 $crate::codec::Structure::shorten_fields(self);
+            }
+
+            fn map_nested_error_codes(&mut self, map: &dyn Fn(i16) -> i16) {
+                $crate::codec::Structure::map_error_codes(self, map);
             }
         }
 
@@ -217,6 +225,18 @@ macro_rules! throttle_accessor {
         }
     };
     ($other:ident) => {};
+}
+
+macro_rules! map_error_code {
+    (error_code, $place:expr, $map:ident) => {
+        $place = $map($place)
+    };
+    (partition_error_code, $place:expr, $map:ident) => {
+        $place = $map($place)
+    };
+    ($other:ident, $place:expr, $map:ident) => {
+        $crate::codec::Field::map_nested_error_codes(&mut $place, $map)
+    };
 }
 
 /// Chooses the first block for the two fields of Inspect that hold JSON, which may be longer than other strings.

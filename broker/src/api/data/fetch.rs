@@ -14,7 +14,7 @@
 //! - A consumer in another rack than the leader is sent to an in-sync replica in its rack (KIP-392). Followers serve
 //!   consumers up to their own high watermark. An offset that they lack is error 78, and the consumer asks the leader.
 //! - A consumer whose position is beyond the end of its last epoch in this log is told that end (KIP-320).
-//! - After another broker has died in silence, readers of its topics get error 6 once; see [`prompts`].
+//! - After another broker has died in silence, readers of its topics may get error 6 once; see [`prompts`].
 
 pub(crate) mod old_formats;
 mod overtaken;
@@ -46,6 +46,7 @@ use crate::api::services::Services;
 use crate::api::{offsets_topic, quotas};
 use crate::config::keys;
 use crate::machine::api::delayed_fetch::Delayed;
+use crate::machine::api::error_codes;
 use crate::machine::api::fetch_session::{Answered, FetchPlan, PartitionKey, SessionRequest, TopicKey, Wanted};
 use crate::machine::cluster::failovers::Prompts;
 use crate::machine::replication::catch_up_pace::{Backlog, BacklogReader};
@@ -406,7 +407,7 @@ fn partition<T>(leaders: &mut Leaders<'_>, wanted: &Wanted, read: PartitionRead)
     FetchAnswerPartition {
         data: PartitionData {
             partition_index: wanted.key.partition.0,
-            error_code: read.error.code(),
+            error_code: error_codes::for_version(Api::Fetch, leaders.cx.version(), read.error).code(),
             high_watermark: read.visible.high_watermark.0,
             last_stable_offset: read.visible.last_stable_offset.0,
             log_start_offset: read.visible.log_start_offset.0,

@@ -10,19 +10,14 @@ use thalweg_wire::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
-use crate::api::transactions::errors::{for_version, next_producer};
+use crate::api::transactions::outcome::next_producer;
 use crate::cluster::txn_client;
 use crate::config::keys;
 
-pub async fn handle(
-    services: &Services,
-    cx: &RequestContext,
-    request: InitProducerIdRequest,
-) -> InitProducerIdResponse {
+pub async fn handle(services: &Services, _: &RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
     let (producer_id, producer_epoch) = match init(services, &request).await {
         Ok(producer) => producer,
         Err(error) => {
-            let error = for_version(cx.header.api, cx.version(), error);
             return InitProducerIdResponse { error_code: error.code(), producer_epoch: -1, ..Default::default() };
         }
     };

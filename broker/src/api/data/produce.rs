@@ -46,6 +46,7 @@ use crate::api::request::{CloseReason, RequestContext};
 use crate::api::services::Services;
 use crate::api::state::codec_pool::CodecHistory;
 use crate::api::transactions::verification;
+use crate::machine::api::error_codes;
 use crate::machine::api::offsets_topic::READ_ONLY;
 use crate::machine::api::refusals::is_producer_fault;
 use crate::machine::partition::sync_budget::admission_time;
@@ -304,8 +305,8 @@ impl PendingProduce {
             let Some(outcome) = of_topic.find(|one| is_producer_fault(one.error) || **one == linked) else { continue };
 
             let cause = if *outcome == linked { RefusalCause::LinkedTopic } else { RefusalCause::Records };
-            let message = outcome.message.as_deref().unwrap_or(outcome.error.message());
-            let reason = format!("{}: {message}", outcome.error.name());
+            let error = error_codes::for_version(Api::Produce, self.cx.version(), outcome.error);
+            let reason = format!("{}: {}", error.name(), outcome.message.as_deref().unwrap_or(error.message()));
             services.note_refusal(cause, &topic.name, &self.cx.client_name(), &reason);
         }
     }

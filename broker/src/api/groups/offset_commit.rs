@@ -89,17 +89,8 @@ fn fill(topics: &mut [OffsetCommitResponseTopic], codes: Vec<ErrorCode>) {
 
 /// Up to release 0.3.0, our client does not join again after error 69, and programs that use it expect 22.
 fn for_client(services: &Services, cx: &RequestContext, code: ErrorCode) -> ErrorCode {
-    if code == ErrorCode::GroupIdNotFound && services.own_clients.contains(&cx.connection) {
-        return ErrorCode::IllegalGeneration;
-    }
-    for_version(cx.version(), code)
-}
-
-fn for_version(version: i16, code: ErrorCode) -> ErrorCode {
-    match code {
-        ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch if version < 9 => ErrorCode::IllegalGeneration,
-        code => code,
-    }
+    let is_replaced = code == ErrorCode::GroupIdNotFound && services.own_clients.contains(&cx.connection);
+    if is_replaced { ErrorCode::IllegalGeneration } else { code }
 }
 
 #[cfg(test)]
@@ -137,12 +128,5 @@ mod tests {
             .map(|topic| topic.partitions.iter().map(|partition| partition.error_code).collect())
             .collect();
         assert_eq!(codes, [vec![3], vec![0, 3, 27, 3]]);
-    }
-
-    #[test]
-    fn a_vanished_group_is_an_old_generation_to_old_clients() {
-        assert_eq!(for_version(8, ErrorCode::GroupIdNotFound), ErrorCode::IllegalGeneration);
-        assert_eq!(for_version(9, ErrorCode::GroupIdNotFound), ErrorCode::GroupIdNotFound);
-        assert_eq!(for_version(2, ErrorCode::UnknownMemberId), ErrorCode::UnknownMemberId);
     }
 }

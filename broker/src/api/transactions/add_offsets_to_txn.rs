@@ -3,7 +3,6 @@
 use thalweg_proto::v1;
 use thalweg_wire::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
-use super::errors::for_version;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
@@ -11,7 +10,7 @@ use crate::cluster::txn_client;
 
 pub async fn handle(
     services: &Services,
-    cx: &RequestContext,
+    _: &RequestContext,
     request: AddOffsetsToTxnRequest,
 ) -> AddOffsetsToTxnResponse {
     let forwarded = v1::AddToTransactionRequest {
@@ -23,5 +22,5 @@ pub async fn handle(
         Ok(response) => kafka_code(response.error.as_ref()),
         Err(code) => code,
     };
-    AddOffsetsToTxnResponse { error_code: for_version(cx.header.api, cx.version(), code).code(), ..Default::default() }
+    AddOffsetsToTxnResponse { error_code: code.code(), ..Default::default() }
 }

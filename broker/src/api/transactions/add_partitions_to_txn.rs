@@ -15,7 +15,7 @@ use thalweg_wire::messages::add_partitions_to_txn::{
 };
 use thalweg_wire::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
-use super::errors::{check, for_version};
+use super::outcome::check;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::txn_client;
@@ -35,22 +35,18 @@ pub async fn handle(
             verify_only: false,
             topics: request.v3_and_below_topics,
         };
-        response.results_by_topic_v3_and_below = answer(services, cx, transaction).await.topic_results;
+        response.results_by_topic_v3_and_below = answer(services, transaction).await.topic_results;
     } else if request.transactions.len() > TRANSACTIONS_MAX {
         response.error_code = ErrorCode::InvalidRequest.code();
     } else {
         for transaction in request.transactions {
-            response.results_by_transaction.push(answer(services, cx, transaction).await);
+            response.results_by_transaction.push(answer(services, transaction).await);
         }
     }
     response
 }
 
-async fn answer(
-    services: &Services,
-    cx: &RequestContext,
-    transaction: AddPartitionsToTxnTransaction,
-) -> AddPartitionsToTxnResult {
+async fn answer(services: &Services, transaction: AddPartitionsToTxnTransaction) -> AddPartitionsToTxnResult {
     let image = Arc::clone(&services.next_image());
     let added = add(services, &image, &transaction).await;
     let result = |topic: &str, partition_index: i32| {
@@ -60,8 +56,7 @@ async fn answer(
             (Some(_), Ok(_)) if transaction.verify_only => ErrorCode::TransactionAbortable,
             _ => ErrorCode::UnknownTopicOrPartition,
         };
-        let partition_error_code = for_version(cx.header.api, cx.version(), code).code();
-        AddPartitionsToTxnPartitionResult { partition_index, partition_error_code }
+        AddPartitionsToTxnPartitionResult { partition_index, partition_error_code: code.code() }
     };
     let topics = transaction.topics.into_iter().map(|topic| AddPartitionsToTxnTopicResult {
         results_by_partition: topic.partitions.iter().map(|index| result(&topic.name, *index)).collect(),

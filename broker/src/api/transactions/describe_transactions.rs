@@ -7,7 +7,7 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::describe_transactions::{TopicData, TransactionState};
 use thalweg_wire::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
-use super::errors::check;
+use super::outcome::check;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::txn_client;

@@ -5,7 +5,7 @@
 use thalweg_proto::v1;
 use thalweg_wire::messages::{EndTxnRequest, EndTxnResponse};
 
-use super::errors::{for_version, next_producer};
+use super::outcome::next_producer;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::txn_client;
@@ -18,8 +18,6 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: EndTxnReq
     };
     match txn_client::end_transaction(services, forwarded).await.and_then(next_producer) {
         Ok((producer_id, producer_epoch)) => EndTxnResponse { producer_id, producer_epoch, ..Default::default() },
-        Err(code) => {
-            EndTxnResponse { error_code: for_version(cx.header.api, cx.version(), code).code(), ..Default::default() }
-        }
+        Err(code) => EndTxnResponse { error_code: code.code(), ..Default::default() },
     }
 }

@@ -10,7 +10,6 @@ use thalweg_wire::messages::txn_offset_commit::{
 };
 use thalweg_wire::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-use super::errors::for_version;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
@@ -45,14 +44,6 @@ pub async fn handle(
     };
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for (partition, code) in partitions.filter(|partition| partition.error_code == 0).zip(codes) {
-        let code = match code {
-            ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch if cx.version() < 6 => {
-                ErrorCode::IllegalGeneration
-            }
-            // Older clients do not retry 51 in this API.
-            ErrorCode::ConcurrentTransactions if cx.version() < 5 => ErrorCode::CoordinatorNotAvailable,
-            code => for_version(cx.header.api, cx.version(), code),
-        };
         partition.error_code = code.code();
     }
     TxnOffsetCommitResponse { topics, ..Default::default() }

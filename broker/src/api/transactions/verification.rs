@@ -11,9 +11,7 @@ use futures_util::future::join_all;
 use thalweg_model::ErrorCode;
 use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1;
-use thalweg_wire::Api;
 
-use super::errors::for_version;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
 use crate::cluster::txn_client;
@@ -110,7 +108,7 @@ impl Call {
                 (ErrorCode::NotEnoughReplicas, format!("the transaction cannot be verified now: {message}"))
             }
             ErrorCode::UnsupportedVersion => (ErrorCode::InvalidTxnState, txn_client::NOT_ENABLED.to_owned()),
-            code => (for_version(Api::Produce, self.first.produce_version, code), message),
+            code => (code, message),
         };
         AppendOutcome::failed_because(code, message)
     }

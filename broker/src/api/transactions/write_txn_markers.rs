@@ -14,7 +14,7 @@ use thalweg_wire::messages::write_txn_markers::{
 use thalweg_wire::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::errors::check;
+use super::outcome::check;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::txn_client;

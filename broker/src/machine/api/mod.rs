@@ -4,6 +4,7 @@ pub mod addresses;
 pub(crate) mod authorizer;
 pub mod clients;
 pub mod delayed_fetch;
+pub(crate) mod error_codes;
 pub mod fetch_session;
 pub(crate) mod group_config;
 pub(crate) mod history;

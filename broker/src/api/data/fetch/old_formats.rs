@@ -99,8 +99,7 @@ pub(crate) async fn handle(
     sets.rotate_right(first);
 
     overtaken::log_resets(services, cx, &plan.wanted, &reads);
-    let reads =
-        reads.into_iter().zip(&sets).map(|(read, set)| PartitionRead { error: known_to_client(set.error), ..read });
+    let reads = reads.into_iter().zip(&sets).map(|(read, set)| PartitionRead { error: set.error, ..read });
     let (mut answer, _) = answer(services, cx, &plan, reads.collect(), &prompter);
     answer.topics.extend(impossible);
     services.metrics.fetched_bytes.inc_by(sets.iter().map(|set| set.messages.len() as u64).sum());
@@ -171,11 +170,6 @@ fn skip_unconvertible(wanted: &mut [Wanted], reads: &[PartitionRead], sets: &[Co
         }
     }
     reads_again
-}
-
-/// These clients do not know error 56, and would not retry.
-fn known_to_client(error: ErrorCode) -> ErrorCode {
-    if error == ErrorCode::KafkaStorageError { ErrorCode::NotLeaderOrFollower } else { error }
 }
 
 fn encode(cx: &RequestContext, answer: FetchAnswer<Bytes>, sets: Vec<Converted>) -> Result<Reply, CloseReason> {

@@ -9,6 +9,7 @@ use thalweg_wire::messages::produce::{
 use super::Topic;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
+use crate::machine::api::error_codes;
 use crate::partition::ack::AppendOutcome;
 
 pub(super) fn respond(
@@ -29,7 +30,9 @@ pub(super) fn respond(
         }
     });
     let responses = responses.collect();
-    ProduceResponse { responses, node_endpoints: leaders.endpoints, ..Default::default() }
+    let mut response = ProduceResponse { responses, node_endpoints: leaders.endpoints, ..Default::default() };
+    error_codes::adapt(&mut response, cx.version());
+    response
 }
 
 /// Collects the current leaders and their addresses for a client that sent to the wrong broker (KIP-951).
@@ -45,16 +48,11 @@ impl Leaders<'_> {
             ErrorCode::NotLeaderOrFollower if self.cx.version() >= LEADER_VERSION_MIN => self.leader(topic, index),
             _ => LeaderIdAndEpoch::default(),
         };
-        let error = match outcome.error {
-            // These clients do not know the code, and would not retry.
-            ErrorCode::KafkaStorageError if self.cx.version() < 3 => ErrorCode::NotLeaderOrFollower,
-            error => error,
-        };
         let message = outcome.message;
         let record_errors = outcome.record_indexes.into_iter();
         PartitionProduceResponse {
             index,
-            error_code: error.code(),
+            error_code: outcome.error.code(),
             base_offset: outcome.base_offset.0,
             log_append_time_ms: outcome.log_append_time.0,
             log_start_offset: outcome.log_start_offset.0,
