@@ -2,10 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::ApiVersionsRequest;
-use thalweg_tests::calls::{self, text};
+use thalweg_tests::calls::{self, name_library};
 use thalweg_tests::group::{self, Join};
-use thalweg_tests::{Cli, Conn, Node, unique, until};
+use thalweg_tests::{Cli, Node, unique, until};
 
 use crate::consumer::member::{Member, describe, joining};
 use crate::consumer::set_config;
@@ -18,11 +17,6 @@ fn start() -> Node {
     ]);
     calls::create_topic(&mut node.conn(), "t", 2, &[]);
     node
-}
-
-fn name_library(conn: &mut Conn, software: &str) {
-    let hello = ApiVersionsRequest::default().with_client_software_name(text(software));
-    assert_eq!(conn.call(3, &hello.with_client_software_version(text("1"))).error_code, 0);
 }
 
 fn member_of_library(node: &Node, id: &str, software: &str) -> Member {

@@ -12,7 +12,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{
-    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, FetchResponse, GroupId,
+    ApiVersionsRequest, BrokerId, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, FetchResponse, GroupId,
     IncrementalAlterConfigsRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
     ProduceRequest, ProducerId, TopicName,
 };
@@ -97,6 +97,12 @@ pub fn until_current(addr: &str) {
 }
 
 /// Deletes by name; gives the error code.
+/// Tells the broker which client library uses the connection.
+pub fn name_library(conn: &mut Conn, software: &str) {
+    let hello = ApiVersionsRequest::default().with_client_software_name(text(software));
+    assert_eq!(conn.call(3, &hello.with_client_software_version(text("1"))).error_code, 0);
+}
+
 pub fn delete_topic(conn: &mut Conn, name: &str) -> i16 {
     let topic = DeleteTopicState::default().with_name(Some(topic_name(name)));
     let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);

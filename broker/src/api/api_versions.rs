@@ -25,12 +25,12 @@ use super::request::RequestContext;
 use super::services::Services;
 pub use crate::compat::api::api_versions::handle;
 use crate::machine::image::VERSION_FEATURE;
+use crate::machine::network::libraries::Library;
 
-/// The client library that sent this request. Empty if it does not say.
-pub(crate) fn software_name(cx: &RequestContext, body: &Bytes) -> String {
-    cx.decode::<ApiVersionsRequest>(body)
-        .map(|request| String::from(&*request.client_software_name))
-        .unwrap_or_default()
+/// The client library that sent this request.
+pub(crate) fn library(cx: &RequestContext, body: &Bytes) -> Library {
+    let request = cx.decode::<ApiVersionsRequest>(body).unwrap_or_default();
+    Library::of(&request.client_software_name, cx.client_id())
 }
 
 pub(crate) async fn respond(

@@ -8,6 +8,7 @@ use thalweg_world::sync::Mutex;
 
 use super::request::RequestContext;
 use crate::machine::network::heartbeats::Heartbeats;
+use crate::machine::network::libraries::Library;
 
 /// Fixed for the life of a connection.
 #[derive(Clone, Debug)]
@@ -20,6 +21,8 @@ pub(crate) struct Caller {
     pub broker: Option<NodeId>,
     /// The group members on the connection. Handlers record them, and the connection reports them when it ends.
     pub heartbeats: Arc<Mutex<Heartbeats>>,
+    /// The connection sets it at each ApiVersions request.
+    pub library: Arc<Mutex<Library>>,
 }
 
 tokio::task_local! {
@@ -33,11 +36,11 @@ impl Caller {
 
     pub fn new(user: Option<&str>, is_secured: bool) -> Caller {
         let principal = format!("User:{}", user.unwrap_or(Caller::ANONYMOUS));
-        Caller { principal, is_secured, broker: None, heartbeats: Arc::default() }
+        Caller { principal, is_secured, broker: None, heartbeats: Arc::default(), library: Arc::default() }
     }
 
     pub fn of_broker(id: NodeId) -> Caller {
-        Caller { principal: format!("Broker:{id}"), is_secured: true, broker: Some(id), heartbeats: Arc::default() }
+        Caller { principal: format!("Broker:{id}"), broker: Some(id), ..Caller::new(None, true) }
     }
 
     /// How reports of saturation and refusals name a client of this caller.

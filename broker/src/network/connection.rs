@@ -25,6 +25,7 @@ use thalweg_security::subject::Subject;
 use thalweg_wire::Api;
 use thalweg_wire::header::{self, Header};
 use thalweg_world::send::{Part, Sent};
+use thalweg_world::sync::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -49,6 +50,7 @@ use crate::config::keys;
 use crate::machine::api::stale_answers::StaleAnswers;
 use crate::machine::cluster::failovers::Prompts;
 use crate::machine::network::heartbeats::Heartbeats;
+use crate::machine::network::libraries::Library;
 use crate::machine::partition::sync_budget::RecentBytes;
 use crate::partition::worker::{Append, RequiredAcks};
 use crate::transport::frame_reader::{Frame, Input, broken};
@@ -80,8 +82,8 @@ pub struct Connection {
     /// Set if the client is a follower's replica fetcher.
     follower: Option<Box<FollowerConnection>>,
     prompts: Prompts,
-    /// Of the client's library.
-    has_background_heartbeats: bool,
+    /// Shared with the [`Caller`].
+    library: Arc<Mutex<Library>>,
     last_active: Instant,
     idle_max: Duration,
 }
@@ -106,7 +108,7 @@ impl Connection {
             held: None,
             follower: None,
             prompts: Prompts::default(),
-            has_background_heartbeats: false,
+            library: Arc::default(),
             last_active: Instant::now(),
             idle_max,
         }
@@ -134,13 +136,13 @@ impl Connection {
         renewal: Option<Renewal<'_>>,
         stop: &CancellationToken,
     ) -> bool {
-        let mut software = None;
+        let mut library = None;
         let login =
-            Login::new(authenticator, &mut self.stream, &mut self.input, &mut software, &self.services, &self.info);
+            Login::new(authenticator, &mut self.stream, &mut self.input, &mut library, &self.services, &self.info);
         // Boxed here and by the callers, so that an established connection does not carry a login's state.
         self.session = stop.run_until_cancelled(Box::pin(login.run(renewal))).await.flatten().map(Box::new);
-        if let Some(name) = software {
-            self.note_software(&name);
+        if let Some(library) = library {
+            self.set_library(library);
         }
         self.last_active = Instant::now();
         self.session.is_some()
@@ -155,6 +157,7 @@ impl Connection {
             Some(id) => Caller::of_broker(NodeId(id)),
             None => Caller::new(user, self.session.is_some()),
         };
+        let caller = Caller { library: Arc::clone(&self.library), ..caller };
         *caller.heartbeats.lock() = Heartbeats::new(rand::random(), self.services.clock.mono());
 
         let revoked = self.broker.take().zip(self.services.node_tls().cloned());

@@ -29,6 +29,7 @@ use crate::api::caller::Caller;
 use crate::api::request::{CloseReason, ConnectionInfo, Reply, RequestContext};
 use crate::api::services::Services;
 use crate::api::{self, dispatch};
+use crate::machine::network::libraries::Library;
 use crate::transport::frame_reader::{Input, InputError};
 use crate::transport::request_budget::ByteBudget;
 use crate::transport::socket::{Socket, Source, abandoned};
@@ -47,8 +48,8 @@ pub(super) struct Session {
 pub(super) struct Login<'a> {
     socket: &'a mut Socket,
     input: &'a mut Input,
-    /// Receives the name of the client's library.
-    software: &'a mut Option<String>,
+    /// Receives the client's library.
+    library: &'a mut Option<Library>,
     services: &'a Services,
     info: &'a Arc<ConnectionInfo>,
     /// Holds the client's claims, which are unproven until the login succeeds.
@@ -90,12 +91,12 @@ impl<'a> Login<'a> {
         authenticator: Arc<Authenticator>,
         socket: &'a mut Socket,
         input: &'a mut Input,
-        software: &'a mut Option<String>,
+        library: &'a mut Option<Library>,
         services: &'a Services,
         info: &'a Arc<ConnectionInfo>,
     ) -> Login<'a> {
         let session = Session { authenticator, user: None, mechanism: None, expires_at: None };
-        Login { socket, input, software, services, info, session, refusal: None, last_frame_at: Instant::now() }
+        Login { socket, input, library, services, info, session, refusal: None, last_frame_at: Instant::now() }
     }
 
     /// Writes the outcome to the audit log. After `None` the connection must end.
@@ -180,7 +181,7 @@ impl<'a> Login<'a> {
             let reply = match header::read_request_header(&frame) {
                 Ok((header, _)) if header.api == Api::ApiVersions => {
                     let (cx, body) = self.request(&frame, Api::ApiVersions)?;
-                    *self.software = Some(api::api_versions::software_name(&cx, &body));
+                    *self.library = Some(api::api_versions::library(&cx, &body));
                     dispatch::answer(self.services, &cx, &body, None).await?
                 }
                 Err(HeaderError::UnsupportedVersion { api: api @ Api::ApiVersions, correlation_id, .. }) => {

@@ -274,12 +274,15 @@ fn a_member_is_prompted_once_to_fetch_metadata_when_another_leader_falls_silent(
     cluster.cli().ok("topic create t -p 2 -r 2");
     cluster.until_applied();
     let other = 1 - cluster.until_led("t");
-    let mut member = Member::join(dead_letters::leader(&cluster, "t"));
+    let [mut member, mut unnamed] = [(); 2].map(|()| Member::join(dead_letters::leader(&cluster, "t")));
+    calls::name_library(&mut member.conn, "apache-kafka-java");
     let mut fetch = || member.fetch_once(1).responses[0].partitions[0].clone();
     until("the partition is served", || fetch().error_code == 0);
+    unnamed.fetch_once(1);
 
     cluster.pause(other);
     let prompt = until_value("the prompt", &mut fetch, |partition| partition.error_code != 0);
     assert_eq!((prompt.error_code, prompt.current_leader.leader_id, fetch().error_code), (6, -1, 0));
+    assert_eq!(unnamed.fetch_once(1).responses[0].partitions[0].error_code, 0);
     cluster.resume(other);
 }

@@ -28,7 +28,7 @@ use crate::share::queues::Connection;
 pub struct Exchange<'a> {
     pub services: &'a Services,
     pub member: Member,
-    cx: &'a RequestContext,
+    pub cx: &'a RequestContext,
     partitions: BTreeMap<PartitionId, PartitionData>,
     unconfirmed: Vec<(PartitionId, Arc<Queue>, Version)>,
 }

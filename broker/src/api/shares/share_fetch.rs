@@ -92,6 +92,7 @@ fn begin(exchange: &mut Exchange<'_>, request: &ShareFetchRequest) -> Result<Vec
                 session.partitions.remove(&(topic.topic_id, PartitionIndex(*index)));
             }
         }
+        session.prompts.set_library(*exchange.cx.caller().library.lock());
         exchange.services.advance_prompts(&mut session.prompts);
         (added, session.fetch_order(), session.prompts.take(session.partitions.iter().copied()))
     })?;

@@ -1,8 +1,9 @@
 //! Decides which consumers are prompted to fetch metadata after a broker has died in silence.
 //!
 //! A dead machine closes no connection, so a consumer waits for its fetch there until its own timeout. A *prompt* is error 6
-//! without a leader hint, for a healthy partition of the same topic. Every client then fetches metadata and retries. Each topic
-//! needs its own prompt, because librdkafka refreshes only the topic that failed.
+//! without a leader hint, for a healthy partition of the same topic. The client then fetches metadata and retries. Each topic
+//! needs its own prompt, because librdkafka refreshes only the topic that failed. A prompt stops the healthy partitions of some
+//! libraries, so only a [`Library`] that gains from it gets one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use std::time::Duration;
 use thalweg_model::{BrokerEpoch, MonoTime, NodeId, PartitionIndex, TopicId};
 
 use crate::machine::image::Image;
+use crate::machine::network::libraries::Library;
 
 /// The partitions that lost their leader in one unplanned fencing.
 #[derive(Debug)]
@@ -59,7 +61,7 @@ pub(crate) struct Prompts {
     /// Failovers up to this time have been added to `open`. `None` before the first fetch.
     known_until: Option<MonoTime>,
     open: Vec<Open>,
-    is_exempt: bool,
+    library: Library,
 }
 
 #[derive(Debug)]
@@ -75,15 +77,14 @@ struct Open {
 }
 
 impl Prompts {
-    /// Exempts sarama. It cannot fetch metadata while any request is unanswered, so a prompt would only stop a healthy partition.
-    pub fn note_software(&mut self, name: &str) {
-        self.is_exempt |= name == "sarama";
+    pub fn set_library(&mut self, library: Library) {
+        self.library = library;
     }
 
     /// Learns of new `failovers`, which are in the order of time. `next_turn` counts the consumers that have learned of one.
     /// Returns whether a turn has come.
     pub fn advance(&mut self, now: MonoTime, failovers: &[Arc<Failover>], next_turn: impl Fn() -> u32) -> bool {
-        if self.is_exempt {
+        if !self.library.gains_from_prompt {
             return false;
         }
 
@@ -154,8 +155,14 @@ mod tests {
         Arc::new(Failover { at: at(ms), partitions: partitions.into() })
     }
 
-    fn reading() -> Prompts {
+    fn new(library: &str) -> Prompts {
         let mut prompts = Prompts::default();
+        prompts.set_library(Library::of(library, ""));
+        prompts
+    }
+
+    fn reading() -> Prompts {
+        let mut prompts = new("librdkafka");
         prompts.advance(at(0), &[], || 0);
         prompts
     }
@@ -177,12 +184,13 @@ mod tests {
     }
 
     #[test]
-    fn sarama_is_not_prompted() {
-        for (software, count) in [("sarama", 0), ("librdkafka", 1)] {
-            let mut prompts = reading();
-            prompts.note_software(software);
+    fn only_a_library_that_gains_is_prompted() {
+        let gaining = ["apache-kafka-java", "librdkafka", "confluent-kafka-go", "kgo"].map(|name| (name, 1));
+        for (name, count) in gaining.into_iter().chain(["sarama", "kafka-go", "unknown", ""].map(|name| (name, 0))) {
+            let mut prompts = new(name);
+            prompts.advance(at(0), &[], || 0);
             prompts.advance(at(2_000), &[failover(1_000)], || 0);
-            assert_eq!(take(&mut prompts, &[(1, 1)]).len(), count);
+            assert_eq!(take(&mut prompts, &[(1, 1)]).len(), count, "{name}");
         }
     }
 
@@ -196,8 +204,7 @@ mod tests {
 
     #[test]
     fn a_consumer_that_is_new_or_late_or_has_found_a_new_leader_is_not_prompted() {
-        for (mut prompts, ms, index) in [(Prompts::default(), 2_000, 2), (reading(), 61_000, 2), (reading(), 2_000, 0)]
-        {
+        for (mut prompts, ms, index) in [(new("librdkafka"), 2_000, 2), (reading(), 61_000, 2), (reading(), 2_000, 0)] {
             prompts.advance(at(ms), &[failover(1_000)], || 0);
             assert_eq!(take(&mut prompts, &[(1, 1), (1, index)]), []);
         }

@@ -103,15 +103,6 @@ impl Member {
     }
 }
 
-/// Whether a library, by its name in ApiVersions, sends heartbeats while the application is busy, and reconnects within 10 s.
-///
-/// KafkaJS sends heartbeats only between messages, and aiokafka only while its loop is free. kafka-go ends its generation after a reset,
-/// and then waits for the application's handlers. kafka-python backs off for up to 30 s.
-pub(crate) fn has_background_heartbeats(software_name: &str) -> bool {
-    matches!(software_name, "apache-kafka-java" | "librdkafka" | "karafka" | "kgo" | "sarama" | "thalweg")
-        || software_name.starts_with("confluent-kafka-")
-}
-
 /// A client with short timeouts may give up on a connection after this long.
 pub(crate) const SLOW_ANSWER: Duration = Duration::from_secs(2);
 /// sarama shares a connection among groups. Beyond these limits, members keep their full sessions.

@@ -5,15 +5,15 @@ use std::io;
 use super::Connection;
 use crate::api::caller::Caller;
 use crate::machine::api::group_config::GroupConfig;
-use crate::machine::network::heartbeats::{SLOW_ANSWER, has_background_heartbeats};
+use crate::machine::network::heartbeats::SLOW_ANSWER;
+use crate::machine::network::libraries::Library;
 use crate::network::ended::Ended;
 use crate::transport::frame_reader::InputError;
 
 impl Connection {
-    /// Takes the name of the client's library from ApiVersions.
-    pub(super) fn note_software(&mut self, name: &str) {
-        self.prompts.note_software(name);
-        self.has_background_heartbeats = has_background_heartbeats(name);
+    pub(super) fn set_library(&mut self, library: Library) {
+        self.prompts.set_library(library);
+        *self.library.lock() = library;
     }
 
     /// Whether the client has ended the connection, as the kernel does for a killed process. A timeout of TCP does not count.
@@ -32,7 +32,7 @@ impl Connection {
     pub(super) async fn report_members(&mut self, caller: &Caller) {
         // A commit that reached the coordinators after the report would look like a sign of life.
         let is_finished = tokio::time::timeout(SLOW_ANSWER, self.pending.finish_calls()).await.is_ok();
-        let may_be_evidence = self.has_background_heartbeats && is_finished;
+        let may_be_evidence = self.library.lock().has_background_heartbeats && is_finished;
 
         let services = &self.services;
         let (image, properties) = (services.image(), &services.config.properties);
