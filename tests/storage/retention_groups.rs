@@ -97,6 +97,34 @@ fn a_followers_full_disk_takes_only_the_oldest_records() {
     assert!((1..5).contains(&start), "{start}");
 }
 
+/// Method: the node runs on a disk that lacks 2 MiB of its reserve, and holds 1.2 MB. Only that shortage starts checks of retention.
+#[test]
+fn a_full_disk_keeps_records_that_are_too_few_to_let_writes_resume() {
+    let Some(small) = small_disk(40) else { return };
+    let data = tempfile::tempdir().unwrap();
+    fs::create_dir(small.join("logs")).unwrap();
+    symlink(small.join("logs"), data.path().join("logs")).unwrap();
+    let node = Node::try_start_in(data.path(), &["log.dir.reserve.bytes=8388608", "log.journal.enable=false"]).unwrap();
+    let cli = Cli::at(node.addr());
+    cli.ok(&format!("{CREATE} -c retention.groups=billing"));
+    write(&mut node.conn(), 2);
+    // Each pass over a nearly full disk begins with the records that the group has read.
+    cli.ok("topic create witness -p 1 -r 1 -c retention.ms=1 -c segment.ms=1 -c retention.groups=audit");
+    for _ in 0..3 {
+        cli.ok_with("topic produce witness", b"x\n");
+    }
+
+    fs::write(small.join("room"), vec![1; 6 << 20]).unwrap();
+    fill(&small);
+    fs::remove_file(small.join("room")).unwrap();
+    for read in 1..=3 {
+        cli.ok(&format!("group seek audit --topic witness --to {read}"));
+        until("the witness expires", || kept(&cli, "witness")["log_start_offset"] == read);
+    }
+    assert_eq!(kept(&cli, "t")["log_start_offset"], 0);
+    assert!(node.http_get("/metrics").contains("thalweg_retention_lost_records_total 0"));
+}
+
 /// Method: hard links keep the blocks, and then open files, which the broker cannot detect, like a ZFS snapshot.
 /// The disk is 1.5 MiB short of its margin. Only that shortage starts checks of retention.
 #[test]

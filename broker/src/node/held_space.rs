@@ -1,5 +1,5 @@
 //! Frees a nearly full disk of the expired records that `retention.groups` keeps. Only leaders delete, so each replica asks its own.
-//! [`SpaceRelease`] decides how much.
+//! [`SpaceRelease`] decides whether that helps, and how much.
 
 mod marker;
 
@@ -40,8 +40,8 @@ struct Relief {
     asked: Vec<(Overdue, Offset)>,
     /// What the [`marker`] says.
     stored_bytes: Option<u64>,
-    /// Space is missing, and the oldest held segment of every replica shares its blocks.
-    is_all_shared: bool,
+    /// Space is missing, some held segments share their blocks, and the others cannot help.
+    has_shared_blocks: bool,
 }
 
 /// A replica with segments that have passed their retention.
@@ -65,7 +65,7 @@ pub(super) async fn run(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) {
             release: SpaceRelease::default(),
             asked: Vec::new(),
             stored_bytes: None,
-            is_all_shared: false,
+            has_shared_blocks: false,
         };
         relief.stored_bytes = relief.on_disk(|dirs, dir| marker::read(dirs.disk(), dir).ok()?).await;
         relief.release = SpaceRelease::resume(relief.stored_bytes);
@@ -89,7 +89,7 @@ impl Relief {
         }
         if self.missing_bytes().await == 0 || self.overdue(true).await.is_empty() {
             self.asked.clear();
-            self.is_all_shared = false;
+            self.has_shared_blocks = false;
             return;
         }
 
@@ -101,13 +101,15 @@ impl Relief {
         let held = self.overdue(true).await;
         let measure = move |_: &LogDirs, _: &Path| Some(Vec::from_iter(held.into_iter().map(Overdue::measure)));
         let Some(held) = self.on_disk(measure).await else { return };
-        self.is_all_shared = held.iter().all(|one| one.segments.is_empty())
-            && held.iter().any(|one| one.partition.view().first_base_offset() < one.expired_end);
 
         let Some(usage) = self.usage().await else { return };
         self.release.observe(usage);
+        let held_bytes = held.iter().map(|one| one.bytes_below(Offset::MAX)).sum();
+        self.has_shared_blocks =
+            !self.release.can_help(usage, held_bytes) && held.iter().any(Overdue::has_shared_blocks);
+
         let segments = Vec::from_iter(held.iter().map(|one| one.segments.as_slice()));
-        let starts = hold::releases(&segments, self.release.allowed_bytes(usage));
+        let starts = hold::releases(&segments, self.release.allowed_bytes(usage, held_bytes));
         // A leader may have carried out the last step just now.
         if starts.is_empty() || self.deleted_bytes() > 0 {
             return;
@@ -153,8 +155,13 @@ impl Relief {
         self.on_disk(move |dirs, dir| {
             let reserve_bytes = manager.config.properties.read(keys::LOG_DIR_RESERVE_BYTES);
             let free_bytes_min = hold::free_bytes_min(dirs.total_bytes(dir)?, reserve_bytes);
-            let mut usage =
-                Usage { free_bytes: dirs.free_bytes(dir)?, free_bytes_min, log_bytes: 0, uploaded_bytes: 0 };
+            let mut usage = Usage {
+                free_bytes: dirs.free_bytes(dir)?,
+                free_bytes_min,
+                reserve_bytes,
+                log_bytes: 0,
+                uploaded_bytes: 0,
+            };
             if usage.missing_bytes() == 0 && !has_step {
                 return Some(usage);
             }
@@ -187,7 +194,7 @@ impl Relief {
     }
 
     fn report(&self) {
-        let (is_waiting, dir) = (self.is_all_shared || self.release.is_waiting(), self.dir.display());
+        let (is_waiting, dir) = (self.has_shared_blocks || self.release.is_waiting(), self.dir.display());
         match (self.manager.resources.set_awaits_space(&self.dir, is_waiting), is_waiting) {
             (false, true) => warn!(%dir, "{NOTHING_FREED}"),
             (true, false) => info!(%dir, "space has returned; a nearly full disk may take held records again"),
@@ -277,6 +284,12 @@ impl Overdue {
             .map(with_allocated_size)
             .collect();
         Overdue { segments, ..self }
+    }
+
+    /// Whether [`Overdue::measure`] has stopped before the end of the expired segments.
+    fn has_shared_blocks(&self) -> bool {
+        let end = self.segments.last().map_or_else(|| self.partition.view().first_base_offset(), |one| one.next_offset);
+        end < self.expired_end
     }
 
     fn bytes_below(&self, end: Offset) -> u64 {

@@ -1,4 +1,5 @@
-//! Decides how many bytes of held records a nearly full disk may take, and stops when deleting them frees nothing.
+//! Decides how many bytes of held records a nearly full disk may take. It takes none unless they can keep the node writing, and stops
+//! when deleting them frees nothing.
 //!
 //! The *capacity* of a log directory is its free space plus the blocks of its logs. Appends leave it unchanged, and so does a deletion
 //! that frees its bytes. It falls by the deleted bytes while a snapshot, a hard link or a slow file system keeps their blocks.
@@ -13,6 +14,8 @@ pub(crate) struct SpaceRelease {
     capacity_before_step_bytes: u64,
     unfreed: Option<Unfreed>,
     has_returned_late: bool,
+    /// Records were deleted, and the [`Usage::room_bytes`] are not free yet.
+    is_making_room: bool,
 }
 
 /// The steps since the last one that was seen to free its space.
@@ -34,6 +37,8 @@ pub(crate) struct Usage {
     pub free_bytes: u64,
     /// From [`super::hold::free_bytes_min`].
     pub free_bytes_min: u64,
+    /// With fewer free bytes, writes are refused.
+    pub reserve_bytes: u64,
     pub log_bytes: u64,
     /// Eviction frees these without a loss.
     pub uploaded_bytes: u64,
@@ -67,6 +72,7 @@ impl SpaceRelease {
         if usage.free_bytes / 2 >= usage.free_bytes_min {
             *self = SpaceRelease::default();
         }
+        self.is_making_room &= usage.lacking_room_bytes() > 0;
         let Some(unfreed) = &mut self.unfreed else { return };
 
         // Both must rise: ordinary retention raises only the free space, and compressed appends only the capacity.
@@ -88,14 +94,29 @@ impl SpaceRelease {
         }
     }
 
-    /// The size of the next step. It is small unless the last one has freed its space.
-    pub fn allowed_bytes(self, usage: Usage) -> u64 {
+    /// Whether deleting up to `held_bytes` keeps the node writing.
+    ///
+    /// They must free the room, and be at least that large: else a slowly filling disk would take a few records at the moment when
+    /// it lacks only a few bytes. While more than their size is spare, the node writes without them. Steps that have begun go on,
+    /// because writes that were refused resume only with the whole room.
+    pub fn can_help(self, usage: Usage, held_bytes: u64) -> bool {
+        let is_worthwhile = self.is_making_room || held_bytes >= usage.room_bytes().max(usage.spare_bytes());
+        is_worthwhile && held_bytes >= usage.lacking_room_bytes().max(1)
+    }
+
+    /// The size of the next step, of the `held_bytes` that can be deleted. It is small unless the last one has freed its space.
+    pub fn allowed_bytes(self, usage: Usage, held_bytes: u64) -> u64 {
+        if !self.can_help(usage, held_bytes) {
+            return 0;
+        }
         let grown_bytes = match self.unfreed {
             None => self.step_bytes.saturating_mul(STEP_GROWTH),
             Some(unfreed) if unfreed.has_risen => 0,
             Some(_) => return 0,
         };
-        usage.missing_bytes().min(usage.small_step_bytes().max(grown_bytes))
+        // The smallest backlogs go last, and only if the room needs them.
+        let useful_bytes = usage.lacking_room_bytes().max(held_bytes.div_ceil(2));
+        usage.missing_bytes().min(useful_bytes).min(usage.small_step_bytes().max(grown_bytes))
     }
 
     /// The leaders are asked for a step. They may be slow or away, so this may be repeated.
@@ -108,6 +129,7 @@ impl SpaceRelease {
         // What other programs have written since the step began does not count against it.
         let before_bytes = self.capacity_before_step_bytes.min(usage.capacity_bytes().saturating_add(step_bytes));
         (self.step_bytes, self.capacity_before_step_bytes) = (step_bytes, before_bytes);
+        self.is_making_room = true;
 
         let (earlier_bytes, awaited_bytes) =
             self.unfreed.map_or((0, before_bytes), |unfreed| (unfreed.deleted_bytes, unfreed.awaited_bytes));
@@ -135,6 +157,21 @@ impl Usage {
         self.free_bytes_min.saturating_sub(self.free_bytes).saturating_sub(self.uploaded_bytes)
     }
 
+    /// Beyond the reserve.
+    fn spare_bytes(self) -> u64 {
+        self.free_bytes.saturating_add(self.uploaded_bytes).saturating_sub(self.reserve_bytes)
+    }
+
+    /// The least spare space that is worth held records. Refused writes resume with an eighth of the reserve.
+    fn room_bytes(self) -> u64 {
+        self.reserve_bytes.max(self.free_bytes_min.saturating_sub(self.reserve_bytes)) / 8
+    }
+
+    fn lacking_room_bytes(self) -> u64 {
+        let wanted_bytes = self.reserve_bytes.saturating_add(self.room_bytes());
+        wanted_bytes.saturating_sub(self.free_bytes).saturating_sub(self.uploaded_bytes)
+    }
+
     fn capacity_bytes(self) -> u64 {
         self.free_bytes.saturating_add(self.log_bytes)
     }
@@ -154,11 +191,13 @@ const RISE_DIVISOR: u64 = 4;
 mod tests {
     use super::*;
 
-    /// Needs 1,600 free bytes, so a small step is 100.
+    /// Needs 1,600 free bytes, so a small step is 100. The reserve is 800, and the room 100.
     #[derive(Default)]
     struct Volume {
         release: SpaceRelease,
         free_bytes: u64,
+        /// With those that were deleted since.
+        held_bytes: u64,
         appended_bytes: u64,
         deleted_bytes: u64,
         /// The deleted bytes that a snapshot keeps.
@@ -167,12 +206,15 @@ mod tests {
 
     impl Volume {
         fn under_snapshot(free_bytes: u64) -> Volume {
-            Volume { free_bytes, snapshot: Some(0), ..Volume::default() }
+            Volume { snapshot: Some(0), ..Volume::holding(1_000_000, free_bytes) }
+        }
+
+        fn holding(held_bytes: u64, free_bytes: u64) -> Volume {
+            Volume { free_bytes, held_bytes, ..Volume::default() }
         }
 
         fn usage(&self) -> Usage {
-            let log_bytes = 1_000_000 + self.appended_bytes - self.deleted_bytes;
-            Usage { free_bytes: self.free_bytes, free_bytes_min: 1_600, log_bytes, uploaded_bytes: 0 }
+            usage(self.free_bytes, 1_000_000 + self.appended_bytes - self.deleted_bytes)
         }
 
         /// Changes the free space, and takes all steps that are allowed. Returns the bytes deleted so far.
@@ -180,7 +222,7 @@ mod tests {
             self.free_bytes = self.free_bytes.checked_add_signed(free_bytes).unwrap();
             loop {
                 self.release.observe(self.usage());
-                let step_bytes = self.release.allowed_bytes(self.usage());
+                let step_bytes = self.release.allowed_bytes(self.usage(), self.held_bytes - self.deleted_bytes);
                 if step_bytes == 0 {
                     return self.deleted_bytes;
                 }
@@ -195,6 +237,43 @@ mod tests {
         fn restart(&mut self) {
             self.release = SpaceRelease::resume(self.release.awaited_bytes());
         }
+    }
+
+    fn usage(free_bytes: u64, log_bytes: u64) -> Usage {
+        Usage { free_bytes, free_bytes_min: 1_600, reserve_bytes: 800, log_bytes, uploaded_bytes: 0 }
+    }
+
+    #[test]
+    fn records_that_are_fewer_than_the_room_stay_however_slowly_the_disk_fills() {
+        let mut volume = Volume::holding(99, 1_700);
+        assert!((0..1_700).all(|_| volume.change(-1) == 0));
+    }
+
+    #[test]
+    fn on_a_full_disk_records_go_only_if_writes_then_resume() {
+        for (free_bytes, held_bytes) in (0..=800).step_by(50).flat_map(|free| (0..2_000).map(move |held| (free, held)))
+        {
+            let mut volume = Volume::holding(held_bytes, free_bytes);
+            let has_deleted = volume.change(0) > 0;
+            let can_resume = free_bytes + held_bytes >= 900;
+            assert_eq!((has_deleted, volume.free_bytes >= 900), (can_resume, can_resume), "{free_bytes} {held_bytes}");
+        }
+    }
+
+    #[test]
+    fn a_growing_backlog_never_stops_a_disk_that_other_data_keeps_nearly_full() {
+        let mut volume = Volume::holding(0, 1_200);
+        for appended_bytes in 1..5_000 {
+            (volume.held_bytes, volume.appended_bytes) = (appended_bytes, appended_bytes);
+            assert_eq!(volume.change(-1) > 0, appended_bytes >= 200);
+            assert!(volume.free_bytes > 900);
+        }
+    }
+
+    #[test]
+    fn the_last_records_stay_once_the_node_writes_without_them() {
+        let mut volume = Volume::holding(500, 800);
+        assert_eq!(volume.change(0), 300);
     }
 
     #[test]
@@ -268,11 +347,10 @@ mod tests {
 
     #[test]
     fn another_programs_writes_before_a_late_deletion_do_not_hide_freed_space() {
-        let usage = |free_bytes, log_bytes| Usage { free_bytes, free_bytes_min: 1_600, log_bytes, uploaded_bytes: 0 };
         let mut release = SpaceRelease::default();
         release.begin(usage(1_000, 5_000));
         release.deleted(usage(500, 4_900), 100);
         release.settled(usage(600, 4_900));
-        assert_eq!(release.allowed_bytes(usage(600, 4_900)), 400);
+        assert_eq!(release.allowed_bytes(usage(600, 4_900), 4_900), 400);
     }
 }
