@@ -99,6 +99,15 @@ async fn configs(client: &Client, resource_type: i8, names: &[&str], keys: Optio
 /// # Errors
 /// No broker responds.
 pub async fn unreadable_topics(client: &Client, names: &[&str]) -> Result<Vec<String>> {
+    denied_topics(client, names, Operation::Read).await
+}
+
+/// Those of the topics that the user may describe, but on which it is denied `operation`.
+///
+/// # Errors
+/// No broker responds.
+#[doc(hidden)]
+pub async fn denied_topics(client: &Client, names: &[&str], operation: Operation) -> Result<Vec<String>> {
     let topic = |name: &&str| MetadataRequestTopic { name: Some((*name).to_owned()), ..Default::default() };
     let request = MetadataRequest {
         topics: Some(names.iter().map(topic).collect()),
@@ -106,10 +115,10 @@ pub async fn unreadable_topics(client: &Client, names: &[&str]) -> Result<Vec<St
         include_topic_authorized_operations: true,
         ..Default::default()
     };
-    let read = 1_i32 << Operation::Read.code();
+    let bit = 1_i32 << operation.code();
     let topics = client.call_any(&request).await?.topics.into_iter();
     let denied = topics.filter(|topic| {
-        topic.error_code == 0 && topic.topic_authorized_operations > 0 && topic.topic_authorized_operations & read == 0
+        topic.error_code == 0 && topic.topic_authorized_operations > 0 && topic.topic_authorized_operations & bit == 0
     });
     Ok(denied.filter_map(|topic| topic.name).collect())
 }

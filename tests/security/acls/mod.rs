@@ -21,6 +21,7 @@ macro_rules! request {
 }
 
 mod consumers;
+mod dead_letters;
 mod outbound;
 mod server;
 mod streams;

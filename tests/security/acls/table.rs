@@ -289,6 +289,10 @@ impl Probe<'_> {
             "AlterBucket" => call!(1, IncrementalAlterConfigsRequest {
                 resources: [{ resource_type: (4), configs: [{ name: "remote.storage.url", value: "none" }] }], validate_only: (true)
             }),
+            "AlterDeadLetters" => call!(1, IncrementalAlterConfigsRequest {
+                resources: [{ resource_type: (32), resource_name: "g", configs: [{ name: "errors.deadletterqueue.topic.name", value: "t" }] }],
+                validate_only: (true)
+            }),
             "AlterReplicaLogDirs" => call!(2, AlterReplicaLogDirsRequest { dirs: [{ topics: [{ name: "t", partitions: [(0)] }] }] }),
             "AlterPartitionReassignments" => call!(0, AlterPartitionReassignmentsRequest {}),
             "ElectLeaders" => call!(2, ElectLeadersRequest {}),

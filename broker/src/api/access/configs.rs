@@ -1,7 +1,7 @@
 //! Authorization and audit of configuration changes.
 
 use thalweg_bucket::probe::is_valid_url;
-use thalweg_model::acl::ResourceType::Cluster;
+use thalweg_model::acl::ResourceType::{Cluster, Topic};
 use thalweg_proto::BUCKET_URL_KEY;
 use thalweg_wire::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
@@ -13,7 +13,8 @@ use super::admin::config_resource;
 use super::audit::{Audited, joined};
 use super::guard::{Admission, Guarded, each};
 use super::table::Action;
-use crate::api::config_resource::KIND_BROKER;
+use crate::api::config_resource::{KIND_BROKER, KIND_GROUP};
+use crate::config::group_keys;
 use crate::machine::image::Image;
 
 /// What either request asks of one resource.
@@ -32,6 +33,26 @@ impl Change<'_> {
         if let Some(code) = access.denial(resource_type, name) {
             return Some((code.code(), access.message(resource_type)));
         }
+        self.bucket_denial(access).or_else(|| self.dead_letters_denial(access))
+    }
+
+    fn dead_letters_denial(&self, access: &Access<'_>) -> Option<(i16, Option<String>)> {
+        let key = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name;
+        // A request that replaces all values must repeat the topic to keep it.
+        let kept = access.image.group_configs.get(self.name).and_then(|own| own.get(key)).filter(|_| self.replaces_all);
+        let values = self.values.iter().filter(|(name, _)| self.kind == KIND_GROUP && *name == key);
+        // The handler trims the value too.
+        let topics = values.filter_map(|(_, value)| value.map(str::trim));
+        topics.filter(|topic| !topic.is_empty() && kept.is_none_or(|kept| kept != topic)).find_map(|topic| {
+            let access = access.to(Action::AlterDeadLetters);
+            let code = access.denial(Topic, topic)?;
+            let message =
+                access.message(Topic).map(|message| format!("{message} to send dead letters to it: {topic:.249}"));
+            Some((code.code(), message))
+        })
+    }
+
+    fn bucket_denial(&self, access: &Access<'_>) -> Option<(i16, Option<String>)> {
         let access = self.changes_bucket(&access.image).then(|| access.to(Action::AlterBucket))?;
         let message = access.message(Cluster).map(|message| format!("{message} to change {BUCKET_URL_KEY}"));
         Some((access.cluster_denial()?.code(), message))

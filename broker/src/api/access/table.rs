@@ -17,6 +17,8 @@ pub enum Action {
     /// A change of `remote.storage.url`. A user that names the bucket can read all tiered records and the password
     /// hashes.
     AlterBucket,
+    /// A group's new `errors.deadletterqueue.topic.name`. Brokers write to that topic with their own permissions.
+    AlterDeadLetters,
     /// InitProducerId without a transactional id. The permission on any one topic is enough.
     IdempotentProducer,
     Inspect(&'static str),
@@ -129,6 +131,7 @@ table! {
     Api(Api::DescribeConfigs) => [(Topic, DescribeConfigs), (Group, DescribeConfigs), (Cluster, DescribeConfigs)];
     Api(Api::AlterConfigs) => [(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)];
     Api(Api::IncrementalAlterConfigs) => [(Topic, AlterConfigs), (Group, AlterConfigs), (Cluster, AlterConfigs)];
+    AlterDeadLetters => [(Group, AlterConfigs), (Topic, Write)];
     Api(Api::ListConfigResources) => [(Cluster, DescribeConfigs)];
     Api(Api::DescribeClientQuotas) => [(Cluster, DescribeConfigs)];
     Api(Api::AlterClientQuotas) => [(Cluster, AlterConfigs)];

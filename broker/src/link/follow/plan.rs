@@ -88,8 +88,13 @@ pub(crate) async fn plan(
     let reach = Reach { local: &local, selection: &selection, catalog: &source.catalog, offsets: &offsets };
     let mut settings = GroupSettings::default();
     settings.source = source.group_settings(&reach, &mut denials).await?;
-    let here =
-        Here { local: &local, offsets: &offsets, properties: &cluster.config.properties, node: cluster.node_id() };
+    let here = Here {
+        local: &local,
+        planned_topics: &names,
+        offsets: &offsets,
+        properties: &cluster.config.properties,
+        node: cluster.node_id(),
+    };
     let (settings, uncopied) = settings.compare(&here);
     findings.add(uncopied);
     let line = |one: v1::ConfigRecord| match one.value {

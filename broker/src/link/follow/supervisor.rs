@@ -420,7 +420,13 @@ impl Supervisor {
 }
 
 fn here<'a>(links: &'a Links, local: &'a Local, offsets: &'a Offsets) -> Here<'a> {
-    Here { local, offsets, properties: &links.manager.config.properties, node: links.manager.node_id() }
+    Here {
+        local,
+        planned_topics: &[],
+        offsets,
+        properties: &links.manager.config.properties,
+        node: links.manager.node_id(),
+    }
 }
 
 fn refusal(result: &v1::KafkaError) -> Option<String> {

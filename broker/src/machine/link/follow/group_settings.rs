@@ -28,6 +28,8 @@ pub(crate) struct GroupSettings {
 /// This cluster, as far as a comparison needs it.
 pub(crate) struct Here<'a> {
     pub local: &'a Local,
+    /// The topics that the link would get, if it is only planned.
+    pub planned_topics: &'a [&'a str],
     pub offsets: &'a Offsets,
     pub properties: &'a Properties,
     pub node: NodeId,
@@ -143,10 +145,10 @@ impl Here<'_> {
         if image.level() < LEVEL_OF_COMPLETE_LINKS {
             return Err(format!("run `thalweg cluster upgrade finalize`, or {BY_HAND}"));
         }
-        if key == group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name
-            && image.topic(value).is_some()
-            && !topics.contains_key(value)
-        {
+        // A name that is free now is no better, because another team may create that topic later.
+        let is_own =
+            topics.get(value).is_some_and(|topic| topic.partition_count > 0) || self.planned_topics.contains(&value);
+        if key == group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name && !value.is_empty() && !is_own {
             return Err(format!("the group would write to a topic that is not the link's; {BY_HAND}"));
         }
         Ok(())

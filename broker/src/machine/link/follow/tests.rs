@@ -6,6 +6,7 @@ use thalweg_wire::messages::describe_acls::{AclDescription, DescribeAclsResource
 
 use super::deletions::Deletions;
 use super::findings::Findings;
+use super::group_settings::{GroupSettings, Here};
 use super::items::{Items, Reach, Wanted};
 use super::offsets::{Offsets, Outcome, Scope, SourceGroup, SourceOffset, Unread};
 use super::promotion::{Promotion, Round, Step, late_writes};
@@ -407,4 +408,26 @@ fn a_copy_that_cannot_wait_for_groups_deletes_nothing_by_age() {
     let copied = |level| Vec::from_iter(configs::translate(&source, &BTreeMap::new(), level).overrides.into_values());
     assert_eq!(copied(12), ["-1"]);
     assert_eq!(copied(13), ["billing", "5"]);
+}
+
+#[test]
+fn a_dead_letter_topic_is_copied_only_if_it_is_the_links() {
+    let mut local = local(&[("dlq.copied", Copying)]);
+    let features = [(crate::machine::image::VERSION_FEATURE.to_owned(), 15)];
+    local.image = Arc::new(Image { features: Arc::new(features.into()), ..Image::default() });
+    let (offsets, properties) = (Offsets::default(), crate::config::Properties::default());
+    let here = Here {
+        local: &local,
+        planned_topics: &["dlq.planned"],
+        offsets: &offsets,
+        properties: &properties,
+        node: NodeId(1),
+    };
+
+    for (topic, is_copied) in [("dlq.copied", true), ("dlq.planned", true), ("", true), ("dlq.free", false)] {
+        let mut settings = GroupSettings::default();
+        settings.source.insert("g".into(), Ok(values(&[&format!("!errors.deadletterqueue.topic.name={topic}")])));
+        let (changes, findings) = settings.compare(&here);
+        assert_eq!((changes.len() == 1, findings.warnings.is_empty()), (is_copied, is_copied), "{topic}");
+    }
 }

@@ -102,6 +102,11 @@ impl Replay {
                 note(&format!("a real run would leave {} letter(s) and exit with 1", grouped(count)));
                 printed
             }
+            count if tally.count(|outcome| outcome == Outcome::Denied) > 0 => Err(Failure::failed(format!(
+                "{} letter(s) were not replayed and stay in {}; for the denied ones, ask an administrator for an ACL",
+                grouped(count),
+                self.topic
+            ))),
             count => Err(Failure::failed(format!(
                 "{} letter(s) were not replayed; they stay in {}, and later runs continue after them",
                 grouped(count),
@@ -201,6 +206,8 @@ impl Replay {
         for (tp, mut left) in ranges {
             // The parts of a refused batch, the first one last.
             let mut parts = Vec::new();
+            // Denied letters are passed only for the sake of another letter, so a user without permissions moves no progress.
+            let (mut has_denied, mut keeps_progress) = (false, false);
             // An offset without new letters is committed too, which postpones its expiry.
             loop {
                 let mut batch = match parts.pop() {
@@ -212,7 +219,14 @@ impl Replay {
                     },
                 };
                 let (mut sent, mut is_stopping) = (Sent::Committed, false);
-                if let Some(producer) = &mut producer {
+                if let Some(first) = batch.letters.iter().find(|letter| matches!(letter.record, Err(Outcome::Denied))) {
+                    keeps_progress = true;
+                    if !std::mem::replace(&mut has_denied, true) {
+                        self.note_denied(&tp, first.offset);
+                    }
+                }
+                keeps_progress &= batch.letters.iter().all(|letter| letter.record.is_err());
+                if let Some(producer) = producer.as_mut().filter(|_| !keeps_progress) {
                     // The first signal lets the transaction end, because most workers also read aborted records.
                     let mut commit = pin!(self.commit(producer, &batch, &tp, left.start));
                     sent = loop {
@@ -246,6 +260,14 @@ impl Replay {
             }
         }
         Ok(())
+    }
+
+    fn note_denied(&self, tp: &TopicPartition, first: Offset) {
+        note(&format!(
+            "{tp}: the letter at offset {first} is the first that needs Write on its source topic; the progress passes such \
+             letters only if others are replayed with or after them; to set it yourself, run {}",
+            self.seek(tp)
+        ));
     }
 
     /// `first` is the group's offset before the batch.

@@ -5,7 +5,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
 use thalweg_admin::failure::Failure;
-use thalweg_client::{Client, ClientError, Isolation, Offset, ProducerRecord, Record, TopicPartition};
+use thalweg_client::link::catalog::denied_topics;
+use thalweg_client::{Client, ClientError, ErrorCode, Isolation, Offset, ProducerRecord, Record, TopicPartition};
+use thalweg_model::acl::Operation;
 
 use super::letter::{self, Origin};
 use super::reader::Reader;
@@ -22,6 +24,8 @@ pub enum Outcome {
     TopicDeleted,
     NotALetter,
     Refused,
+    /// It may be another team's letter, so it must not stop the others.
+    Denied,
 }
 
 impl Outcome {
@@ -35,6 +39,7 @@ impl Outcome {
             Outcome::TopicDeleted => ("topic_deleted", "left: the source topic does not exist"),
             Outcome::NotALetter => ("not_a_letter", "left: names no other topic in __dlq.errors headers"),
             Outcome::Refused => ("refused", "left: the source topic refuses the record"),
+            Outcome::Denied => ("denied", "left: needs Write on the source topic"),
         }
     }
 
@@ -50,12 +55,14 @@ pub struct Resolver<'a> {
     originals: Reader,
     rules: Rules<'a>,
     refused_count: usize,
-    /// The offsets in each partition of a source topic; `None` if it does not exist.
-    logs: BTreeMap<String, Option<BTreeMap<TopicPartition, Range<Offset>>>>,
+    /// The offsets in each partition of a source topic, or the outcome of all its letters.
+    logs: BTreeMap<String, Result<Logs, Outcome>>,
     /// The origins of replayed letters, with a hash of the content in case the topic was created again.
     seen: HashSet<(TopicPartition, Offset, u64)>,
     hasher: RandomState,
 }
+
+type Logs = BTreeMap<TopicPartition, Range<Offset>>;
 
 impl<'a> Resolver<'a> {
     pub fn new(
@@ -81,13 +88,12 @@ impl<'a> Resolver<'a> {
         };
         let (topic, letter_offset) = (tp.topic.as_str(), letter.offset);
         if !self.logs.contains_key(topic) {
-            let logs = match self.client.topic(topic, false).await {
-                Err(ClientError::UnknownTopic { .. }) => None,
-                info => Some(self.client.admin().topic_ends(&info?, Isolation::ReadUncommitted).await?),
-            };
-            self.logs.insert(topic.to_owned(), logs);
+            self.logs.insert(topic.to_owned(), self.logs_of(topic).await?);
         }
-        let Some(Some(logs)) = self.logs.get(topic) else { return Ok(Err(Outcome::TopicDeleted)) };
+        let logs = match &self.logs[topic] {
+            Ok(logs) => logs,
+            Err(outcome) => return Ok(Err(*outcome)),
+        };
         let log = logs.get(&tp).cloned();
         let record = if letter::has_copy(&letter) {
             Some(letter)
@@ -113,6 +119,18 @@ impl<'a> Resolver<'a> {
             return Ok(Err(Outcome::Duplicate));
         }
         Ok(Ok(replayed))
+    }
+
+    async fn logs_of(&self, topic: &str) -> Result<Result<Logs, Outcome>, Failure> {
+        let info = match self.client.topic(topic, false).await {
+            Err(ClientError::UnknownTopic { .. }) => return Ok(Err(Outcome::TopicDeleted)),
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => return Ok(Err(Outcome::Denied)),
+            info => info?,
+        };
+        if !denied_topics(self.client, &[topic], Operation::Write).await?.is_empty() {
+            return Ok(Err(Outcome::Denied));
+        }
+        Ok(Ok(self.client.admin().topic_ends(&info, Isolation::ReadUncommitted).await?))
     }
 
     /// Shows the reason for the first refused letters.
