@@ -16,6 +16,7 @@ const SECOND: Release = Release { commit: "147c77e", level: 11 };
 const THIRD: Release = Release { commit: "40f7143", level: 12 };
 const FOURTH: Release = Release { commit: "935f664", level: 13 };
 const FIFTH: Release = Release { commit: "b8d919b5", level: 14 };
+const SIXTH: Release = Release { commit: "97cc81f6", level: 15 };
 
 #[test]
 fn one_stopped_node_of_a486749_opens() {
@@ -153,18 +154,62 @@ fn the_bucket_of_b8d919b5_alone_restores_its_topics_and_schemas() {
 /// Goal: the upgrade itself cannot drop the authorizer, although that release recorded it only in the metadata.
 #[test]
 fn a_broker_of_b8d919b5_that_had_an_authorizer_must_name_it() {
-    let cluster = Released::unpack(FIFTH, "one-node-killed");
-    let flags = Vec::from_iter(array(&cluster.expected["secured_node"]).iter().map(string)).join(" ");
-    let line = cluster.located(&format!("start --data-dir DIR/secured {flags} --log-level warn"));
-    let cli = Cli::nowhere();
+    must_name_its_authorizer(FIFTH);
+}
 
-    for _ in 0..2 {
-        let mut node = cli.start(&line);
-        assert_eq!(node.line(), "", "it has started");
-        let ran = node.end();
-        assert!(ran.code == 1 && ran.err.contains("authorizer.enable=false"), "{ran:?}");
-    }
-    assert!(cli.start(&format!("{line} --set authorizer.enable=false")).line().contains("ready"));
+#[test]
+fn one_stopped_node_of_97cc81f6_opens() {
+    opens_whole(SIXTH, "one-node-stopped");
+}
+
+#[test]
+fn one_killed_node_of_97cc81f6_opens() {
+    opens_whole(SIXTH, "one-node-killed");
+}
+
+#[test]
+fn three_stopped_nodes_of_97cc81f6_open() {
+    opens_whole(SIXTH, "three-nodes-stopped");
+}
+
+#[test]
+fn three_killed_nodes_of_97cc81f6_open() {
+    opens_whole(SIXTH, "three-nodes-killed");
+}
+
+#[test]
+fn the_bucket_of_97cc81f6_alone_restores_its_topics_and_schemas() {
+    let mut cluster = Released::unpack(SIXTH, "one-node-killed");
+    cluster.restore();
+    cluster.start();
+    cluster.check_restored();
+}
+
+#[test]
+fn a_broker_of_97cc81f6_that_had_an_authorizer_must_name_it() {
+    must_name_its_authorizer(SIXTH);
+}
+
+/// Goal: the decisions of level 16 wait for `finalize`, so that the release can return.
+#[test]
+fn a_topic_of_97cc81f6_passes_its_leader_epochs_on_after_finalize() {
+    let mut cluster = Released::unpack(SIXTH, "one-node-stopped");
+    cluster.start();
+    let epoch = |topic: &str| {
+        let described = cluster.json(&format!("topic describe {topic}"));
+        described[0]["partitions"][0]["leader_epoch"].as_i64().expect("a number")
+    };
+    let epochs_around_recreation = |topic: &str| {
+        let old = epoch(topic);
+        cluster.cli.ok(&format!("topic delete {topic} --yes"));
+        cluster.cli.ok(&format!("topic create {topic} -p 1"));
+        (old, epoch(topic))
+    };
+
+    assert!(matches!(epochs_around_recreation("trimmed"), (1.., 0)));
+    cluster.until_ok("cluster upgrade finalize");
+    let (old, new) = epochs_around_recreation("empty");
+    assert!(old > 0 && new == old + 1, "{old}, {new}");
 }
 
 #[test]
@@ -238,4 +283,19 @@ fn opens_whole(release: Release, archive: &str) {
     assert_eq!(cluster.level(), u64::from(*thalweg_proto::LEVELS.end()));
     cluster.check();
     cluster.drain_a_queue();
+}
+
+fn must_name_its_authorizer(release: Release) {
+    let cluster = Released::unpack(release, "one-node-killed");
+    let flags = Vec::from_iter(array(&cluster.expected["secured_node"]).iter().map(string)).join(" ");
+    let line = cluster.located(&format!("start --data-dir DIR/secured {flags} --log-level warn"));
+    let cli = Cli::nowhere();
+
+    for _ in 0..2 {
+        let mut node = cli.start(&line);
+        assert_eq!(node.line(), "", "it has started");
+        let ran = node.end();
+        assert!(ran.code == 1 && ran.err.contains("authorizer.enable=false"), "{ran:?}");
+    }
+    assert!(cli.start(&format!("{line} --set authorizer.enable=false")).line().contains("ready"));
 }
