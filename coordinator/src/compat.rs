@@ -9,8 +9,28 @@ pub use crate::shell::raft::feed;
 pub use crate::shell::raft::identity;
 pub use crate::shell::raft::log_store;
 pub use crate::shell::raft::network;
-pub use crate::shell::raft::rpc_codec as raft_codec;
 pub use crate::shell::raft::snapshot;
+
+pub mod raft_codec {
+    use std::io;
+
+    use openraft::raft::AppendResult;
+    use thalweg_proto::v1;
+
+    pub use crate::shell::raft::rpc_codec::*;
+    use crate::shell::raft::types::{LogId, TypeConfig};
+
+    /// The answer to a request that followed `previous`. A success names `previous`, since the request's entries are not known.
+    ///
+    /// # Errors
+    /// An answer that cannot be one to this request.
+    pub fn appended_from(
+        response: &v1::RaftAppendResponse,
+        previous: Option<&LogId>,
+    ) -> io::Result<AppendResult<TypeConfig>> {
+        append_result_from(response, previous.copied(), previous.copied())
+    }
+}
 
 pub mod batcher {
     use std::sync::Arc;

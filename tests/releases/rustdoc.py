@@ -9,7 +9,7 @@ from pathlib import Path
 # The command of `make verify`. With other arguments, Cargo would check again.
 CLIPPY = ["clippy", "--workspace", "--all-targets", "--features", "thalweg-sim/mutants", "--", "-D", "warnings"]
 # These hold tests, or stand in for a dependency.
-NOT_LIBRARIES = ("tests", "benches", "coordinator/histogram")
+NOT_LIBRARIES = ("tests", "benches")
 FLAGS = ["-Zunstable-options", "--output-format=json", "--document-private-items", "--document-hidden-items", "--cap-lints=allow"]
 
 

@@ -22,6 +22,7 @@ use crate::shell::raft::identity::Identity;
 use crate::shell::raft::network::Network;
 use crate::shell::raft::proposer::{Batcher, Raft, with_lease};
 use crate::shell::raft::state_machine::Shared;
+use crate::shell::raft::timers;
 use crate::shell::raft::types::{CoordinatorNode, Membership, TypeConfig};
 
 /// Cheap to clone.
@@ -271,7 +272,7 @@ impl Members {
     /// Hands the lead to `to`, or to the voter that has caught up furthest; returns the new leader.
     ///
     /// # Errors
-    /// The voters are changing, there is no such voter, or it did not take over in time; then this node may lead on.
+    /// The voters are changing, there is no such voter, or it did not take over in time; then this node stands for election again.
     pub async fn transfer_leader(&self, to: Option<u64>) -> Result<u64, MembersError> {
         let me = self.me.node_id;
         // A transfer would interrupt the change, and the old voters stay necessary until it is finished. A leader that stops
@@ -302,7 +303,7 @@ impl Members {
             }
         };
         let told = || refused(ErrorCode::RequestTimedOut, format!("coordinator {to} has not taken the lead over"));
-        tokio::time::timeout(crate::shell::raft::timers::election_timeout(&self.raft) * TRANSFER_TIMEOUTS, moved)
+        tokio::time::timeout(timers::election_timeout(&self.raft) * timers::TRANSFER_TIMEOUTS, moved)
             .await
             .ok()
             .flatten()
@@ -433,6 +434,4 @@ fn refused(code: ErrorCode, message: String) -> MembersError {
 const LAG_MAX: u64 = 1_000;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// In election timeouts: the new leader is known here after four syncs and two round trips.
-const TRANSFER_TIMEOUTS: u32 = 3;
 const FOUNDING_POLL_INTERVAL: Duration = Duration::from_millis(10);

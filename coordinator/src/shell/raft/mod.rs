@@ -9,7 +9,6 @@ mod disk_reports;
 pub mod entry_cache;
 mod entry_time;
 pub mod feed;
-mod heartbeats;
 pub mod identity;
 pub mod log_store;
 pub mod network;

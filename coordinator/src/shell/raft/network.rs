@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{Stream, StreamExt};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{RPCOption, stream_append_sequential};
-use openraft::raft::StreamAppendResult;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftNetworkFactory};
@@ -33,10 +33,8 @@ use tracing::{info, warn};
 
 use super::addresses::Introduction;
 use super::appends::Appends;
-use super::blocking::uninterrupted;
 use super::callers::{RECALL, Recall};
 use super::codec::{log_id_to, vote_to};
-use super::heartbeats::first_outcome;
 use super::identity::Identity;
 use super::rpc_codec as raft;
 use super::types::{CoordinatorNode, TypeConfig, Vote};
@@ -266,7 +264,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
 /// Answers in the order of the requests.
 type Appending<'s> = BoxFuture<'s, Result<BoxStream<'s, Appended>, RPCError<TypeConfig>>>;
-type Appended = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type Appended = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 impl Peer {
     fn address(&self) -> String {
@@ -308,6 +306,8 @@ impl Peer {
         }
     }
 
+    /// openraft waits for one heartbeat at a time. A late one is repeated here, so that a follower whose answers are slow keeps hearing
+    /// from its leader. That extends no lease: openraft dates the answer to the moment at which it asked for the first copy.
     async fn heartbeat(
         &mut self,
         message: v1::RaftAppendRequest,
@@ -315,14 +315,21 @@ impl Peer {
     ) -> Result<v1::RaftAppendResponse, RPCError<TypeConfig>> {
         let (usual, began) = (self.network.timing.election_timeout(), Instant::now());
         let limit = self.heartbeat_timeout.of(usual);
-        let peer = Arc::new(self.network.peer(self.id, &self.node, self.lane));
-        let send = move || {
-            let (peer, mut request) = (Arc::clone(&peer), Request::new(message.clone()));
+        let send = || async {
+            let mut request = Request::new(message.clone());
             request.metadata_mut().insert(HEARTBEAT, MetadataValue::from_static("1"));
-            async move { peer.response(limit, peer.client(Lane::Heartbeat)?.append(request)).await }
+            self.response(limit, self.client(Lane::Heartbeat)?.append(request)).await
         };
 
-        let answer = first_outcome(deadline(option), send).await.unwrap_or_else(|| Err(stopping()));
+        let answer = {
+            let mut copies = FuturesUnordered::new();
+            loop {
+                copies.push(send());
+                if let Ok(Some(answer)) = tokio::time::timeout(option.hard_ttl(), copies.next()).await {
+                    break answer;
+                }
+            }
+        };
         self.heartbeat_timeout.record(usual, began.elapsed(), answer.is_ok());
         answer
     }
@@ -354,11 +361,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         }
     }
 
-    async fn append_entries(
-        &mut self,
-        request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    async fn append_entries(&mut self, request: AppendEntriesRequest<TypeConfig>, option: RPCOption) -> Appended {
         let message = raft::append_to(self.parties(), &request);
         let answer = if self.lane == Lane::Heartbeat {
             self.heartbeat(message, &option).await?
@@ -366,7 +369,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let limit = append_timeout(self.network.timing.election_timeout(), message.encoded_len());
             self.response(limit, self.client(self.lane)?.append(message)).await?
         };
-        raft::appended_from(&answer, request.prev_log_id.as_ref()).map_err(|cause| nonsense(&cause))
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        raft::append_result_from(&answer, request.prev_log_id, last).map_err(|cause| nonsense(&cause))
     }
 
     async fn vote(
@@ -374,11 +378,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        // A voter syncs before it responds. openraft's deadline is fixed below the election timeout, so with slower disks it would
-        // discard every vote. It runs this call in a task of its own, and ignores the votes of an election that has ended.
-        let (mut peer, limit) = (self.network.peer(self.id, &self.node, self.lane), self.network.timing.vote_timeout());
-        let response = uninterrupted(async move { peer.ask_for_vote(&request, false, limit).await }).await;
-        response.unwrap_or_else(|| Err(stopping()))
+        // A voter syncs before it responds, which may take longer than the deadline that openraft suggests.
+        self.ask_for_vote(&request, false, self.network.timing.vote_timeout()).await
     }
 
     async fn pre_vote(
@@ -386,7 +387,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(&request, true, deadline(&option)).await
+        self.ask_for_vote(&request, true, option.hard_ttl()).await
     }
 
     async fn full_snapshot(
@@ -468,11 +469,6 @@ fn length(file: &mut SnapshotFile) -> io::Result<u64> {
     Ok(length)
 }
 
-/// Slightly less than openraft's deadline, at which it drops the request before the failure can be recorded.
-fn deadline(option: &RPCOption) -> Duration {
-    option.hard_ttl().saturating_sub(Duration::from_millis(10))
-}
-
 fn timed<T>(message: T, limit: Duration) -> Request<T> {
     let mut request = Request::new(message);
     request.set_timeout(limit);
@@ -490,18 +486,14 @@ fn told(status: &Status) -> String {
     text
 }
 
-fn stopping() -> RPCError<TypeConfig> {
-    RPCError::Network(NetworkError::from_string("this coordinator is stopping"))
-}
-
 fn nonsense(cause: &io::Error) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(cause))
 }
 
 /// Metadata of a refusal that ends the caller.
 pub const SUPERSEDED: &str = "thalweg-superseded";
-/// Metadata of an append whose response confirms only the leader, not that entries are durable.
-pub(crate) const HEARTBEAT: &str = "thalweg-heartbeat";
+/// Metadata of a heartbeat. Without it, releases up to 0.6.0 answer only after they have synced all earlier entries.
+const HEARTBEAT: &str = "thalweg-heartbeat";
 /// Metadata of a probe, which the response repeats. HTTP/2 does not compress the letter X.
 pub(crate) const PADDING: &str = "thalweg-padding";
 /// More than a jumbo frame, and less than the 16 KiB that metadata may take.

@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use thalweg_proto::v1;
 use thalweg_proto::v1::log_entry::Payload;
 use thalweg_proto::v1::raft_append_response::Outcome;
@@ -52,37 +52,37 @@ pub fn append_from(request: v1::RaftAppendRequest) -> io::Result<AppendEntriesRe
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-pub fn appended_to(response: &AppendEntriesResponse<TypeConfig>) -> v1::RaftAppendResponse {
-    let outcome = match response {
-        AppendEntriesResponse::Success => Outcome::Success(true),
-        AppendEntriesResponse::PartialSuccess(last) => {
-            Outcome::Partial(v1::PartialAppend { last: last.as_ref().map(log_id_to) })
-        }
-        AppendEntriesResponse::Conflict => Outcome::Conflict(true),
-        AppendEntriesResponse::HigherVote(vote) => Outcome::HigherVote(vote_to(vote)),
+/// A follower takes a request whole or not at all. A conflict's hint is left out, and the leader searches without it.
+pub fn appended_to(result: &AppendResult<TypeConfig>) -> v1::RaftAppendResponse {
+    let outcome = match result {
+        Ok(_) => Outcome::Success(true),
+        Err(AppendError::Conflict { log_id: _, hint: _ }) => Outcome::Conflict(true),
+        Err(AppendError::HigherVote(vote)) => Outcome::HigherVote(vote_to(vote)),
     };
     v1::RaftAppendResponse { outcome: Some(outcome) }
 }
 
-/// The answer to a request that followed `previous`.
+/// The answer to a request with the entries after `previous`, up to `last`.
 ///
 /// # Errors
 /// An answer that cannot be one to this request.
-pub fn appended_from(
+pub(crate) fn append_result_from(
     response: &v1::RaftAppendResponse,
-    previous: Option<&LogId>,
-) -> io::Result<AppendEntriesResponse<TypeConfig>> {
+    previous: Option<LogId>,
+    last: Option<LogId>,
+) -> io::Result<AppendResult<TypeConfig>> {
     Ok(match &response.outcome {
-        Some(Outcome::Success(_)) => AppendEntriesResponse::Success,
-        Some(Outcome::Partial(partial)) => {
-            AppendEntriesResponse::PartialSuccess(partial.last.as_ref().map(log_id_from))
+        Some(Outcome::Success(_)) => Ok(last),
+        Some(Outcome::Partial(partial)) => match partial.last.as_ref().map(log_id_from) {
+            taken if (previous..=last).contains(&taken) => Ok(taken),
+            _ => return Err(invalid("the peer acknowledges an entry outside of the request")),
+        },
+        Some(Outcome::Conflict(_)) => {
+            let log_id =
+                previous.ok_or_else(|| invalid("the peer says that the beginning of the log is in conflict"))?;
+            Err(AppendError::Conflict { log_id, hint: None })
         }
-        // Nothing can be in conflict with the beginning of the log; openraft takes that for granted.
-        Some(Outcome::Conflict(_)) if previous.is_none() => {
-            return Err(invalid("the peer says that the beginning of the log is in conflict"));
-        }
-        Some(Outcome::Conflict(_)) => AppendEntriesResponse::Conflict,
-        Some(Outcome::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote_from(vote)),
+        Some(Outcome::HigherVote(vote)) => Err(AppendError::HigherVote(vote_from(vote))),
         None => return Err(invalid("the peer's answer is of a kind that this program does not know")),
     })
 }
@@ -96,7 +96,7 @@ pub fn vote_request_to(
         parties: Some(parties),
         vote: Some(vote_to(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id_to),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
         pre_vote,
     }
 }
@@ -110,7 +110,10 @@ pub fn vote_request_from(request: &v1::RaftVoteRequest) -> io::Result<VoteReques
     }
     let last_log_id = request.last_log_id.as_ref().map(log_id_from);
     within(last_log_id.as_ref(), &vote)?;
-    Ok(VoteRequest { vote, last_log_id, leadership_transfer: request.leadership_transfer })
+    // The target of a transfer campaigns only once it has all of its leader's entries, so the last one names that leader.
+    let leader = last_log_id.filter(|_| request.leadership_transfer).map(|id| id.leader_id);
+    let leadership_transfer_from = leader.map(|leader_id| Vote { leader_id, committed: true });
+    Ok(VoteRequest { vote, last_log_id, leadership_transfer_from })
 }
 
 pub fn voted_to(response: &VoteResponse<TypeConfig>) -> v1::RaftVoteResponse {
@@ -230,9 +233,13 @@ mod tests {
     #[test]
     fn an_impossible_answer_is_refused() {
         let conflict = v1::RaftAppendResponse { outcome: Some(Outcome::Conflict(true)) };
-        assert!(appended_from(&conflict, None).is_err());
-        assert!(appended_from(&conflict, Some(&log_id_from(&id(1, 1)))).is_ok());
-        assert!(appended_from(&v1::RaftAppendResponse::default(), None).is_err());
+        let [first, second] = [1, 2].map(|index| Some(log_id_from(&id(1, index))));
+        assert!(append_result_from(&conflict, None, first).is_err());
+        assert!(append_result_from(&v1::RaftAppendResponse::default(), None, first).is_err());
+        let partial =
+            v1::RaftAppendResponse { outcome: Some(Outcome::Partial(v1::PartialAppend { last: Some(id(1, 2)) })) };
+        assert!(append_result_from(&partial, None, first).is_err());
+        assert_eq!(append_result_from(&partial, first, second).unwrap(), Ok(second));
         let won = v1::Vote { term: 5, node_id: 1, committed: true };
         assert!(vote_request_from(&v1::RaftVoteRequest { vote: Some(won), ..Default::default() }).is_err());
         let young = v1::RaftSnapshotStart { vote: Some(won), last_log_id: Some(id(6, 1)), ..Default::default() };
@@ -245,13 +252,26 @@ mod tests {
         let sent = append_to(v1::RaftParties::default(), &request);
         let entries: Vec<Entry> = append_from(sent).unwrap().entries;
         assert_eq!((entries.len(), &entries[0].payload), (1, &EntryPayload::Blank));
-        for response in [
-            AppendEntriesResponse::Success,
-            AppendEntriesResponse::PartialSuccess(None),
-            AppendEntriesResponse::Conflict,
-            AppendEntriesResponse::HigherVote(request.vote),
-        ] {
-            assert_eq!(appended_from(&appended_to(&response), request.prev_log_id.as_ref()).unwrap(), response);
+        let (previous, last) = (request.prev_log_id, Some(entries[0].log_id));
+        let conflict = AppendError::Conflict { log_id: previous.unwrap(), hint: None };
+        for result in [Ok(last), Err(conflict), Err(AppendError::HigherVote(request.vote))] {
+            assert_eq!(append_result_from(&appended_to(&result), previous, last).unwrap(), result);
         }
+    }
+
+    /// Goal: a late transfer cannot override the lease of a later leader. Every release sends only a flag.
+    #[test]
+    fn a_transfer_is_authorized_by_the_leader_of_the_candidates_last_entry() {
+        let authorized_by = |leadership_transfer| {
+            let (vote, last_log_id) = (Some(v1::Vote { term: 5, node_id: 2, committed: false }), Some(id(4, 9)));
+            let request = v1::RaftVoteRequest { vote, last_log_id, leadership_transfer, ..Default::default() };
+            let received = vote_request_from(&request).unwrap();
+            assert_eq!(
+                vote_request_to(v1::RaftParties::default(), &received, false).leadership_transfer,
+                leadership_transfer
+            );
+            received.leadership_transfer_from.as_ref().map(vote_to)
+        };
+        assert_eq!([true, false].map(authorized_by), [Some(v1::Vote { term: 4, node_id: 1, committed: true }), None]);
     }
 }

@@ -1,8 +1,7 @@
 //! Triggers Raft's heartbeats and elections.
 //!
-//! openraft uses its heartbeat interval as the deadline of a heartbeat, and its election timeout as the deadline of a vote,
-//! and it starts an election only after two election timeouts. Values that suit a slow link or disk would therefore triple
-//! the failover time. So openraft is configured with the deadlines, and the timers run here.
+//! openraft starts an election only after a lease and an election timeout, which would double the failover time. It also has one
+//! value for the interval of heartbeats and for their deadline. So openraft is configured with the deadlines, and the timers run here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::identity::Identity;
-use super::proposer::{Raft, may_be_asked};
+use super::proposer::{Raft, is_acknowledged_within, may_be_asked};
 use super::types::TypeConfig;
 use crate::timing::{RaftTiming, Silence, TimerReset};
 
@@ -110,8 +109,10 @@ pub(crate) async fn run(raft: Raft, me: Arc<Identity>, timing: RaftTiming) {
                 membership.nodes().count() > 1,
             )
         };
-        // openraft elects a sole voter without a timeout.
-        raft.runtime_config().elect(is_sole_voter && may_campaign);
+        // openraft elects a sole voter without a timeout, and a leader whose transfer has failed. A transfer stops the heartbeats.
+        // openraft would give it up after one election timeout, which is too early for slow disks.
+        let may_give_up = is_leader && !is_acknowledged_within(&raft, timing.election_timeout() * TRANSFER_TIMEOUTS);
+        raft.runtime_config().elect(may_campaign && (is_sole_voter || may_give_up));
         let pause = if is_leader && has_peers {
             heartbeat_if_due(&raft, me.node_id, timing).await
         } else if !may_campaign {
@@ -143,6 +144,9 @@ async fn heartbeat_if_due(raft: &Raft, node_id: u64, timing: RaftTiming) -> Opti
         None => raft.trigger().heartbeat().await.ok().map(|()| timing.heartbeat_interval()),
     }
 }
+
+/// How long a transfer of the lead may take, in election timeouts: the new leader is known after four syncs and two round trips.
+pub(crate) const TRANSFER_TIMEOUTS: u32 = 3;
 
 type Instant = InstantOf<TypeConfig>;
 

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use thalweg_coordinator::store::{Batch, Snapshots, Space, View, Visit};
 use thalweg_coordinator::{KvStore, MemStore};
+use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::group_client::GroupClient;
 use thalweg_proto::v1::registry_client::RegistryClient;
-use thalweg_proto::v1::{CommitOffset, CommitRequest, FeedRequest, GroupCommit};
+use thalweg_proto::v1::{CommitOffset, CommitRequest, FeedRequest, GroupCommit, TransferLeaderRequest};
 
 use super::nodes::{Nodes, create_topic};
 use crate::support::within;
@@ -99,6 +100,27 @@ async fn a_leader_whose_disk_hangs_transfers_leadership() {
     within("the feed to end", async { while let Ok(Some(_)) = feed.message().await {} }).await;
     assert!(within("a refusal", registry.feed(FeedRequest::default())).await.is_err());
     nodes.sync_ms[&leader].store(0, Ordering::Relaxed);
+}
+
+/// Method: no follower can store a vote, so none ends the transfer by an election.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_transfer_fails_stands_for_election_again() {
+    let nodes = Nodes::three().await;
+    let leader = nodes.leader().await;
+    let followers = || nodes.sync_ms.iter().filter(|(id, _)| **id != leader);
+    followers().for_each(|(_, sync_ms)| sync_ms.store(u64::MAX, Ordering::Relaxed));
+
+    let transfer = TransferLeaderRequest { to: leader % 3 + 1 };
+    drop(AdminClient::new(nodes.channel(leader)).transfer_leader(transfer).await);
+
+    within("the end of the transfer", async {
+        while nodes.identify(leader).await.leader == leader {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    })
+    .await;
+    followers().for_each(|(_, sync_ms)| sync_ms.store(0, Ordering::Relaxed));
+    nodes.leader().await;
 }
 
 /// Method: a leader that gives up does so in every attempt. A stall of the machine, which also causes an election, does not.

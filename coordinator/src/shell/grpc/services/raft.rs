@@ -2,11 +2,10 @@
 
 use std::io::{self, Seek, SeekFrom, Write};
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest};
+use openraft::raft::TransferLeaderRequest;
 use thalweg_proto::v1;
 use thalweg_proto::v1::raft_server::Raft as RaftService;
 use tokio::sync::mpsc;
@@ -18,11 +17,9 @@ use crate::shell::raft::addresses::Introduction;
 use crate::shell::raft::callers::{Caller, RECALL, Recall};
 use crate::shell::raft::codec::{invalid, log_id_from, vote_to};
 use crate::shell::raft::identity::{Identity, Refusal};
-use crate::shell::raft::network::{HEARTBEAT, PADDING, PART_BYTES, SUPERSEDED};
+use crate::shell::raft::network::{PADDING, PART_BYTES, SUPERSEDED};
 use crate::shell::raft::proposer::Raft;
 use crate::shell::raft::rpc_codec as codec;
-use crate::shell::raft::timers::read_state;
-use crate::shell::raft::types::Vote;
 use crate::store::{KvStore, SnapshotFile};
 
 pub struct RaftPeers {
@@ -41,16 +38,10 @@ impl RaftService for RaftPeers {
         request: Request<v1::RaftAppendRequest>,
     ) -> Result<Response<v1::RaftAppendResponse>, Status> {
         require_coordinator(&request, sender(request.get_ref().parties.as_ref()))?;
-        let is_heartbeat = request.metadata().contains_key(HEARTBEAT) && request.get_ref().entries.is_empty();
         let request = request.into_inner();
         self.admit(request.parties.as_ref())?;
         let request = codec::append_from(request).map_err(|cause| malformed(&cause))?;
-        let vote = request.vote;
-        let answer = tokio::select! {
-            biased;
-            answer = self.raft.append_entries(request) => answer.map_err(|cause| stopped(&cause))?,
-            true = self.still_follows(vote), if is_heartbeat => AppendEntriesResponse::Success,
-        };
+        let answer = self.raft.append_entries(request).await.map_err(|cause| stopped(&cause))?;
         Ok(Response::new(codec::appended_to(&answer)))
     }
 
@@ -128,15 +119,6 @@ impl RaftService for RaftPeers {
 }
 
 impl RaftPeers {
-    /// Whether `vote` is this node's vote after Raft has handled the heartbeat that carried it.
-    ///
-    /// openraft responds to a heartbeat only when all earlier entries are synced, so a slow disk would cost the leader its
-    /// lease. The leader concludes only that this node has not voted for a later candidate, and that needs no sync.
-    async fn still_follows(&self, vote: Vote) -> bool {
-        tokio::time::sleep(HEARTBEAT_WAIT).await;
-        read_state(&self.raft, move |state| *state.vote_ref() == vote).await.unwrap_or(false)
-    }
-
     fn admit(&self, parties: Option<&v1::RaftParties>) -> Result<(), Status> {
         let metrics = self.raft.server_metrics();
         let now = metrics.borrow_watched();
@@ -217,8 +199,6 @@ fn stopped(cause: &impl std::fmt::Display) -> Status {
     Status::unavailable(cause.to_string())
 }
 
-/// How long a heartbeat waits for openraft's own response. A rejection does not wait for the disk.
-const HEARTBEAT_WAIT: Duration = Duration::from_millis(10);
 const PARTS_QUEUED: usize = 4;
 
 #[cfg(test)]
