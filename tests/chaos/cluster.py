@@ -129,8 +129,7 @@ class Cluster:
 
     def create_topic(self, topic, partitions, *more):
         """On all three nodes: at first not all of them have joined. Of several tries an earlier one may have made it."""
-        words = ["topic", "create", topic, "--if-not-exists", "--partitions", str(partitions), *more]
-        self.until(lambda: self.tool(*words, check=False) is not None, f"topic {topic} is not created")
+        self.ask("topic", "create", topic, "--if-not-exists", "--partitions", str(partitions), *more)
         self.until_in_sync(topic)
 
     def config_file(self, node):
@@ -232,6 +231,10 @@ listen = "{node.host}:{node.http}"
         if check:
             raise Broken(f"thalweg {' '.join(words)}: {done.stderr.strip() if done else 'no answer'}")
         return None
+
+    def ask(self, *words):
+        """Repeats the verb until it succeeds; its output."""
+        return self.until(lambda: (output := self.tool(*words, check=False)) is not None and [output], f"`{' '.join(words)}` fails")[0]
 
     def until(self, holds, otherwise, timeout=DEADLINE_S):
         """What `holds` gives once it is not false."""

@@ -22,9 +22,6 @@ while :; do sleep 0.02; done
 
 class Harness(unittest.TestCase):
     def setUp(self):
-        self.found()
-
-    def found(self):
         directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.cluster = Cluster(directory)
         self.cluster.binary = directory / "thalweg"
@@ -76,7 +73,7 @@ class Harness(unittest.TestCase):
     def test_an_exit_fails_and_nothing_restarts_the_node(self):
         for script, status in (("exit 0", 0), ("exit 1", 1), ("kill -KILL $$", -9)):
             with self.subTest(script):
-                self.found()
+                self.setUp()
                 process = self.node.process
                 self.act(script)
                 self.assertRaisesRegex(Broken, "^unexpected exit", self.cluster.until_in_sync, "orders")
@@ -94,7 +91,7 @@ class Harness(unittest.TestCase):
     def test_an_exit_under_a_development_cluster_fails(self):
         for line in ("node 3 (process 7) has ended; 2 of 3 still run", "3 | thalweg: cannot close the logs"):
             with self.subTest(line):
-                self.found()
+                self.setUp()
                 self.act(f"echo '{line}'")
                 self.assert_run_fails("^unexpected exit")
 
@@ -116,7 +113,7 @@ class Harness(unittest.TestCase):
         for script, kind in (("exit 1", "unexpected exit"), ("echo disk failed; kill -KILL $$", "unexpected exit"),
                              (f'echo "disk failed {PANIC}"; exit 1', "panic"), ("echo disk failed, shutdown timed out; exit 1", "hung stop")):
             with self.subTest(script):
-                self.found()
+                self.setUp()
                 with self.assertRaisesRegex(Broken, f"^{kind}"), self.node.may_exit("disk failed"):
                     self.act(script)
                 self.discard(self.cluster)

@@ -86,14 +86,7 @@ class Node:
             self._exit_reason = None
 
     def check(self):
-        with _checking:
-            if self in _watched:
-                status = self.process.poll()
-                self.failure = self.failure or self._logged_failure() or self._exit_failure(status)
-                if status is not None:
-                    _watched.remove(self)
-        if self.failure:
-            raise Broken(f"{self.failure}\n(the node's log is {self.log})")
+        check(self)
 
     def output(self):
         """What the node wrote since its last start."""
@@ -104,6 +97,15 @@ class Node:
 
     def _was_ready(self):
         return re.search(r"^thalweg .* ready\b", self.output(), re.MULTILINE)
+
+    def _find_failure(self):
+        with _checking:
+            if self in _watched:
+                status = self.process.poll()
+                self.failure = self.failure or self._logged_failure() or self._exit_failure(status)
+                if status is not None:
+                    _watched.remove(self)
+        return self.failure
 
     def _logged_failure(self):
         with self.log.open("rb") as file:
@@ -182,14 +184,8 @@ def _end(nodes, how):
 
 def check(*nodes):
     """Checks all of them, and raises the first failure."""
-    failures = []
-    for node in nodes:
-        try:
-            node.check()
-        except Broken as failure:
-            failures.append(failure)
-    if failures:
-        raise failures[0]
+    if failed := [node for node in nodes if node._find_failure()]:
+        raise Broken(f"{failed[0].failure}\n(the node's log is {failed[0].log})")
 
 
 def binary(profile="debug"):

@@ -113,8 +113,7 @@ class Trial:
 
     def timeline(self, group: Group) -> list[Event]:
         """The events of members since the scenario began, oldest first."""
-        output = self.cluster.until(lambda: self.cluster.tool("group", "explain", group.name, "--format", "json", check=False),
-                                    f"group {group.name} has no timeline")
+        output = self.cluster.ask("group", "explain", group.name, "--format", "json")
         elapsed_s = time.monotonic() - self.began
         timeline = json.loads(output)["timeline"]
         if not timeline:
