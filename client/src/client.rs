@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use thalweg_model::{ErrorCode, LeaderEpoch, NodeId};
+use thalweg_model::{Backoff, ErrorCode, LeaderEpoch, NodeId};
 use thalweg_wire::codec::Request;
 use thalweg_wire::messages::FindCoordinatorRequest;
 use thalweg_world::Clock;
@@ -18,7 +18,6 @@ use tracing::debug;
 use self::connections::Slots;
 pub(crate) use self::metadata_task::MetadataWatch;
 use self::metadata_task::{MetadataHandle, MetadataTasks, Query};
-use crate::backoff::Backoff;
 use crate::config::ClientConfig;
 use crate::error::{ClientError, Result};
 use crate::metadata::{Metadata, TopicInfo, Tracker};
@@ -404,7 +403,7 @@ impl Client {
     }
 
     pub(crate) fn backoff(&self) -> Backoff {
-        Backoff::new(self.inner.config.backoff, self.inner.config.backoff_max)
+        Backoff::around(self.inner.config.backoff, self.inner.config.backoff_max)
     }
 
     fn last_asked(&self) -> std::sync::MutexGuard<'_, Option<String>> {

@@ -83,7 +83,6 @@
 //! Whole programs are in `examples/`: `write_lines`, `work_in_group`, `work_in_batches`,
 //! `work_on_queue`, `copy_exactly_once` and `look_after_topic`.
 
-mod backoff;
 mod client;
 mod config;
 mod error;

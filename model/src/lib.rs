@@ -3,6 +3,7 @@
 //! This crate uses no I/O, async code, clock or randomness.
 
 pub mod acl;
+mod backoff;
 pub mod clock;
 #[doc(hidden)]
 pub mod collect;
@@ -23,6 +24,8 @@ pub mod time;
 pub mod topic;
 pub mod topic_config;
 
+#[doc(hidden)]
+pub use backoff::{Backoff, jittered};
 pub use epoch::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
 pub use error_code::ErrorCode;
 pub use ids::{NodeId, ProducerEpoch, ProducerId, TopicId};

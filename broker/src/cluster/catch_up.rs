@@ -87,7 +87,7 @@ pub(crate) async fn run(cluster: &ClusterContext) {
                 Ok(index) => return cluster.reached(index).await,
                 Err(error) => debug!(%error, "cannot read the index of the feed"),
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(thalweg_model::jittered(RETRY_PAUSE, rand::random())).await;
         }
     };
     cluster.catch_up.serve(round).await;

@@ -5,7 +5,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{Backoff, ErrorCode, jittered};
 use thalweg_node_tls::{NodeTls, REVOKED_KEY};
 use thalweg_proto::headers;
 use thalweg_proto::stamp::read_fencing_index;
@@ -13,7 +13,7 @@ use thiserror::Error;
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
-use tracing::warn;
+use tracing::{trace, warn};
 
 use super::rpc::{confirm_leader, in_time};
 use super::stamp::{FencingIndex, StampedChannel};
@@ -149,14 +149,14 @@ impl CoordinatorClient {
         let began = tokio::time::Instant::now();
         let left = || patience.saturating_sub(began.elapsed());
         loop {
-            match self.call(left(), |channel| in_time(left().max(BACKOFF_MAX), call(channel))).await {
-                Err(CoordinatorError::Unknown { reason }) if left() <= BACKOFF_MAX => {
+            match self.call(left(), |channel| in_time(left().max(REREAD_PAUSE), call(channel))).await {
+                Err(CoordinatorError::Unknown { reason }) if left() <= REREAD_PAUSE => {
                     return Err(CoordinatorError::Unavailable { reason });
                 }
                 Err(CoordinatorError::Unknown { .. }) => {}
                 result => return result,
             }
-            tokio::time::sleep(BACKOFF_MAX).await;
+            tokio::time::sleep(jittered(REREAD_PAUSE, rand::random())).await;
         }
     }
 
@@ -172,19 +172,19 @@ impl CoordinatorClient {
         Fut: Future<Output = Result<tonic::Response<T>, Status>>,
     {
         let deadline = tokio::time::Instant::now() + patience;
-        let mut backoff = BACKOFF_FIRST;
+        let mut backoff = Backoff::from_millis(10, 500);
         loop {
-            let (address, channel) = self.pick(lane)?;
+            let ((address, channel), wait) = (self.pick(lane)?, backoff.next(rand::random()));
             match call(StampedChannel(channel)).await {
                 Ok(response) => {
                     self.note_response(&address, response.metadata());
                     return Ok(response.into_inner());
                 }
-                Err(status) => self.check_retry(&address, &status, tokio::time::Instant::now() + backoff < deadline)?,
+                Err(status) => self.check_retry(&address, &status, tokio::time::Instant::now() + wait < deadline)?,
             }
+            trace!(address, wait_us = wait.as_micros(), "a call to a coordinator is repeated");
             // A redirection to a known leader is followed at once, but never in a tight circle.
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
+            tokio::time::sleep(wait).await;
         }
     }
 
@@ -394,8 +394,7 @@ pub(crate) fn reason(status: &Status) -> String {
 }
 
 const LEADER_KEY: &str = "thalweg-leader";
-const BACKOFF_FIRST: Duration = Duration::from_millis(10);
-const BACKOFF_MAX: Duration = Duration::from_millis(500);
+const REREAD_PAUSE: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// HTTP/2 sends one window per round trip: about 100 MB/s at 150 ms.
 const STREAM_WINDOW_BYTES: u32 = 16 << 20;
@@ -428,6 +427,26 @@ mod tests {
             status.set_source(std::sync::Arc::new(std::io::Error::other("connection closed")));
             assert!(matches!(verdict(&status), Verdict::Lost));
         }
+    }
+
+    /// Goal: brokers that lose the leader at the same moment spread their retries, and none waits longer for that.
+    #[tokio::test]
+    async fn two_brokers_do_not_retry_in_step() {
+        let logged_waits = async || {
+            let log = tempfile::NamedTempFile::new().unwrap();
+            let logger = tracing_subscriber::fmt().with_max_level(tracing::Level::TRACE).with_ansi(false);
+            let _logging = tracing::subscriber::set_default(logger.with_writer(log.reopen().unwrap()).finish());
+            let mut no_leader = Status::unavailable("no leader");
+            no_leader.metadata_mut().insert(LEADER_KEY, "".parse().unwrap());
+            let mut failures = std::iter::repeat_n(no_leader, 4);
+            let call = |_| std::future::ready(failures.next().map_or(Ok(tonic::Response::new(())), Err));
+            coordinators().call_on(Lane::Cluster, Duration::from_secs(3_600), call).await.unwrap();
+            let log = std::fs::read_to_string(log).unwrap();
+            Vec::from_iter(log.lines().filter_map(|line| line.split_once("wait_us=")?.1.parse::<u64>().ok()))
+        };
+        let (one, other) = (logged_waits().await, logged_waits().await);
+        assert_ne!(one, other);
+        assert!((0..4).all(|n| one[n].max(other[n]) <= 10_000 << n), "{one:?} {other:?}");
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use thalweg_model::Backoff;
 use thalweg_model::collect::CollectTree;
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::admin_client::AdminClient;
@@ -26,7 +27,7 @@ pub async fn survey_with_tls(seeds: Vec<String>, cluster_id: &str, tls: Option<&
     let started = Instant::now();
     let mut channels = connect(seeds, tls);
     let mut survey = Survey::default();
-    let mut pause_count = 0;
+    let mut backoff = Backoff::around(PAUSE_MIN, PAUSE_MAX);
     loop {
         let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let mut responses = query(&channels, cluster_id).await;
@@ -38,18 +39,12 @@ pub async fn survey_with_tls(seeds: Vec<String>, cluster_id: &str, tls: Option<&
         channels.extend(added);
         let (report, is_final) = survey.observe(&responses, elapsed_ms);
         // One round cannot show progress, however long it took.
-        if is_final || (pause_count > 0 && started.elapsed() >= SURVEY_TIME) {
+        if is_final || (backoff.is_failing() && started.elapsed() >= SURVEY_TIME) {
             return QuorumReport { addresses: channels.into_keys().collect(), ..report };
         }
-        sleep(pause(pause_count, started.elapsed())).await;
-        pause_count += 1;
+        // Health checks must add little load to coordinators that are behind already.
+        sleep(backoff.next(rand::random()).min(SURVEY_TIME.saturating_sub(started.elapsed())).max(PAUSE_MIN)).await;
     }
-}
-
-/// Doubles, so that health checks add little load to coordinators that are behind already.
-fn pause(earlier_count: u32, elapsed: Duration) -> Duration {
-    let doubled = PAUSE_MIN * 2_u32.pow(earlier_count.min(DOUBLINGS_MAX));
-    doubled.min(SURVEY_TIME.saturating_sub(elapsed)).max(PAUSE_MIN)
 }
 
 /// Asks each voter of `view` for its rack.
@@ -86,16 +81,4 @@ async fn query(channels: &BTreeMap<String, Channel>, cluster_id: &str) -> Respon
 const SURVEY_TIME: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
-const DOUBLINGS_MAX: u32 = 3;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn six_pauses_fill_the_time_of_a_survey() {
-        let elapsed = (0..6).fold(Duration::ZERO, |elapsed, count| elapsed + pause(count, elapsed));
-        assert_eq!(elapsed, SURVEY_TIME);
-        assert_eq!(pause(0, SURVEY_TIME * 2), PAUSE_MIN, "a second round follows a slow first one");
-    }
-}
+const PAUSE_MAX: Duration = Duration::from_millis(800);

@@ -9,6 +9,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
 use rustix::net::{RecvFlags, recv};
 use socket2::{Domain, Protocol, Socket, Type};
+use thalweg_model::Backoff;
 use thalweg_proto::stamp::Stamp;
 use thalweg_wire::Api;
 use tokio::net::{TcpListener, TcpStream};
@@ -147,7 +148,7 @@ impl BoundListener {
     }
 
     async fn accept(&self) -> (TcpStream, SocketAddr) {
-        let mut backoff = BACKOFF_FIRST;
+        let mut backoff = Backoff::from_millis(10, 1_000);
         loop {
             match self.socket.accept().await {
                 Ok(accepted) => return accepted,
@@ -156,8 +157,7 @@ impl BoundListener {
                 Err(error) => {
                     // Most likely out of file descriptors: accepting again at once would only spin.
                     warn!(%error, listener = %self.config.name, "cannot accept connections, waiting");
-                    tokio::time::sleep(backoff).await;
-                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                    tokio::time::sleep(backoff.next(rand::random())).await;
                 }
             }
         }
@@ -179,5 +179,3 @@ fn has_only_greeted(stream: &TcpStream) -> bool {
 const LONG_START: Duration = Duration::from_secs(3);
 const GREETING_BYTES_MAX: usize = 4 << 10;
 const BACKLOG: i32 = 1_024;
-const BACKOFF_FIRST: Duration = Duration::from_millis(10);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);

@@ -15,7 +15,7 @@ use crate::api::admin::bucket_settings::{check_level, probe_if_new, propose};
 use crate::api::services::Services;
 use crate::cluster::tier::bucket::Duty;
 use crate::machine::image::ConfigScope;
-use crate::machine::tier::bucket_maintenance::Backoff;
+use crate::machine::tier::bucket_maintenance::BACKOFF;
 
 /// Waits for the first attempt, so that a new cluster has its bucket before it has clients. Later attempts run in the background.
 ///
@@ -36,7 +36,7 @@ pub(super) async fn apply(life: &BrokerLifecycle) -> Result<(), String> {
 
 /// Sends a refusal of the first attempt to `first`, and otherwise drops it after that attempt.
 async fn run(services: &Services, first: oneshot::Sender<String>) {
-    let (mut first, mut backoff) = (Some(first), Backoff::default());
+    let (mut first, mut backoff) = (Some(first), BACKOFF);
     loop {
         let index = services.next_image().index;
         match (attempt(services).await, first.take()) {
@@ -61,7 +61,7 @@ async fn run(services: &Services, first: oneshot::Sender<String>) {
                 services.report_duty(Duty::Settings, Err(BucketError::Unusable(error)));
             }
         }
-        sleep(backoff.after_failure()).await;
+        sleep(backoff.next(rand::random())).await;
     }
     services.report_duty(Duty::Settings, Ok(()));
 }

@@ -11,7 +11,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use thalweg_model::{BrokerEpoch, NodeId};
+use thalweg_model::{Backoff, BrokerEpoch, NodeId};
 use thalweg_proto::dismissal::Dismissal;
 use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
@@ -204,7 +204,7 @@ impl BrokerLifecycle {
     /// Applies committed records as they come, from wherever the image stands.
     async fn follow_feed(&self, reconciler: &mut Reconciler) {
         let mut builder = ImageBuilder::default();
-        let mut backoff = BACKOFF_FIRST;
+        let mut backoff = BACKOFF;
         loop {
             let outcome = tokio::select! {
                 biased;
@@ -212,7 +212,7 @@ impl BrokerLifecycle {
                 outcome = self.read_feed(&mut builder, reconciler) => outcome,
             };
             match outcome {
-                Ok(()) => backoff = BACKOFF_FIRST,
+                Ok(()) => backoff.reset(),
                 Err(CoordinatorError::Foreign { reason }) => {
                     return self.fail(&self.refused(&reason));
                 }
@@ -222,7 +222,7 @@ impl BrokerLifecycle {
             }
             tokio::select! {
                 () = self.stop.cancelled() => return,
-                () = reconciler.run_until(tokio::time::sleep(backoff)) => backoff = (backoff * 2).min(BACKOFF_MAX),
+                () = reconciler.run_until(tokio::time::sleep(backoff.next(rand::random()))) => {}
             }
         }
     }
@@ -299,8 +299,7 @@ fn check_level(level: u32) -> Result<(), CoordinatorError> {
     Err(CoordinatorError::Foreign { reason })
 }
 
-const BACKOFF_FIRST: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::from_millis(20, 2_000);
 const CALL_PATIENCE: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 /// The limit of protobuf. A record cannot be split, and older coordinators stored records of any size and send whole entries.

@@ -62,7 +62,7 @@ pub(super) async fn send_if_needed(
             Err(CoordinatorError::Foreign { .. }) => return found,
             Err(error) => warn!(%error, "no coordinator takes our registration, trying again"),
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        tokio::time::sleep(thalweg_model::jittered(RETRY_INTERVAL, rand::random())).await;
     }
 }
 

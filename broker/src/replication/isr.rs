@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_model::{BrokerEpoch, ErrorCode};
+use thalweg_model::{Backoff, BrokerEpoch, ErrorCode};
 use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
 use tracing::{debug, info, warn};
@@ -20,7 +20,7 @@ use crate::partition::writer::PartitionWriter;
 /// Sends the queued proposals. Those that arrive during a call share the next one.
 pub async fn run(broker: Arc<impl HasReplicaManager>, mut queue: ProposalQueue) {
     let manager = broker.replica_manager();
-    let mut backoff = BACKOFF_FIRST;
+    let mut backoff = Backoff::from_millis(20, 1_000);
     while let Some(first) = queue.recv().await {
         let mut outgoing = vec![first];
         while outgoing.len() < PARTITIONS_MAX
@@ -35,10 +35,9 @@ pub async fn run(broker: Arc<impl HasReplicaManager>, mut queue: ProposalQueue) 
             });
             let answers = ask(&manager, &call).await;
             if answers.contains(&ProposalAnswer::Retry) {
-                tokio::time::sleep(backoff).await;
-                backoff = (backoff * 2).min(BACKOFF_MAX);
+                tokio::time::sleep(backoff.next(rand::random())).await;
             } else {
-                backoff = BACKOFF_FIRST;
+                backoff.reset();
             }
 
             for (one, answer) in call.into_iter().zip(answers) {
@@ -152,8 +151,6 @@ fn partition_isr(one: &Outgoing) -> v1::PartitionIsr {
 const PARTITIONS_MAX: usize = 1_000;
 const PATIENCE: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
-const BACKOFF_FIRST: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
+use thalweg_model::{Backoff, BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
 use thalweg_wire::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic, PartitionData, ReplicaState};
 use thalweg_wire::messages::{FetchRequest, FetchResponse};
 use thalweg_wire::{Api, DecodeError, Message, header};
@@ -80,6 +80,8 @@ struct Settings {
     /// The time limit of a request, including the leader's wait for records.
     timeout: Duration,
     backoff_max: Duration,
+    /// The same for all partitions, so that those that fail together share their next request.
+    jitter: f64,
 }
 
 impl Settings {
@@ -91,6 +93,7 @@ impl Settings {
             wait_max,
             timeout: wait_max + properties.read(keys::REPLICA_SOCKET_TIMEOUT_MS),
             backoff_max: properties.read(keys::REPLICA_FETCH_BACKOFF_MS),
+            jitter: rand::random(),
         }
     }
 }
@@ -174,7 +177,7 @@ impl ReplicaFetcher {
     }
 
     async fn run(mut self) {
-        let mut backoff = BACKOFF_FIRST;
+        let mut backoff = Backoff::from_millis(1, 500);
         loop {
             let Err(error) = self.work(&mut backoff).await;
             self.disconnect();
@@ -199,14 +202,13 @@ impl ReplicaFetcher {
             // reports no leader to the clients that ask for metadata in the same milliseconds.
             let is_first = self.is_failing && !was_failing;
             if !is_first {
-                tokio::time::sleep(backoff).await;
-                backoff = (backoff * 2).min(BACKOFF_MAX);
+                tokio::time::sleep(backoff.next(rand::random())).await;
             }
         }
     }
 
     /// Sends requests and handles responses until the connection fails.
-    async fn work(&mut self, backoff: &mut Duration) -> Result<std::convert::Infallible, FetchError> {
+    async fn work(&mut self, backoff: &mut Backoff) -> Result<std::convert::Infallible, FetchError> {
         let mut events = Vec::new();
         loop {
             self.events.take(&mut events);
@@ -237,7 +239,7 @@ impl ReplicaFetcher {
                 frame = next_frame(&mut self.peer), if may_take => {
                     let (frame, first_byte_at) = frame?;
                     self.take(frame, first_byte_at)?;
-                    *backoff = BACKOFF_FIRST;
+                    backoff.reset();
                     self.is_failing = false;
                 }
                 () = sleep_until(wakeup) => {
@@ -254,7 +256,7 @@ impl ReplicaFetcher {
             Event::Ask(partition, id, position) => self.entries.ask(&partition, id, position),
             Event::Forget(number) => self.entries.forget(number),
             Event::Done(number, next) => {
-                self.entries.done(number, next, self.settings.backoff_max);
+                self.entries.done(number, next, self.settings.backoff_max, self.settings.jitter);
                 self.entries.begin_pause(number);
             }
         }
@@ -424,7 +426,7 @@ impl ReplicaFetcher {
             Ok(len) => Bytes::copy_from_slice(&records[..len]),
             Err(reason) => {
                 warn!(tp = %partition.tp(), leader = %self.leader, reason, "the leader's records are not taken");
-                self.entries.done(partition.number, Next::Later, self.settings.backoff_max);
+                self.entries.done(partition.number, Next::Later, self.settings.backoff_max, self.settings.jitter);
                 return None;
             }
         };
@@ -475,7 +477,5 @@ async fn sleep_until(deadline: Option<Instant>) {
 /// The newest version. It has topic ids, the follower's broker epoch (KIP-903) and its high watermark (KIP-1166).
 pub(super) const FETCH_VERSION: i16 = 18;
 pub(crate) const CLIENT_ID: &str = "thalweg-follower";
-const BACKOFF_FIRST: Duration = Duration::from_millis(1);
-const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The longest that a request waits for a flush. A slower flush is reported by a later request.
 const HOLD_MAX: Duration = Duration::from_millis(5);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use thalweg_model::{PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use thalweg_model::{Backoff, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 use thalweg_proto::v1;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -51,12 +51,12 @@ async fn watch(manager: &Arc<ReplicaManager>, reports: mpsc::Sender<Report>) {
     }
     let mut tasks = JoinSet::new();
     tasks.spawn(hanging_txns::run(Arc::clone(manager)));
-    let mut backoff = BACKOFF_FIRST;
+    let mut backoff = Backoff::from_millis(20, 1_000);
     loop {
         let request = v1::WatchMarkersRequest { broker_id: manager.node_id().0 };
         if let Ok(mut stream) = txn_client::watch_markers(manager, request).await {
             while let Ok(Ok(Some(batch))) = timeout(SILENCE_MAX, stream.message()).await {
-                backoff = BACKOFF_FIRST;
+                backoff.reset();
                 while tasks.try_join_next().is_some() {}
                 // One task for each worker, so that a stalled worker delays no other.
                 for markers in by_worker(manager, batch, &reports).into_values() {
@@ -65,8 +65,7 @@ async fn watch(manager: &Arc<ReplicaManager>, reports: mpsc::Sender<Report>) {
                 }
             }
         }
-        sleep(backoff).await;
-        backoff = (backoff * 2).min(BACKOFF_MAX);
+        sleep(backoff.next(rand::random())).await;
     }
 }
 
@@ -131,8 +130,6 @@ async fn report(manager: &ReplicaManager, reports: Vec<Report>) {
 
 /// The coordinator sends a message every second.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-const BACKOFF_FIRST: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 const QUEUED_REPORTS_MAX: usize = 16_384;
 const REPORTS_PER_CALL_MAX: usize = 1_024;

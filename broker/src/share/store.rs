@@ -138,7 +138,7 @@ pub async fn run_writes(manager: &ReplicaManager, queues: &Queues) {
         if response.is_ok() {
             manager.metrics.shares.state_writes.inc();
         } else {
-            tokio::time::sleep(RETRY_DELAY).await;
+            tokio::time::sleep(thalweg_model::jittered(RETRY_DELAY, rand::random())).await;
         }
         let mut results = response.unwrap_or_default().results.into_iter();
         for (queue, version) in sent {

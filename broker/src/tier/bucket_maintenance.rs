@@ -26,7 +26,7 @@ use crate::cluster::context::ClusterContext;
 use crate::cluster::rpc::{in_time, kafka_code};
 use crate::cluster::tier::bucket::{Duty, Ownership};
 use crate::config::key::Key;
-use crate::machine::tier::bucket_maintenance::{Backoff, TAKEOVER, rank};
+use crate::machine::tier::bucket_maintenance::{BACKOFF, TAKEOVER, rank};
 
 /// Never returns, and may be dropped wherever it waits. Without a bucket it sets no timer.
 pub(crate) async fn run(cluster: &ClusterContext) {
@@ -71,7 +71,7 @@ struct Maintenance<'a> {
 impl Maintenance<'_> {
     /// Returns once the coordinators have recorded the claim.
     async fn claim_in_turn(self) {
-        let (began, mut backoff) = (self.cluster.clock.mono(), Backoff::default());
+        let (began, mut backoff) = (self.cluster.clock.mono(), BACKOFF);
         loop {
             let waited = self.cluster.clock.mono().since(began);
             if self.rank().is_none_or(|rank| waited < TAKEOVER.saturating_mul(rank)) {
@@ -82,7 +82,7 @@ impl Maintenance<'_> {
                 Ok(()) => return,
                 Err(error) => self.cluster.report_duty(Duty::Ownership, Err(error)),
             }
-            sleep(backoff.after_failure()).await;
+            sleep(backoff.next(rand::random())).await;
         }
     }
 

@@ -52,7 +52,7 @@ async fn check(manager: Arc<ReplicaManager>, partitions: Vec<Arc<Partition>>) ->
                     Err(_) => {}
                 }
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(thalweg_model::jittered(RETRY_PAUSE, rand::random())).await;
         }
     }
     true

@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use thalweg_model::NodeId;
+use thalweg_model::{Backoff, NodeId};
 use thalweg_world::race::{HANDSHAKE_HEAD_START, first_success};
 use tracing::debug;
 
 use super::{Client, Lane, OwnerId};
-use crate::backoff::Backoff;
 use crate::error::{ClientError, Result};
 use crate::net::{Connection, ConnectionConfig};
 

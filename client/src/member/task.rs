@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use thalweg_model::{ErrorCode, MonoTime, TopicPartition};
+use thalweg_model::{Backoff, ErrorCode, MonoTime, TopicPartition};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
@@ -16,7 +16,6 @@ use super::handover::Handover;
 use super::join::Joined;
 use super::server_assigned::{self, ServerAssigned};
 use super::{Command, Coordinator, Generation, Mailbox, MemberConfig, MemberKind, ServerGroup, Subscription};
-use crate::backoff::Backoff;
 use crate::client::MetadataWatch;
 use crate::error::{ClientError, Result};
 use crate::metadata::Metadata;

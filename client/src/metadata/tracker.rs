@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_model::{ErrorCode, MonoTime, TopicId};
+use thalweg_model::{Backoff, ErrorCode, MonoTime, TopicId};
 
 use super::{Metadata, TopicInfo};
-use crate::backoff::Backoff;
 use crate::config::ClientConfig;
 
 /// A topic is tracked from the first answer that describes it until it is deleted or forbidden. A topic that a
@@ -44,7 +43,7 @@ impl Tracker {
             topics: BTreeMap::new(),
             is_stale: false,
             paused_until: MonoTime::ZERO,
-            backoff: Backoff::new(config.backoff, config.backoff_max),
+            backoff: Backoff::around(config.backoff, config.backoff_max),
         }
     }
 

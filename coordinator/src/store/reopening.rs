@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use self_cell::self_cell;
+use thalweg_model::Backoff;
 use thalweg_world::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -216,7 +217,7 @@ impl View for OwnedView {
 pub(crate) async fn retry_blocking<T: Send + 'static>(
     mut step: impl FnMut() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    let mut pause = RETRY_INTERVAL;
+    let mut backoff = Backoff::new(RETRY_INTERVAL, SNAPSHOT_RETRY_MAX);
     loop {
         let result;
         (result, step) = tokio::task::spawn_blocking(move || (step(), step)).await.map_err(io::Error::other)?;
@@ -226,8 +227,7 @@ pub(crate) async fn retry_blocking<T: Send + 'static>(
             }
             other => return other,
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(SNAPSHOT_RETRY_MAX);
+        tokio::time::sleep(backoff.next(rand::random())).await;
     }
 }
 

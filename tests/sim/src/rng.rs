@@ -36,6 +36,11 @@ impl Rng {
         self.below(1_000) < u64::from(per_mille)
     }
 
+    /// In `0.0..1.0`.
+    pub fn jitter(&mut self) -> f64 {
+        self.below(1_000) as f64 / 1_000.0
+    }
+
     /// An index into something of this length, which is not empty.
     pub fn index(&mut self, length: usize) -> usize {
         self.below(length as u64) as usize

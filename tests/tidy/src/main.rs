@@ -60,7 +60,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("broker", &["model", "wire", "proto", "security", "node-tls", "storage", "bucket", "client", "world"]),
     ("client", &["model", "security", "wire", "world"]),
     ("schema", &[]),
-    ("schema/registry", &["proto", "schema", "security"]),
+    ("schema/registry", &["model", "proto", "schema", "security"]),
     ("iceberg", &["bucket", "schema", "security"]),
     ("thalweg/common", &[LIBRARIES]),
     ("thalweg/admin", &[LIBRARIES, "common"]),

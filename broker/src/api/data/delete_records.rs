@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, Offset};
+use thalweg_model::{Backoff, ErrorCode, LeaderEpoch, MonoTime, Offset};
 use thalweg_wire::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
@@ -121,7 +121,7 @@ async fn wait_for_followers(
     start: Offset,
     deadline: Instant,
 ) -> Result<(), ErrorCode> {
-    let mut pause = POLL_INTERVAL_MIN;
+    let mut backoff = Backoff::from_millis(5, 200);
     loop {
         let is_done = services.workers().ask(partition, move |writer: &mut PartitionWriter| {
             writer.replica().leader().map(|leader| leader.followers_start_at(start))
@@ -132,12 +132,9 @@ async fn wait_for_followers(
         if Instant::now() >= deadline {
             return Err(ErrorCode::RequestTimedOut);
         }
-        tokio::time::sleep_until(deadline.min(Instant::now() + pause)).await;
-        pause = (pause * 2).min(POLL_INTERVAL_MAX);
+        tokio::time::sleep_until(deadline.min(Instant::now() + backoff.next(0.0))).await;
     }
 }
 
 /// Older followers report their log start only after they receive records.
 const LEVEL_OF_REPORTED_LOG_START: u32 = 9;
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);

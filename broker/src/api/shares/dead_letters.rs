@@ -54,7 +54,7 @@ pub async fn write_all(services: &Services, queue: &Arc<Queue>, permits: &Semaph
                     warn!(group = &*queue.group, tp = %queue.partition.tp(), error, "dead letters are delayed");
                 }
                 queue.set_dead_letter_error(Some(error));
-                tokio::time::sleep(RETRY_DELAY).await;
+                tokio::time::sleep(thalweg_model::jittered(RETRY_DELAY, rand::random())).await;
             }
         }
     }

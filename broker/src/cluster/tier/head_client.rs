@@ -3,7 +3,7 @@
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use thalweg_model::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
+use thalweg_model::{Backoff, ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
 use thalweg_proto::v1::head_change::Kind;
 use thalweg_proto::v1::tiering_client::TieringClient;
 use thalweg_proto::v1::{HeadChange, HeadChanges, HeadResults, KafkaError};
@@ -68,7 +68,7 @@ impl HeadQueue {
 
     /// `send` gives `None` for an unknown outcome. Never returns.
     async fn serve<F: Future<Output = Option<HeadResults>>>(&self, mut send: impl FnMut(Vec<HeadChange>) -> F) {
-        let (mut call, mut backoff) = (Vec::<Waiting>::new(), BACKOFF_FIRST);
+        let (mut call, mut backoff) = (Vec::<Waiting>::new(), Backoff::from_millis(20, 1_000));
         loop {
             {
                 let mut waiting = self.waiting();
@@ -90,10 +90,9 @@ impl HeadQueue {
                 }
             }
             if call.is_empty() {
-                backoff = BACKOFF_FIRST;
+                backoff.reset();
             } else {
-                tokio::time::sleep(backoff).await;
-                backoff = (backoff * 2).min(BACKOFF_MAX);
+                tokio::time::sleep(backoff.next(rand::random())).await;
             }
         }
     }
@@ -136,8 +135,6 @@ fn decision(results: &HeadResults, position: usize) -> Option<Result<u64, String
 const CHANGES_MAX: usize = 1_000;
 const PATIENCE: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
-const BACKOFF_FIRST: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

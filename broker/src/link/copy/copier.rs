@@ -37,7 +37,7 @@ impl Copier {
     pub fn new(links: Arc<Links>, link: Arc<LinkRecord>) -> Copier {
         let local = LocalLogs::new(Arc::clone(&links.manager));
         let source = SourceReader::new(Arc::clone(&links), Arc::clone(&link));
-        Copier { links, link, machine: Mutex::default(), local, source }
+        Copier { links, link, machine: Mutex::new(LinkCopy::new(rand::random())), local, source }
     }
 
     pub fn status(&self) -> Vec<LinkedPartitionStatus> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use prost::Message;
 use thalweg_client::Client;
 use thalweg_client::link::catalog::LogBound;
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, jittered};
 use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
 use thalweg_proto::link_kinds::Change as Kind;
 use thalweg_proto::v1::{self, LinkedTopicState};
@@ -60,7 +60,7 @@ pub(super) async fn run(links: Arc<Links>, link: Arc<v1::LinkRecord>, report: Ar
                     }
                 }
             }
-            Err(_) => sleep(pause.min(ERROR_PAUSE_MAX)).await,
+            Err(_) => sleep(jittered(pause.min(ERROR_PAUSE_MAX), rand::random())).await,
         }
     }
 }

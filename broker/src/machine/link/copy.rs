@@ -42,6 +42,7 @@ pub struct LinkCopy {
     /// Numbers generations, responses and turns.
     counter: u64,
     out: Outbox,
+    jitter: f64,
 }
 
 /// A local partition.
@@ -250,6 +251,10 @@ struct Outbox {
 }
 
 impl LinkCopy {
+    pub fn new(jitter: f64) -> LinkCopy {
+        LinkCopy { jitter, ..LinkCopy::default() }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.partitions.is_empty()
     }
@@ -266,7 +271,7 @@ impl LinkCopy {
             let key = assignment.key;
             let partition = match before.remove(&key) {
                 Some(known) => known.reassigned(now, assignment),
-                None => PartitionCopy::new(now, assignment),
+                None => PartitionCopy::new(now, assignment, self.jitter),
             };
             self.partitions.insert(key, partition);
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use thalweg_bucket::backups::BackupId;
-use thalweg_model::{MonoTime, NodeId, TopicId};
+use thalweg_model::{Backoff, MonoTime, NodeId, TopicId};
 
 use crate::machine::image::Image;
 
@@ -25,17 +25,6 @@ pub(crate) fn needs_backup(before: &Image, after: &Image) -> bool {
         || before.revocations != after.revocations
 }
 
-/// The pause after consecutive failures.
-#[derive(Debug, Default)]
-pub(crate) struct Backoff(Duration);
-
-impl Backoff {
-    pub fn after_failure(&mut self) -> Duration {
-        self.0 = (self.0 * 2).clamp(RETRY_FIRST, RETRY_MAX);
-        self.0
-    }
-}
-
 /// The backups under one owner number. A *check* lists the backups, and may then store one.
 #[derive(Debug)]
 pub(crate) struct BackupSchedule {
@@ -51,12 +40,12 @@ pub(crate) struct BackupSchedule {
     checked_at: Option<MonoTime>,
     /// No check for a change starts earlier.
     rest_until: MonoTime,
-    is_failing: bool,
     backoff: Backoff,
+    jitter: f64,
 }
 
 impl BackupSchedule {
-    pub fn new(owner: u64, now: MonoTime) -> BackupSchedule {
+    pub fn new(owner: u64, now: MonoTime, jitter: f64) -> BackupSchedule {
         BackupSchedule {
             owner,
             newest: 0,
@@ -65,8 +54,8 @@ impl BackupSchedule {
             changed: 0,
             checked_at: None,
             rest_until: now,
-            is_failing: false,
-            backoff: Backoff::default(),
+            backoff: BACKOFF,
+            jitter,
         }
     }
 
@@ -85,7 +74,7 @@ impl BackupSchedule {
     }
 
     pub fn is_check_due(&self, now: MonoTime, rank: u32, interval: Duration) -> bool {
-        let is_urgent = self.is_failing || self.is_active(rank) && self.changed > self.newest;
+        let is_urgent = self.backoff.is_failing() || self.is_active(rank) && self.changed > self.newest;
         self.checked_at.is_none_or(|at| now.since(at) >= interval) || is_urgent && now >= self.rest_until
     }
 
@@ -108,12 +97,12 @@ impl BackupSchedule {
 
     pub fn checked(&mut self, began: MonoTime, now: MonoTime, has_failed: bool) {
         let rest = if has_failed {
-            self.backoff.after_failure()
+            self.backoff.next(self.jitter)
         } else {
-            self.backoff = Backoff::default();
+            self.backoff.reset();
             now.since(began).saturating_mul(REST_FACTOR).max(REST_MIN)
         };
-        (self.checked_at, self.rest_until, self.is_failing) = (Some(now), now.plus(rest), has_failed);
+        (self.checked_at, self.rest_until) = (Some(now), now.plus(rest));
     }
 }
 
@@ -172,8 +161,7 @@ const KEPT_BACKUPS: usize = 5;
 const REST_MIN: Duration = Duration::from_secs(10);
 /// While topics keep changing, backups take at most one part in this many of the time.
 const REST_FACTOR: u32 = 20;
-const RETRY_FIRST: Duration = Duration::from_millis(500);
-const RETRY_MAX: Duration = Duration::from_secs(30);
+pub(crate) const BACKOFF: Backoff = Backoff::from_millis(500, 30_000);
 
 #[cfg(test)]
 mod tests;

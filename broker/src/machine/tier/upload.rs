@@ -25,7 +25,7 @@ use std::time::Duration;
 use thalweg_bucket::garbage::Standing;
 use thalweg_bucket::object::holds_records;
 use thalweg_model::topic_config::TierConfig;
-use thalweg_model::{MonoTime, Offset, Timestamp, TopicConfig, mutant};
+use thalweg_model::{Backoff, MonoTime, Offset, Timestamp, TopicConfig, mutant};
 use thalweg_proto::v1::{BucketHead, ObjectEntry};
 use thalweg_wire::batch::BATCH_HEADER_BYTES;
 
@@ -124,7 +124,8 @@ pub struct Uploader {
     is_checked: bool,
     is_ahead: bool,
     retry_at: MonoTime,
-    backoff: Duration,
+    failure_count: u32,
+    jitter: f64,
     /// The records above the uploaded end had waited for that long at that time.
     waiting: Option<(MonoTime, Duration)>,
     /// When the running step began, and the offset that ends the wait if the step reaches it.
@@ -154,6 +155,10 @@ pub struct Uploader {
 }
 
 impl Uploader {
+    pub fn new(jitter: f64) -> Uploader {
+        Uploader { jitter, ..Uploader::default() }
+    }
+
     /// Starts and stops the timers.
     pub fn observe(&mut self, at: &Situation) {
         let end = at.head.map_or(at.log.start, |head| Offset(head.end_offset));
@@ -207,7 +212,7 @@ impl Uploader {
 
     /// `footer`: the head in the last object, for a step that committed objects.
     pub fn succeeded(&mut self, step: Step, footer: Option<&BucketHead>) {
-        self.backoff = Duration::ZERO;
+        self.failure_count = 0;
         if step == Step::Check {
             (self.is_checked, self.is_ahead) = (true, false);
         }
@@ -233,8 +238,8 @@ impl Uploader {
 
     /// `commit`: of the head that the step was decided on.
     pub fn failed(&mut self, step: Step, error: StepError, commit: u64, now: MonoTime) {
-        self.backoff = (self.backoff * 2).clamp(BACKOFF_FIRST, BACKOFF_MAX);
-        self.retry_at = now.plus(self.backoff);
+        self.retry_at = now.plus(BACKOFF.wait(self.failure_count, self.jitter));
+        self.failure_count = self.failure_count.saturating_add(1);
         match error {
             StepError::Ahead => (self.is_checked, self.is_ahead) = (false, true),
             StepError::FooterLost => self.damaged_at = Some(commit),
@@ -290,7 +295,7 @@ impl Uploader {
     /// After [`StepError::FooterLost`], a new footer is due if the lost one is still the newest, and the next sweep uses the footer that
     /// is then the newest.
     pub fn sweep_failed(&mut self, error: StepError, now: MonoTime) {
-        let lost = self.sweeps.failed(now, error == StepError::FooterLost);
+        let lost = self.sweeps.failed(now, self.jitter, error == StepError::FooterLost);
         self.outdated_at = self.outdated_at.max(lost.and_then(|entry| entry.id).map(|id| id.commit));
         if error == StepError::FooterLost {
             self.suspect();
@@ -322,7 +327,7 @@ impl Uploader {
     }
 
     pub fn repair_failed(&mut self, now: MonoTime) {
-        self.repairs.failed(now);
+        self.repairs.failed(now, self.jitter);
     }
 
     fn is_damaged(&self) -> bool {
@@ -445,5 +450,4 @@ fn millis(ms: i64) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
-const BACKOFF_FIRST: Duration = Duration::from_millis(200);
-const BACKOFF_MAX: Duration = Duration::from_secs(15);
+const BACKOFF: Backoff = Backoff::from_millis(200, 15_000);

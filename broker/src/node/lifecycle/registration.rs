@@ -8,7 +8,7 @@ use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
 use tracing::{info, warn};
 
-use super::{BACKOFF_FIRST, BACKOFF_MAX, BrokerLifecycle, CALL_PATIENCE, CALL_TIMEOUT};
+use super::{BACKOFF, BrokerLifecycle, CALL_PATIENCE, CALL_TIMEOUT};
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::endpoints;
 use crate::cluster::rpc::{in_time, kafka_code};
@@ -33,7 +33,7 @@ impl BrokerLifecycle {
     /// # Errors
     /// [`BrokerError::Refused`]: waiting would not help.
     pub(super) async fn register(&self, registrar: &mut Registrar) -> Result<v1::RegisterBrokerResponse, BrokerError> {
-        let mut backoff = BACKOFF_FIRST;
+        let mut backoff = BACKOFF;
         let patience = DUPLICATE_SESSIONS * self.services.config.properties.read(keys::BROKER_SESSION_TIMEOUT_MS);
         let mut duplicate_since = None;
         let mut wanted = registrar.request.clone();
@@ -105,8 +105,7 @@ impl BrokerLifecycle {
                 Err(CoordinatorError::Foreign { reason }) => return Err(self.refused(&reason)),
                 Err(error) => warn!(%error, "no coordinator takes our registration, trying again"),
             }
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
+            tokio::time::sleep(backoff.next(rand::random())).await;
         }
     }
 

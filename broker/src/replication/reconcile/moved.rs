@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use thalweg_model::{LeaderEpoch, Offset, TopicPartition};
+use thalweg_model::{Backoff, LeaderEpoch, Offset, TopicPartition};
 use thalweg_proto::v1::BucketHead;
 use thalweg_storage::{LogDir, PartitionLog};
 use tokio::sync::Semaphore;
@@ -116,13 +115,13 @@ impl Waiting {
 /// `index`: of the image that has moved the replica. An earlier one may lack the head from which the new replica started.
 async fn secure(manager: Arc<ReplicaManager>, log: Arc<MovedLog>, index: u64) -> (Arc<MovedLog>, bool) {
     manager.reached(index).await;
-    let (mut pause, mut read_failure_count) = (RETRY_PAUSE_MIN, 0);
+    let (mut backoff, mut read_failure_count) = (BACKOFF, 0);
     loop {
         let slot = SLOTS.acquire().await;
         let Some((head, offsets)) = uploaded(&manager.next_image(), &log) else { return (log, true) };
         if head.is_unverified {
             drop(slot);
-            tokio::time::sleep(RETRY_PAUSE_MIN).await;
+            tokio::time::sleep(BACKOFF.wait(0, rand::random())).await;
             continue;
         }
         let error = match Securing::new(&manager, Log::Moved(Arc::clone(&log)), &head).all(offsets).await {
@@ -134,11 +133,10 @@ async fn secure(manager: Arc<ReplicaManager>, log: Arc<MovedLog>, index: u64) ->
         if read_failure_count == READ_FAILURES_MAX {
             return (log, false);
         }
-        if pause == RETRY_PAUSE_MIN {
+        if !backoff.is_failing() {
             warn!(tp = %log.tp, %error, "a moved log stays on the disk until the bucket shows its records");
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(RETRY_PAUSE_MAX);
+        tokio::time::sleep(backoff.next(rand::random())).await;
     }
 }
 
@@ -151,7 +149,6 @@ fn uploaded(image: &Image, log: &MovedLog) -> Option<(Arc<BucketHead>, Range<Off
     Some((Arc::clone(head), if tier.awaits_verification() { offsets } else { tier.uploaded(offsets)? }))
 }
 
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(15);
+const BACKOFF: Backoff = Backoff::from_millis(250, 15_000);
 const READ_FAILURES_MAX: u32 = 5;
 static SLOTS: Semaphore = Semaphore::const_new(32);

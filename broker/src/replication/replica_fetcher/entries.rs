@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_model::{MonoTime, PartitionIndex, TopicId};
+use thalweg_model::{Backoff, MonoTime, PartitionIndex, TopicId};
 use tokio::time::Instant;
 
 use crate::machine::replication::follower::{FetchId, FetchPosition};
@@ -114,7 +114,7 @@ impl Entries {
 
     /// Notes that the writer has applied the response. A backoff doubles up to `wait_max`. It starts short, because a
     /// new leader often learns of its role only a moment after its followers.
-    pub fn done(&mut self, number: u64, next: Next, wait_max: Duration) {
+    pub fn done(&mut self, number: u64, next: Next, wait_max: Duration, jitter: f64) {
         self.applying.remove(&number);
         match next {
             Next::Ask(id, position) => {
@@ -126,7 +126,7 @@ impl Entries {
             Next::Stands => {}
             Next::Later => {
                 let Some(entry) = self.all.get_mut(&number) else { return };
-                let wait = wait_max.min(WAIT_FIRST * 2u32.pow(entry.waits.min(WAITS_MAX)));
+                let wait = Backoff::new(WAIT_FIRST, wait_max).wait(entry.waits, jitter);
                 entry.waits += 1;
                 self.put_off(number, wait);
             }
@@ -260,8 +260,6 @@ impl Entries {
 /// More than the number of requests that can be in flight.
 const SENT_MAX: usize = 4;
 const WAIT_FIRST: Duration = Duration::from_millis(5);
-/// The most doublings of a backoff. `replica.fetch.backoff.ms` limits it much earlier.
-const WAITS_MAX: u32 = 16;
 
 #[cfg(test)]
 mod tests {
@@ -274,7 +272,7 @@ mod tests {
         assert_eq!(entries.next_wakeup([None, Some(passed)]), Some(passed));
         entries.begin_applying(7);
         assert_eq!(entries.next_wakeup([Some(passed), Some(passed)]), None);
-        entries.done(7, Next::Stands, Duration::ZERO);
+        entries.done(7, Next::Stands, Duration::ZERO, 0.0);
         assert_eq!(entries.next_wakeup([Some(passed), None]), Some(passed));
     }
 }

@@ -40,7 +40,7 @@ impl<'a> Backups<'a> {
     pub fn new(task: Maintenance<'a>) -> Backups<'a> {
         Backups {
             task,
-            schedule: BackupSchedule::new(task.own.number, task.cluster.clock.mono()),
+            schedule: BackupSchedule::new(task.own.number, task.cluster.clock.mono(), rand::random()),
             image: Arc::default(),
         }
     }

@@ -7,14 +7,14 @@ use futures_util::{StreamExt, stream};
 use thalweg_bucket::BucketError;
 use thalweg_bucket::layout::{TOPICS, topic_folder};
 use thalweg_model::collect::CollectTree;
-use thalweg_model::{MonoTime, TopicId};
+use thalweg_model::{Backoff, MonoTime, TopicId};
 use thalweg_proto::v1::EmptiedTopics;
 use tracing::{debug, info, warn};
 
 use super::Maintenance;
 use crate::cluster::tier::bucket::Duty;
 use crate::config::keys;
-use crate::machine::tier::bucket_maintenance::{Backoff, DeletedTopics};
+use crate::machine::tier::bucket_maintenance::{BACKOFF, DeletedTopics};
 
 pub(super) struct Deletions<'a> {
     task: Maintenance<'a>,
@@ -25,7 +25,7 @@ pub(super) struct Deletions<'a> {
 
 impl<'a> Deletions<'a> {
     pub fn new(task: Maintenance<'a>) -> Deletions<'a> {
-        Deletions { task, topics: DeletedTopics::default(), backoff: Backoff::default(), next_survey: MonoTime::ZERO }
+        Deletions { task, topics: DeletedTopics::default(), backoff: BACKOFF, next_survey: MonoTime::ZERO }
     }
 
     /// Empties the topics that are due, given a backup up to the index `backed_up`. Returns the pause until the next step.
@@ -43,9 +43,9 @@ impl<'a> Deletions<'a> {
         let has_failed = outcome.is_err();
         cluster.report_duty(Duty::Deletion, outcome);
         if has_failed {
-            return self.backoff.after_failure();
+            return self.backoff.next(rand::random());
         }
-        self.backoff = Backoff::default();
+        self.backoff.reset();
         pause
     }
 

@@ -55,7 +55,7 @@ pub(super) async fn run(manager: &ReplicaManager, dirs: &Arc<LogDirs>) {
             && let Err(error) = manager.confirm_owner().await
         {
             debug!(%error, "no segment is evicted until the bucket's owner is confirmed");
-            sleep(interval.min(RETRY_PAUSE)).await;
+            sleep(thalweg_model::jittered(interval.min(RETRY_PAUSE), rand::random())).await;
             continue;
         }
         if is_due {

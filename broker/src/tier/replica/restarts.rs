@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use thalweg_bucket::folder::unless_lost;
 use thalweg_bucket::{BucketError, footer, remains};
-use thalweg_model::TopicPartition;
+use thalweg_model::{Backoff, TopicPartition};
 use thalweg_proto::v1::ObjectFooter;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
@@ -73,7 +73,7 @@ impl Restarts<'_> {
         if let Some(partition) = self.manager.partitions.partition(tp.topic.as_str(), tp.partition) {
             super::evidence::clear(self.manager, &partition, self.stray_path(&partition)).await;
         }
-        let (workers, mut pause) = (self.manager.workers(), RETRY_PAUSE_MIN);
+        let (workers, mut backoff) = (self.manager.workers(), BACKOFF);
         while let Some(partition) = self.manager.partitions.partition(tp.topic.as_str(), tp.partition)
             && let Ok(Some(restart)) = workers.ask(&partition, PartitionWriter::wanted_restart).await
         {
@@ -81,7 +81,7 @@ impl Restarts<'_> {
                 Ok(()) => continue,
                 Err(error) => error.to_string(),
             };
-            if pause == RETRY_PAUSE_MIN {
+            if !backoff.is_failing() {
                 warn!(%tp, error, "the log cannot restart from the bucket");
             } else {
                 debug!(%tp, error, "the log still cannot restart from the bucket");
@@ -89,8 +89,7 @@ impl Restarts<'_> {
             let must_retry = workers.ask(&partition, move |writer| writer.restart_failed(&restart, &error)).await;
             drop(partition);
             if must_retry == Ok(true) {
-                sleep(pause).await;
-                pause = (pause * 2).min(RETRY_PAUSE_MAX);
+                sleep(backoff.next(rand::random())).await;
             }
         }
         tp
@@ -180,5 +179,4 @@ const FOOTERS_MAX: usize = 32;
 const DOWNLOADS_MAX: usize = 4;
 /// For a replica that can go on without the footer.
 const FOOTER_TIMEOUT: Duration = Duration::from_secs(10);
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::from_millis(250, 5_000);

@@ -81,7 +81,7 @@ impl Leadership {
         Leadership {
             first_check_at: Some(term.manager.clock.mono().plus(FIRST_CHECK_DELAY)),
             term: Arc::new(term),
-            uploader: Uploader::default(),
+            uploader: Uploader::new(rand::random()),
             step: Job::IDLE,
             decided: (Step::Check, 0),
             measurement: Job::IDLE,

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_model::Timestamp;
+use thalweg_model::{Timestamp, jittered};
 use thalweg_security::Secret;
 use thalweg_security::oauth::{Grant, KeySet, TokenError, TokenRefusal};
 use thalweg_wire::obstacles::TokenKeys;
@@ -144,7 +144,8 @@ impl TokenValidator {
             }
 
             let interval = if source.is_file() { Duration::ZERO } else { self.settings.refresh_interval };
-            let interval = if failure_count > 0 { interval.min(RETRY_INTERVAL) } else { interval };
+            let interval =
+                if failure_count > 0 { jittered(interval.min(RETRY_INTERVAL), rand::random()) } else { interval };
             sleep(RELOAD_INTERVAL_MIN).await;
             // A reload is due either way.
             let _ = timeout(interval.saturating_sub(RELOAD_INTERVAL_MIN), self.reload_wanted.notified()).await;

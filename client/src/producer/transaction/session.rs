@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
-use thalweg_model::{ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, TopicPartition};
+use thalweg_model::{Backoff, ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, TopicPartition};
 use thalweg_wire::codec::Request;
 use thalweg_wire::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
 use thalweg_wire::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
@@ -17,7 +17,6 @@ use tracing::debug;
 
 use super::TransactionConfig;
 use super::machine::{Decision, Machine};
-use crate::backoff::Backoff;
 use crate::client::{Client, CoordinatorKey, Lane, OwnerId};
 use crate::consumer::GroupMetadata;
 use crate::error::{ClientError, Result};
@@ -195,7 +194,7 @@ impl Session {
         F: Future<Output = Result<T>>,
     {
         let mut backoff = self.client.backoff();
-        let mut marker_backoff = Backoff::new(MARKER_WAIT, self.client.config().backoff_max);
+        let mut marker_backoff = Backoff::around(MARKER_WAIT, self.client.config().backoff_max);
         let deadline = Instant::now() + self.client.config().request_timeout;
         loop {
             let error = match attempt().await {

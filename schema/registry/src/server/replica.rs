@@ -5,6 +5,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use thalweg_model::Backoff;
 use thalweg_proto::v1::SchemaPosition;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -65,15 +66,17 @@ impl Replica {
 
     /// Runs until its task is aborted.
     pub async fn follow(self: Arc<Self>) {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF;
         loop {
             let cause = self.follow_stream().await;
             if self.progress.borrow().failure.is_none() {
                 warn!(cause, "the schema registry cannot follow the coordinators, and tries again");
             }
-            pause = if self.is_following() { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
+            if self.is_following() {
+                backoff.reset();
+            }
             self.set_failure(cause);
-            sleep(pause).await;
+            sleep(backoff.next(rand::random())).await;
         }
     }
 
@@ -124,7 +127,7 @@ impl Replica {
         let attempts = async {
             loop {
                 match self.try_catch_up().await {
-                    Err(_) if started.elapsed() < ELECTION_PATIENCE => sleep(PAUSE_MIN * 4).await,
+                    Err(_) if started.elapsed() < ELECTION_PATIENCE => sleep(BACKOFF.wait(2, rand::random())).await,
                     result => return result,
                 }
             }
@@ -202,8 +205,7 @@ impl Replica {
     }
 }
 
-const PAUSE_MIN: Duration = Duration::from_millis(25);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::from_millis(25, 1_000);
 const ELECTION_PATIENCE: Duration = Duration::from_secs(2);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);

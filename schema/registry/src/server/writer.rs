@@ -169,7 +169,7 @@ pub(super) async fn commit(replica: &Replica, change: SchemaChange) -> Commit {
             Err(StoreError::Refused(cause)) => return Commit::Refused(cause),
             Err(StoreError::Unavailable(_)) => was_reply_lost = true,
         }
-        sleep(RESEND_PAUSE).await;
+        sleep(thalweg_model::jittered(RESEND_PAUSE, rand::random())).await;
     };
     let position = if result.is_applied { own } else { result.position.unwrap_or_default() };
     replica.reach(expected, position).await;

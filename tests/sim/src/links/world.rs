@@ -101,7 +101,7 @@ impl World {
         };
         let source_id = TopicId([2; 16]);
         World {
-            machine: LinkCopy::default(),
+            machine: LinkCopy::new(Rng::new(seed).fork().jitter()),
             now_ms: 0,
             rng: Rng::new(seed),
             sources: (0..partition_count).map(source).collect(),
@@ -167,7 +167,7 @@ impl World {
                 local.batches.pop();
             }
         }
-        (self.machine, self.running) = (LinkCopy::default(), Vec::new());
+        (self.machine, self.running) = (LinkCopy::new(self.rng.clone().jitter()), Vec::new());
         self.template.epoch.0 += 1;
     }
 

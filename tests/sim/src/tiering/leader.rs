@@ -69,7 +69,8 @@ pub(super) fn start_jobs(node: &Node, tasks: &mut Tasks) {
         object_bytes: (world.plan.object_records * RECORD_BYTES) as u64,
         delete_delay: DELETE_DELAY,
     };
-    let leadership = broker.leadership.get_or_insert_default();
+    let new = || Leadership { uploader: Uploader::new(world.rng.clone().jitter()), ..Leadership::default() };
+    let leadership = broker.leadership.get_or_insert_with(new);
     leadership.uploader.observe(&at);
     if !leadership.is_stepping
         && let Some(step) = leadership.uploader.next(&at)

@@ -34,7 +34,7 @@ pub(super) struct Renewal {
 #[derive(Default)]
 struct Failures {
     count: u32,
-    last_at: Option<Instant>,
+    retry_at: Option<Instant>,
 }
 
 impl Renewal {
@@ -203,12 +203,13 @@ impl Renewal {
 
 impl Failures {
     fn allow_retry(&self) -> bool {
-        self.last_at.is_none_or(|at| at.elapsed() >= (POLL_INTERVAL / 2 * self.count).min(RETRY_INTERVAL_MAX))
+        self.retry_at.is_none_or(|at| Instant::now() >= at)
     }
 
     fn note(&mut self, has_succeeded: bool) {
         self.count = if has_succeeded { 0 } else { self.count.saturating_add(1) };
-        self.last_at = Some(Instant::now());
+        let wait = (POLL_INTERVAL / 2 * self.count).min(RETRY_INTERVAL_MAX);
+        self.retry_at = Some(Instant::now() + thalweg_model::jittered(wait, rand::random()));
     }
 }
 

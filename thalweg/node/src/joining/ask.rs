@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use thalweg_coordinator::{CoordinatorPeer, JoinToken};
-use thalweg_model::ErrorCode;
+use thalweg_model::{Backoff, ErrorCode};
 use thalweg_proto::v1::certificates_client::CertificatesClient;
 use thalweg_proto::v1::nodes_client::NodesClient;
 use thalweg_proto::v1::{
@@ -76,14 +76,15 @@ fn own_addresses(config: &NodeConfig, cluster: &str) -> Result<Vec<String>> {
 
 async fn ask_patiently(address: &str, application: &Application) -> Result<EnrollResponse> {
     let deadline = Instant::now() + PATIENCE;
-    let mut backoff = BACKOFF_FIRST;
+    let mut backoff = Backoff::from_millis(100, 2_000);
     let mut is_told = false;
     loop {
         let cause = match ask_once(address, application).await? {
             Ok(answer) => return Ok(answer),
             Err(cause) => cause,
         };
-        if Instant::now() + backoff >= deadline {
+        let wait = backoff.next(rand::random());
+        if Instant::now() + wait >= deadline {
             bail!(
                 "no coordinator leader responds at {address}, for {} s: {cause}; --join takes a coordinator's \
                  address (port \
@@ -94,8 +95,7 @@ async fn ask_patiently(address: &str, application: &Application) -> Result<Enrol
         if !std::mem::replace(&mut is_told, true) {
             warn!(address, cause, "no coordinator answers yet, asking again");
         }
-        sleep(backoff).await;
-        backoff = (backoff * 2).min(BACKOFF_MAX);
+        sleep(wait).await;
     }
 }
 
@@ -179,7 +179,5 @@ pub(super) fn named_leader(headers: &MetadataMap) -> Option<String> {
 
 const LEADER: &str = "thalweg-leader";
 const PATIENCE: Duration = Duration::from_secs(60);
-const BACKOFF_FIRST: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -70,7 +70,7 @@ async fn registered_brokers(config: &BrokerConfig) -> BTreeMap<i32, BrokerRecord
             Ok(brokers) => return brokers,
             Err(error) => warn!(%error, "no coordinator lists the brokers, trying again"),
         }
-        sleep(RETRY_INTERVAL).await;
+        sleep(thalweg_model::jittered(RETRY_INTERVAL, rand::random())).await;
     }
 }
 

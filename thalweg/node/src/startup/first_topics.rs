@@ -35,7 +35,7 @@ async fn create_one(services: &Services, topic: &NewTopic, deadline: Instant) ->
                 if (code == ErrorCode::InvalidReplicationFactor || code.is_retriable())
                     && Instant::now() < deadline =>
             {
-                sleep(RETRY_INTERVAL).await;
+                sleep(thalweg_model::jittered(RETRY_INTERVAL, rand::random())).await;
             }
             result => return result,
         }

@@ -38,7 +38,7 @@ pub async fn create(broker: Option<&Broker>) -> Result<()> {
                     Err((_, cause)) => warn!(cause, "the user {ADMIN} cannot be created yet; retrying"),
                 }
             }
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            tokio::time::sleep(thalweg_model::jittered(RETRY_INTERVAL, rand::random())).await;
         }
     };
     if is_supported {

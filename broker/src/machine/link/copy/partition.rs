@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset, mutant};
+use thalweg_model::{Backoff, LeaderEpoch, MonoTime, NodeId, Offset, mutant};
 use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::link::LinkedPartitionStatus;
 
@@ -33,6 +33,7 @@ pub(super) struct PartitionCopy {
     /// 0 while `Idle`.
     generation: u64,
     retry_at: MonoTime,
+    jitter: f64,
     /// Since the last good answer.
     error_count: u32,
     /// Those of them that fail the partition if they persist.
@@ -97,7 +98,7 @@ pub(super) enum Check {
 }
 
 impl PartitionCopy {
-    pub fn new(now: MonoTime, assignment: Assignment) -> PartitionCopy {
+    pub fn new(now: MonoTime, assignment: Assignment, jitter: f64) -> PartitionCopy {
         PartitionCopy {
             completeness: Completeness::new(now, assignment.complete_ms_ago, assignment.is_reported),
             expired: assignment.expired.unwrap_or_default(),
@@ -110,6 +111,7 @@ impl PartitionCopy {
             copied_bytes: 0,
             generation: 0,
             retry_at: now,
+            jitter,
             error_count: 0,
             doubt_count: 0,
             error: None,
@@ -387,7 +389,7 @@ impl PartitionCopy {
     }
 
     fn back_off(&mut self, now: MonoTime) {
-        self.retry_at = now.plus((BACKOFF_FIRST * (1 << self.error_count.min(8))).min(BACKOFF_MAX));
+        self.retry_at = now.plus(BACKOFF.wait(self.error_count, self.jitter));
         self.error_count = self.error_count.saturating_add(1);
     }
 }
@@ -405,7 +407,6 @@ const PENDING_MAX: usize = 4;
 /// After this, the source may have records that the copy lacks.
 const SEEN_AGE_MAX: Duration = Duration::from_secs(3);
 const DOUBTS_MAX: u32 = 3;
-const BACKOFF_FIRST: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::from_millis(50, 2_000);
 /// Each trim syncs a directory.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);

@@ -29,7 +29,7 @@ fn deletion(index: u64) -> Kind {
 
 /// Runs three brokers for an hour, in which the Raft index is the second. Returns the second and the rank of each backup.
 fn backups(can_reach: impl Fn(u32, u64) -> bool, changes_at: impl Fn(u64) -> bool) -> Vec<(u64, u32)> {
-    let mut schedules = [(); 3].map(|()| BackupSchedule::new(1, at(1)));
+    let mut schedules = [(); 3].map(|()| BackupSchedule::new(1, at(1), 0.0));
     let (mut bucket, mut stored) = (Vec::new(), Vec::new());
     for second in 1..=3600 {
         for (schedule, rank) in schedules.iter_mut().zip(0..) {
@@ -69,7 +69,7 @@ fn the_next_broker_takes_over_while_the_first_cannot_reach_the_bucket() {
 
 #[test]
 fn a_slow_backup_is_followed_by_a_longer_rest() {
-    let mut schedule = BackupSchedule::new(1, at(0));
+    let mut schedule = BackupSchedule::new(1, at(0), 0.0);
     schedule.checked(at(0), at(5), false);
     schedule.changed(9);
     assert_eq!([104, 105].map(|second| schedule.is_check_due(at(second), 0, INTERVAL)), [false, true]);
@@ -77,7 +77,7 @@ fn a_slow_backup_is_followed_by_a_longer_rest() {
 
 #[test]
 fn a_backup_of_another_owner_proves_nothing() {
-    let mut schedule = BackupSchedule::new(2, at(0));
+    let mut schedule = BackupSchedule::new(2, at(0), 0.0);
     schedule.listed(&[BackupId { owner: 1, index: 50 }, BackupId { owner: 3, index: 60 }], at(0), 0, INTERVAL);
     assert_eq!(schedule.newest(), 0);
 }

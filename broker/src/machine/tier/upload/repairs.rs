@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use thalweg_bucket::object::PAGE_ENTRIES;
-use thalweg_model::MonoTime;
+use thalweg_model::{MonoTime, jittered};
 
 /// What the bucket holds after a leader has uploaded all that its disk could replace.
 #[derive(Clone, Copy, Debug)]
@@ -44,9 +44,10 @@ impl RepairSchedule {
         self.wait(now, times(PAUSE_PER_PAGE, repaired.object_count / PAGE_ENTRIES + 1));
     }
 
-    pub fn failed(&mut self, now: MonoTime) {
+    pub fn failed(&mut self, now: MonoTime, jitter: f64) {
         self.is_wanted = true;
-        self.wait(now, super::BACKOFF_MAX);
+        self.wait(now, super::BACKOFF.wait(u32::MAX, 0.0));
+        self.not_before = now.plus(jittered(self.pause, jitter));
     }
 
     fn wait(&mut self, now: MonoTime, pause_max: Duration) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thalweg_model::MonoTime;
+use thalweg_model::{Backoff, MonoTime};
 use thalweg_proto::v1::ObjectEntry;
 
 /// A sweep follows an election and each commit that leaves garbage. Further ones come at growing intervals of up to a day, because
@@ -15,7 +15,7 @@ pub(super) struct SweepSchedule {
     periodic_at: MonoTime,
     period: Duration,
     retry_at: MonoTime,
-    backoff: Duration,
+    failure_count: u32,
 }
 
 impl SweepSchedule {
@@ -32,17 +32,17 @@ impl SweepSchedule {
 
     pub fn done(&mut self, now: MonoTime, delay: Duration) {
         self.period = (self.period * 2).max(delay).clamp(PERIOD_MIN, super::repairs::check_interval(delay));
-        (self.planned, self.periodic_at, self.backoff) = (None, now.plus(self.period), Duration::ZERO);
+        (self.planned, self.periodic_at, self.failure_count) = (None, now.plus(self.period), 0);
     }
 
     /// Returns the object whose footer is given up.
-    pub fn failed(&mut self, now: MonoTime, needs_new_footer: bool) -> Option<ObjectEntry> {
-        self.backoff = (self.backoff * 2).clamp(PERIOD_MIN, BACKOFF_MAX);
-        self.retry_at = now.plus(self.backoff);
+    pub fn failed(&mut self, now: MonoTime, jitter: f64, needs_new_footer: bool) -> Option<ObjectEntry> {
+        self.retry_at = now.plus(BACKOFF.wait(self.failure_count, jitter));
+        self.failure_count = self.failure_count.saturating_add(1);
         self.is_wanted |= needs_new_footer;
         self.planned.take_if(|_| needs_new_footer)?.1
     }
 }
 
 const PERIOD_MIN: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);

@@ -14,7 +14,7 @@ use thalweg_wire::batch::{BatchHeader, Batches};
 use tokio::time::sleep;
 use tracing::{error, info};
 
-use super::{RETRY_PAUSE_MAX, RestartError, Restarts};
+use super::{BACKOFF, RestartError, Restarts};
 use crate::machine::tier::torn_transactions::{Neighbour, ObjectFacts, Span};
 use crate::partition::partitions::Partition;
 use crate::partition::tier::read::{TierReader, client_id, object_facts};
@@ -133,7 +133,7 @@ fn without(records: Bytes, torn: &[Span]) -> Bytes {
 async fn patiently<T, F: Future<Output = Result<T, BucketError>>>(request: impl Fn() -> F) -> Result<T, BucketError> {
     for _ in 0..REQUEST_RETRIES_MAX {
         match request().await {
-            Err(BucketError::Unavailable(_)) => sleep(RETRY_PAUSE_MAX).await,
+            Err(BucketError::Unavailable(_)) => sleep(BACKOFF.wait(u32::MAX, rand::random())).await,
             result => return result,
         }
     }

@@ -6,11 +6,11 @@ pub(crate) mod snapshot;
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use axum::http::Method;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use thalweg_model::Backoff;
 
 pub use self::apply::Outcome;
 pub use self::plan::Plan;
@@ -128,12 +128,12 @@ async fn call<T: DeserializeOwned>(
             return result;
         }
         drop(result);
-        tokio::time::sleep(FIRST_BACKOFF * (1 << retries.min(RETRIES))).await;
+        tokio::time::sleep(BACKOFF.wait(retries, rand::random())).await;
         retries += 1;
     }
 }
 
 const REQUESTS_IN_FLIGHT: usize = 16;
-const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+const BACKOFF: Backoff = Backoff::from_millis(120, 7_700);
 const RETRIES: u32 = 6;
 const RATE_LIMIT_RETRIES: u32 = 30;

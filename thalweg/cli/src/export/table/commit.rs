@@ -1,11 +1,10 @@
 //! Commits a round. The catalog's answer decides nothing: it can be lost, and some catalogs accept two commits and keep one.
 
-use std::time::Duration;
-
 use thalweg_admin::failure::Failure;
 use thalweg_common::time;
 use thalweg_iceberg::history::stored;
 use thalweg_iceberg::{Append, Catalog, Error, Metadata};
+use thalweg_model::Backoff;
 
 use super::of_table;
 use crate::export::table_columns::PROPERTY;
@@ -18,7 +17,7 @@ pub async fn commit(catalog: &Catalog, base: &Metadata, append: &Append) -> Resu
     let (mut error, mut tried_on) = (lost.clone(), None);
     for attempt in 0..=ATTEMPTS {
         if attempt > 1 {
-            tokio::time::sleep(Duration::from_millis(rand::random_range(0..50u64 << attempt))).await;
+            tokio::time::sleep(Backoff::from_millis(120, 8_000).wait(attempt - 2, rand::random())).await;
         }
         let table = match catalog.load().await {
             Err(cause @ Error::Unavailable(_)) => {

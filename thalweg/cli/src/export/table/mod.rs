@@ -22,6 +22,7 @@ use thalweg_common::text::printable;
 use thalweg_common::tls_error::without_type_names;
 use thalweg_common::values;
 use thalweg_iceberg::{Catalog, Error, Login, TableName, properties};
+use thalweg_model::Backoff;
 use thalweg_security::Secret;
 
 use self::round::{Ended, Rounds};
@@ -120,9 +121,9 @@ async fn repeat(mut rounds: Rounds<'_>, options: &TableOptions) -> Result<(), Fa
         let started = Instant::now();
         let ended = match rounds.run().await {
             Err(failure) if is_transient(&failure) && (options.follow || failure_count < RETRIES) => {
-                let pause_s = 1u64 << failure_count.min(6);
-                note(&format!("{}; trying again in {pause_s} s", failure.message()));
-                tokio::time::sleep(Duration::from_secs(pause_s)).await;
+                let pause = Backoff::from_millis(1_200, 64_000).wait(failure_count, rand::random());
+                note(&format!("{}; trying again in {:.0} s", failure.message(), pause.as_secs_f64()));
+                tokio::time::sleep(pause).await;
                 failure_count += 1;
                 // A resolver keeps to one of the registry's addresses, which may be gone for good.
                 if let Ok(resolver) = rounds.export.decoding.resolver(&rounds.export.connection).await {
