@@ -8,14 +8,17 @@ use std::ops::Range;
 use thalweg_model::{MonoTime, NodeId, Offset, TopicId};
 use thalweg_proto::v1::LogBounds;
 
-use super::progress::ms_between;
+use super::progress::{has_doubled, ms_between};
 use crate::registry::state::State;
 
 #[derive(Default)]
 pub(super) struct Logs {
-    topics: BTreeMap<TopicId, BTreeMap<i32, Log>>,
+    /// Boxed, because a map has room for eleven values from its first one on.
+    topics: BTreeMap<TopicId, BTreeMap<i32, Box<Log>>>,
     reported_at: BTreeMap<NodeId, MonoTime>,
     pruned_at: MonoTime,
+    /// Of `topics` at that time.
+    pruned_count: usize,
 }
 
 #[derive(Default)]
@@ -30,9 +33,9 @@ pub(super) struct Log {
 
 impl Logs {
     pub fn report(&mut self, now: MonoTime, state: &State, broker: NodeId, logs: Vec<LogBounds>) {
-        if ms_between(self.pruned_at, now) >= PRUNE_INTERVAL_MS {
-            self.pruned_at = now;
+        if ms_between(self.pruned_at, now) >= PRUNE_INTERVAL_MS || has_doubled(self.pruned_count, self.topics.len()) {
             self.topics.retain(|id, _| state.topic_name(*id).is_some());
+            (self.pruned_at, self.pruned_count) = (now, self.topics.len());
         }
         self.reported_at.insert(broker, now);
         for mut bounds in logs {
@@ -50,7 +53,7 @@ impl Logs {
 
     /// As last reported, however long ago.
     pub fn last(&self, topic: TopicId, index: i32) -> Option<&Log> {
-        self.topics.get(&topic)?.get(&index)
+        self.topics.get(&topic)?.get(&index).map(Box::as_ref)
     }
 
     /// The log and the time at which it was last confirmed, if its present leader has done so lately.

@@ -7,16 +7,22 @@ use thalweg_proto::v1::{CommitOffset, CommitProgress};
 
 use super::diagnosis::cycle::{Advance, Cycle};
 use super::logs::Log;
+use crate::registry::state::State;
 
 /// Commits of the last minute or two, by group, topic and partition.
 #[derive(Default)]
 pub(super) struct Progress {
-    groups: BTreeMap<String, BTreeMap<String, BTreeMap<i32, Window>>>,
+    groups: BTreeMap<String, BTreeMap<String, Windows>>,
     cycles: BTreeMap<String, Cycle>,
     /// Of all groups.
     partition_count: usize,
     pruned_at: MonoTime,
+    /// The lowest `partition_count` since the last search for deleted topics.
+    searched_count: usize,
 }
+
+/// By partition. Boxed, because a map has room for eleven values from its first one on.
+type Windows = BTreeMap<i32, Box<Window>>;
 
 /// One offset of a commit, and what is known of its partition.
 pub(super) struct Position<'a> {
@@ -118,7 +124,8 @@ impl Progress {
         } else {
             self.partition_count += 1;
             let topics = self.groups.entry(group_id.to_owned()).or_default();
-            topics.entry(offset.topic.clone()).or_default().insert(offset.partition, Window::new(sample, delay_ms));
+            let window = Box::new(Window::new(sample, delay_ms));
+            topics.entry(offset.topic.clone()).or_default().insert(offset.partition, window);
         }
 
         let from = before.map(|(last, _)| Offset(last.offset)).or(stored).filter(|from| from.0 >= 0);
@@ -157,7 +164,17 @@ impl Progress {
         self.partition_count -= topics.values().map(BTreeMap::len).sum::<usize>();
     }
 
-    pub fn windows(&self, group_id: &str, topic: &str) -> Option<&BTreeMap<i32, Window>> {
+    /// Call it before each commit. It searches only after enough new partitions to pay for that.
+    pub fn forget_deleted_topics(&mut self, state: &State) {
+        if has_doubled(self.searched_count, self.partition_count) {
+            self.groups.values_mut().for_each(|topics| topics.retain(|name, _| state.topic(name).is_some()));
+            self.recount();
+            self.searched_count = self.partition_count;
+        }
+        self.searched_count = self.searched_count.min(self.partition_count);
+    }
+
+    pub fn windows(&self, group_id: &str, topic: &str) -> Option<&Windows> {
         self.groups.get(group_id)?.get(topic)
     }
 
@@ -191,8 +208,12 @@ impl Progress {
             }
             topics.retain(|_, partitions| !partitions.is_empty());
         }
-        self.groups.retain(|_, topics| !topics.is_empty());
         self.cycles.retain(|_, cycle| !cycle.is_expired(now));
+        self.recount();
+    }
+
+    fn recount(&mut self) {
+        self.groups.retain(|_, topics| !topics.is_empty());
         self.partition_count = self.groups.values().flat_map(BTreeMap::values).map(BTreeMap::len).sum();
     }
 }
@@ -304,6 +325,11 @@ impl Rise {
     }
 }
 
+/// Whether a table has grown enough for a walk over it to cost little for each new entry.
+pub(super) fn has_doubled(earlier_count: usize, count: usize) -> bool {
+    count >= 2 * earlier_count + 100
+}
+
 pub(super) fn ms_between(from: MonoTime, to: MonoTime) -> i64 {
     (to.0.saturating_sub(from.0) / 1_000_000).cast_signed()
 }
@@ -317,7 +343,7 @@ const LOOP_REWINDS_MIN: u32 = 3;
 const LOOP_MS_MAX: i64 = 120_000;
 const PENDING_MS: i64 = 10_000;
 const DELAY_MS_MAX: i64 = 600_000;
-/// At about 500 bytes each.
+/// At about 500 bytes each, and twice that for the only one of a group.
 const PARTITIONS_MAX: usize = 100_000;
 /// At about 200 bytes each.
 const CYCLES_MAX: usize = 100_000;

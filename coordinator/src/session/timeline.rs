@@ -57,6 +57,7 @@ impl Session {
 
     /// Takes note of a commit that is about to be proposed, or staged in a transaction.
     pub(super) fn note_commit(&mut self, now: MonoTime, state: &State, commit: &GroupCommit) {
+        self.groups.journals_mut().progress.forget_deleted_topics(state);
         let id = &commit.group_id;
         let settled_ms = ms_between(self.groups.journals().changed_at(id), now);
         let (joined_ms, is_by_member) = (self.first_cycle_ms(now, id), commit.generation_id >= 0);
@@ -102,7 +103,8 @@ impl Session {
         if journals.progress.cycle(id).is_some_and(|cycle| cycle.patience_ms(now).is_some()) {
             return None;
         }
-        occupied_ms(&journals.events.timeline.of_group(now, id)).filter(|ms| *ms <= ms_between(journals.since, now) + 1)
+        let kinds = journals.events.timeline.kinds_of_group(now, id);
+        occupied_ms(kinds).filter(|ms| *ms <= ms_between(journals.since, now) + 1)
     }
 
     fn record_jumps(&mut self, now: MonoTime, state: &State, commit: &GroupCommit, jumps: Jumps<'_>) {
@@ -117,9 +119,10 @@ impl Session {
         };
 
         // A client that does this with every commit would fill the timeline and the log.
-        let earlier = self.groups.journals().events.timeline.of_group(now, id);
-        let mut recent = earlier.iter().take_while(|(age_ms, event)| *age_ms < REPEAT_MS && !event.topic.is_empty());
-        if kind != LOST && recent.any(|(_, event)| event.kind == kind && event.topic == to.topic) {
+        let is_recent = |event: &GroupEvent| event.age_ms < REPEAT_MS && !event.topic.is_empty();
+        let is_alike = |event: GroupEvent| event.kind == kind && event.topic == to.topic;
+        let timeline = &self.groups.journals().events.timeline;
+        if kind != LOST && timeline.of_group(now, id).take_while(is_recent).any(is_alike) {
             return;
         }
 
@@ -136,10 +139,10 @@ impl Session {
     }
 }
 
-/// The age of the first join since the group was last empty. `events` are newest first.
-pub(super) fn occupied_ms(events: &[(i64, &GroupEvent)]) -> Option<i64> {
-    let occupied = events.iter().take_while(|(_, event)| event.kind != EMPTIED && event.kind != DELETED);
-    occupied.filter(|(_, event)| event.kind == JOINED).map(|(age_ms, _)| *age_ms).max()
+/// The age of the first join since the group was last empty. `events` are ages and kinds, newest first.
+pub(super) fn occupied_ms<'a>(events: impl Iterator<Item = (i64, &'a str)>) -> Option<i64> {
+    let occupied = events.take_while(|(_, kind)| *kind != EMPTIED && *kind != DELETED);
+    occupied.filter(|(_, kind)| *kind == JOINED).map(|(age_ms, _)| age_ms).max()
 }
 
 /// The longest moves of one commit in one topic.
@@ -189,10 +192,30 @@ mod tests {
         timeline.add(now, GroupEvent { deleted_count: 1, age_ms: 5_000, ..event(0, 0) });
         (1..=500).for_each(|sequence| timeline.add(now, event(0, sequence)));
         Vec::from_iter(timeline.since(now, 0)).into_iter().for_each(|copy| timeline.add(now, copy));
-        let kept = Vec::from_iter(timeline.of_group(now, &id).into_iter().map(|(age_ms, one)| (age_ms, one.sequence)));
+        let kept = Vec::from_iter(timeline.of_group(now, &id).map(|one| (one.age_ms, one.sequence)));
         assert_eq!((kept.len(), kept[0], kept[99], kept[100]), (101, (0, 500), (0, 401), (5_000, 0)));
 
         (1..20_000).for_each(|group| timeline.add(now, event(group, 0)));
-        assert!(timeline.since(now, 0).count() < 11_000 && timeline.of_group(now, &id).is_empty());
+        assert!(timeline.since(now, 0).count() < 11_000 && timeline.of_group(now, &id).next().is_none());
+    }
+
+    /// An event takes memory beside its encoded bytes, so those alone do not bound it.
+    #[test]
+    fn short_events_are_bounded_by_their_number_and_come_back_whole() {
+        let member = Who { member_id: "m".into(), client_id: "c".into(), ..Who::default() };
+        let event = |sequence: u64| GroupEvent {
+            session: 7,
+            sequence,
+            age_ms: 3,
+            group_id: sequence.to_string(),
+            kind: JOINED.into(),
+            member: Some(member.abridged()),
+            to_offset: 5,
+            ..GroupEvent::default()
+        };
+        let mut timeline = Timeline::default();
+        (0..16_000).for_each(|sequence| timeline.add(MonoTime::ZERO, event(sequence)));
+        assert_eq!(timeline.since(MonoTime::ZERO, 0).count(), 15_000);
+        assert!(timeline.since(MonoTime::ZERO, 0).eq((1_000..16_000).map(event)));
     }
 }

@@ -69,8 +69,7 @@ impl Diagnoses {
             let exists = stored.record.is_some() || session.groups.get(id).is_some();
             self.response.groups.extend(exists.then(|| session.diagnose(now, state, id, stored, |_| true)));
             self.response.loads = session.member_loads(now, state, &session.membership(state, id));
-            let events = session.groups.journals().events.timeline.of_group(now, id).into_iter();
-            self.response.events.extend(events.map(|(age_ms, event)| GroupEvent { age_ms, ..event.clone() }));
+            self.response.events.extend(session.groups.journals().events.timeline.of_group(now, id));
             return true;
         }
 
@@ -109,8 +108,8 @@ impl Session {
         shows_remedy: impl Fn(&GroupDiagnosis) -> bool,
     ) -> GroupDiagnosis {
         let (journals, membership) = (self.groups.journals(), self.membership(state, id));
-        let mut events = journals.events.timeline.of_group(now, id);
-        events.truncate(events.iter().position(|(_, event)| event.kind == DELETED).unwrap_or(events.len()));
+        let events = journals.events.timeline.of_group(now, id).take_while(|event| event.kind != DELETED);
+        let events: Vec<GroupEvent> = events.collect();
         let mut partitions = self.partition_facts(now, state, id, stored.offsets, &membership);
         if let Some(topics) = self.topics_during_rebalance(id, &membership) {
             partitions.retain(|one| one.owner.is_some() || topics.contains(one.topic));
@@ -122,7 +121,7 @@ impl Session {
             has_topic_in_use: partitions.iter().any(|one| one.is_topic_in_use),
             partitions,
             membership: &membership,
-            events,
+            events: events.iter().map(|event| (event.age_ms, event)).collect(),
             settled_ms: ms_between(journals.changed_at(id), now),
             cycle_patience_ms: cycle.and_then(|cycle| cycle.patience_ms(now)),
             are_commits_tracked: !journals.progress.is_full(),
@@ -204,7 +203,7 @@ impl Session {
             for one in partitions {
                 (one.topic_has_offset, one.is_topic_in_use) = (has_offset, is_in_use);
                 one.topic_committed_ms = first_commit_at.map(|at| ms_between(at, now));
-                one.commits = windows.and_then(|windows| windows.get(&one.index));
+                one.commits = windows.and_then(|windows| windows.get(&one.index)).map(Box::as_ref);
                 if let Some((log, at)) = self.logs.current(now, state, topic.id, one.index) {
                     (one.log, one.confirmed_at) = (Some(log), at);
                 }

@@ -121,7 +121,8 @@ impl<'a> Facts<'a> {
     /// Since the group lost its last member, or got its first. `i64::MAX` if the timeline has neither.
     pub fn phase_ms(&self) -> i64 {
         let emptied = || self.events.iter().find(|(_, event)| event.kind == EMPTIED).map(|(age_ms, _)| *age_ms);
-        let found = if self.membership.members.is_empty() { emptied() } else { occupied_ms(&self.events) };
+        let kinds = self.events.iter().map(|(age_ms, event)| (*age_ms, event.kind.as_str()));
+        let found = if self.membership.members.is_empty() { emptied() } else { occupied_ms(kinds) };
         found.unwrap_or(i64::MAX)
     }
 

@@ -5,6 +5,7 @@ mod certificates;
 mod classic;
 mod commits;
 mod consumers;
+mod deleted_topics;
 mod diagnoses;
 mod disconnects;
 mod drains;

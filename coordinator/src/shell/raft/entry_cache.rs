@@ -13,7 +13,7 @@ use super::types::Entry;
 #[derive(Default)]
 pub struct Recent {
     entries: VecDeque<Entry>,
-    /// Encoded commands of all of them.
+    /// Of all of them, by `bytes_of`.
     bytes: usize,
 }
 
@@ -66,9 +66,9 @@ fn bytes_of(entry: &Entry) -> usize {
     ENTRY_BYTES + commands
 }
 
-/// About what an entry takes beside its commands.
-const ENTRY_BYTES: usize = 128;
-/// Some entries of a busy cluster. Decoded commands take several times as much.
+/// About what a small entry takes beside its encoded commands, mostly for the decoded ones.
+const ENTRY_BYTES: usize = 2_048;
+/// Some entries of a busy cluster. Large ones take several times as much, because they are decoded too.
 const BYTES_MAX: usize = 1 << 20;
 
 #[cfg(test)]
@@ -114,6 +114,13 @@ mod tests {
             assert_eq!(indexes(&recent, from, to, usize::MAX), found, "{from} to {to:?}");
         }
         assert_eq!(indexes(&recent, 5, Bound::Excluded(9), 1), Some(vec![5]), "always one");
+    }
+
+    #[test]
+    fn small_entries_count_with_their_decoded_commands() {
+        let mut recent = Recent::default();
+        (0..2_000).for_each(|index| recent.push(entry(index, 1)));
+        assert!((400..=512).contains(&recent.entries.len()), "{}", recent.entries.len());
     }
 
     #[test]
