@@ -132,6 +132,9 @@ impl Reconciler {
             }
         }
 
+        if changes.brokers {
+            self.fetchers.end_unused(image);
+        }
         if is_first {
             self.forget_missing().await;
         }

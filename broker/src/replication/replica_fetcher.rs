@@ -28,6 +28,7 @@ use self::entries::Entries;
 use crate::cluster::routes::{self, ConnectError};
 use crate::cluster::unreachable;
 use crate::config::{Properties, keys};
+use crate::machine::image::Image;
 use crate::machine::partition::tombstones::RemovalMark;
 use crate::machine::replication::follower::{EpochEnd, FetchAnswer, FetchId, FetchPosition};
 use crate::machine::replication::move_pace::{AnswerTimes, Distance, MovePace};
@@ -40,12 +41,13 @@ use crate::partition::writer::{Copied, Fetched, PartitionWriter};
 use crate::transport::on_wake::OnWake;
 use crate::transport::peer::{Peer, PeerError};
 
-/// The fetchers of this broker, one per leader that it has ever followed.
+/// The fetchers of this broker, one per leader that it has followed and that is still in the cluster.
 pub struct ReplicaFetcherManager {
     manager: Arc<ReplicaManager>,
     tasks: TaskTracker,
     stop: CancellationToken,
-    links: HashMap<NodeId, FetchLink>,
+    /// With the token that ends the fetcher.
+    links: HashMap<NodeId, (FetchLink, CancellationToken)>,
 }
 
 struct ReplicaFetcher {
@@ -138,7 +140,8 @@ impl ReplicaFetcherManager {
             let events = Events::new();
             let link = events.link();
             let fetcher = ReplicaFetcher::new(leader, Arc::clone(manager), link.clone(), events);
-            let stop = stop.clone();
+            let stop = stop.child_token();
+            let end = stop.clone();
             tasks.spawn(async move {
                 let cancelled = pin!(stop.cancelled());
                 tokio::select! {
@@ -147,9 +150,17 @@ impl ReplicaFetcherManager {
                     () = fetcher.run() => {}
                 }
             });
-            link
+            (link, end)
         };
-        self.links.entry(leader).or_insert_with(start).clone()
+        self.links.entry(leader).or_insert_with(start).0.clone()
+    }
+
+    /// Ends the fetchers of removed brokers, which closes their connections.
+    pub(crate) fn end_unused(&mut self, image: &Image) {
+        // The metadata may name a leader before it has the leader's address.
+        let leads = |id| image.topics().flat_map(|topic| topic.partitions.values()).any(|one| one.leader == Some(id));
+        let unused = self.links.extract_if(|id, _| !image.brokers.contains_key(id) && !leads(*id));
+        unused.for_each(|(_, (_, end))| end.cancel());
     }
 }
 

@@ -40,6 +40,10 @@ impl IsrBudgets {
     fn budget(&self, isr: &[NodeId]) -> Arc<IsrBudget> {
         let mut budgets = self.0.lock();
         budgets.get(isr).cloned().unwrap_or_else(|| {
+            if budgets.len() >= COUNT_MAX {
+                // Brokers come and go. An idle budget loses only its measured rate.
+                budgets.retain(|_, budget| Arc::strong_count(budget) > 1);
+            }
             let budget = Arc::new(IsrBudget { machine: Mutex::new(CommitBudget::new()), created: Instant::now() });
             budgets.insert(isr.to_vec(), Arc::clone(&budget));
             budget
@@ -71,5 +75,22 @@ impl Drop for CommitShare {
         for waiter in self.budget.with(|machine, now| machine.release(now, &self.ticket, self.is_committed)) {
             waiter.notify_one();
         }
+    }
+}
+
+/// More than a broker of a cluster of 90 can lead with three replicas.
+const COUNT_MAX: usize = 4_096;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_budgets_of_past_isrs_are_bounded_and_one_in_use_stays() {
+        let budgets = IsrBudgets::default();
+        let used = budgets.budget(&[NodeId(1)]);
+        (2..10_000).for_each(|id| drop(budgets.budget(&[NodeId(1), NodeId(id)])));
+        assert!(budgets.0.lock().len() <= COUNT_MAX);
+        assert!(Arc::ptr_eq(&used, &budgets.budget(&[NodeId(1)])));
     }
 }
