@@ -26,7 +26,7 @@ use super::outcome::Outcome;
 use super::recovery::registries::Registry;
 use super::recovery::{must_report, unled};
 use super::state::{State, id_bytes, topic_id};
-use super::{error, features, tiering, topics};
+use super::{error, features, joins, tiering, topics};
 
 /// The (leader epoch, log end offset) of each broker's log of one partition.
 type Copies = BTreeMap<NodeId, (i32, i64)>;
@@ -298,9 +298,14 @@ impl Draft<'_> {
     /// Records the broker's present directories, so that its registration does not count them as replaced.
     fn accept_broker(&mut self, broker: &RegisterBrokerRequest) {
         let stored = self.state.broker(NodeId(broker.broker_id));
+        let epoch = i64::try_from(self.recovery.index).unwrap_or(i64::MAX);
+        // A new broker's report is its join, so it may replace an absent one (R10).
+        let is_new = stored.is_none() && broker.metadata_index == 0;
+        let has_joins = self.state.feature_level(features::VERSION) >= joins::LEVEL;
         let accepted = BrokerRecord {
             id: broker.broker_id,
-            epoch: i64::try_from(self.recovery.index).unwrap_or(i64::MAX),
+            epoch,
+            joined_epoch: (is_new && has_joins).then_some(epoch),
             fenced: true,
             endpoints: broker.endpoints.clone(),
             log_dir_ids: broker.log_dirs.iter().map(|dir| dir.dir_id.clone()).collect(),

@@ -69,6 +69,23 @@ fn the_latest_epoch_wins_over_a_longer_log_and_over_the_old_assignment() {
 }
 
 #[test]
+fn only_a_new_broker_joins_in_place_of_an_absent_one() {
+    // All have the same address. Broker 5 is newer than the backup, but has been in the cluster.
+    let empty = |broker_id| LogReport {
+        broker: Some(RegisterBrokerRequest { broker_id, ..RegisterBrokerRequest::default() }),
+        ..LogReport::default()
+    };
+    for (level, expected) in [(15, [false; 4]), (16, [false, false, true, false])] {
+        let mut state = recovered(&[1], NOW);
+        let feature = Kind::Feature(FeatureRecord { name: features::VERSION.into(), level });
+        state.replay_record(&Record { kind: Some(feature) }).unwrap();
+        assert!(apply(&mut state, vec![report(2, &[]), empty(3), empty(4), report(5, &[])], None));
+        let broker = |id| state.broker(NodeId(id)).unwrap();
+        assert_eq!([2, 3, 4, 5].map(|id| joins::has_joined_in_place_of(broker(id), broker(1))), expected);
+    }
+}
+
+#[test]
 fn the_empty_target_of_a_move_does_not_replace_an_absent_replica() {
     let (replicas, adding, removing) = (vec![3, 1], vec![3], vec![1]);
     let moving = CatalogPartition { replicas, adding, removing };
