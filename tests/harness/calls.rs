@@ -96,13 +96,13 @@ pub fn until_current(addr: &str) {
     until_value(&format!("current metadata at {addr}"), ask, |code| *code != Some(ErrorCode::RequestTimedOut.code()));
 }
 
-/// Deletes by name; gives the error code.
 /// Tells the broker which client library uses the connection.
 pub fn name_library(conn: &mut Conn, software: &str) {
     let hello = ApiVersionsRequest::default().with_client_software_name(text(software));
     assert_eq!(conn.call(3, &hello.with_client_software_version(text("1"))).error_code, 0);
 }
 
+/// Deletes by name; gives the error code.
 pub fn delete_topic(conn: &mut Conn, name: &str) -> i16 {
     let topic = DeleteTopicState::default().with_name(Some(topic_name(name)));
     let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);

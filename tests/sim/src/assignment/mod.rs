@@ -182,6 +182,7 @@ impl Scenario<'_> {
                         generation_id: client.epoch,
                         instance_id: None,
                         offsets: vec![offset],
+                        ..Default::default()
                     });
                 }
             }
