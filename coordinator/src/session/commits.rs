@@ -50,7 +50,6 @@ impl Session {
                 continue;
             }
 
-            commit.is_classic_only = false;
             let known = self.remove_oversized(&mut commit);
             if !commit.offsets.is_empty() {
                 self.note_commit(now, state, &commit);

@@ -48,7 +48,8 @@ impl Member {
         self.conn.call(1, &self.next.clone().with_member_epoch(epoch)).error_code
     }
 
-    pub fn commit_in(&mut self, version: i16, epoch: i32, partition: i32) -> i16 {
+    /// The error codes of a plain and of a transactional commit for a partition of `t`.
+    pub fn commit(&mut self, epoch: i32, partition: i32) -> (i16, i16) {
         let partitions = vec![OffsetCommitRequestPartition::default().with_partition_index(partition)];
         let plain = OffsetCommitRequest::default()
             .with_group_id(group_id("g"))
@@ -57,11 +58,6 @@ impl Member {
             .with_topics(vec![
                 OffsetCommitRequestTopic::default().with_name(topic_name("t")).with_partitions(partitions),
             ]);
-        self.conn.call(version, &plain).topics[0].partitions[0].error_code
-    }
-
-    /// The error codes of a plain and of a transactional commit for a partition of `t`.
-    pub fn commit(&mut self, epoch: i32, partition: i32) -> (i16, i16) {
         let id = TransactionalId(text(&unique("x")));
         let init = InitProducerIdRequest::default()
             .with_transactional_id(Some(id.clone()))
@@ -78,7 +74,10 @@ impl Member {
             .with_topics(vec![
                 TxnOffsetCommitRequestTopic::default().with_name(topic_name("t")).with_partitions(partitions),
             ]);
-        (self.commit_in(9, epoch, partition), self.conn.call(5, &transactional).topics[0].partitions[0].error_code)
+        (
+            self.conn.call(9, &plain).topics[0].partitions[0].error_code,
+            self.conn.call(5, &transactional).topics[0].partitions[0].error_code,
+        )
     }
 
     pub fn fetch_offsets(&mut self, epoch: i32) -> i16 {

@@ -29,17 +29,6 @@ pub fn set_config(conn: &mut Conn, key: &str, value: &str) -> i16 {
 }
 
 #[test]
-fn a_member_needs_version_9_to_commit() {
-    let node = start();
-    let mut a = Member::join(&node, joining("a"));
-    let epoch = a.epoch;
-    assert_eq!([2, 8, 9].map(|version| a.commit_in(version, epoch, 0)), [35, 35, 0]);
-    assert_eq!([8, 9].map(|version| a.commit_in(version, epoch + 1, 0)), [35, 113]);
-    assert_eq!(a.leave(-1), 0);
-    assert_eq!(a.commit_in(8, -1, 0), 0);
-}
-
-#[test]
 fn a_partition_moves_after_its_release_even_across_a_restart_and_old_commits_are_fenced() {
     let mut node = start();
     let (mut a, mut b) = (Member::join(&node, joining("a")), Member::join(&node, joining("b")));

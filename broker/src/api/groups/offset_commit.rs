@@ -3,7 +3,6 @@
 //! - A partition that does not exist gets error 3. The request's other partitions are still committed.
 //! - An error of the member (22, 25, 27, 82) is repeated for every partition. A missing group is error 69 from version 9
 //!   on (KIP-848); earlier clients expect 22.
-//! - A member of the `consumer` protocol gets error 35 before version 9.
 //! - Null metadata counts as empty.
 
 use thalweg_model::{ErrorCode, PartitionIndex};
@@ -22,8 +21,7 @@ use crate::machine::image::Image;
 pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {
     let record = MemberRequest::begin(services, cx);
     let mut topics = outline(&services.next_image(), &request);
-    let is_classic_only = cx.version() < MEMBER_EPOCH_VERSION_MIN;
-    let commit = v1::GroupCommit { is_classic_only, ..forwarded(request, &topics) };
+    let commit = forwarded(request, &topics);
     if !commit.offsets.is_empty() {
         let count = commit.offsets.len();
         let codes = match services.groups.commit(commit).await {
@@ -80,7 +78,6 @@ fn forwarded(request: OffsetCommitRequest, outline: &[OffsetCommitResponseTopic]
         member_id: request.member_id,
         instance_id: request.group_instance_id,
         offsets,
-        ..Default::default()
     }
 }
 
@@ -95,9 +92,6 @@ fn for_client(services: &Services, cx: &RequestContext, code: ErrorCode) -> Erro
     let is_replaced = code == ErrorCode::GroupIdNotFound && services.own_clients.contains(&cx.connection);
     if is_replaced { ErrorCode::IllegalGeneration } else { code }
 }
-
-/// KIP-848.
-const MEMBER_EPOCH_VERSION_MIN: i16 = 9;
 
 #[cfg(test)]
 mod tests {

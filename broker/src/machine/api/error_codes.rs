@@ -44,7 +44,7 @@ fn replacements(api: Api) -> &'static [(ErrorCode, i16, ErrorCode)] {
         Api::Metadata => &[(ListenerNotFound, 6, LeaderNotAvailable)],
         Api::OffsetCommit => &[
             (GroupIdNotFound, 9, IllegalGeneration),
-            // KIP-848 adds it. Only members of streams groups can get it here.
+            // KIP-848 adds it.
             (StaleMemberEpoch, 9, IllegalGeneration),
         ],
         Api::DeleteTopics => &[(TopicDeletionDisabled, 3, InvalidRequest)],

@@ -179,9 +179,7 @@ impl Group {
             return Ok(());
         }
         let member = self.member(&commit.member_id, None)?;
-        if commit.is_classic_only && !member.is_classic() {
-            Err(error(ErrorCode::UnsupportedVersion, "a member of the consumer protocol needs OffsetCommit 9 or later"))
-        } else if member.ownership.epoch > 0 && member.ownership.epoch == commit.generation_id {
+        if member.ownership.epoch > 0 && member.ownership.epoch == commit.generation_id {
             Ok(())
         } else if member.settings.is_none() && !member.is_classic() {
             offsets::check_committer(state, commit)

@@ -17,7 +17,6 @@ impl Leader {
             member_id: member_id.to_owned(),
             instance_id: None,
             offsets: offsets.collect(),
-            ..Default::default()
         };
         let ticket = self.call(Call::Commit(CommitRequest { groups: vec![commit] }));
         match self.reply(ticket) {
@@ -111,7 +110,6 @@ fn a_commit_that_raft_overtakes_by_a_generation_does_not_count() {
         member_id: one.member_id.clone(),
         instance_id: None,
         offsets: vec![CommitOffset { topic: "t".into(), offset: 4, ..CommitOffset::default() }],
-        ..Default::default()
     };
     let ticket = leader.call(Call::Commit(CommitRequest { groups: vec![commit] }));
     leader.release();

@@ -112,7 +112,6 @@ impl Leader {
             generation_id,
             offsets,
             instance_id: None,
-            ..Default::default()
         };
         let Outcome::Committed(result) = self.apply(&command(Kind::CommitOffsets(commit))) else { panic!() };
         result.errors[0].code

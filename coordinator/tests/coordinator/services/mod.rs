@@ -357,7 +357,6 @@ async fn committed(channel: &Channel) -> JoinResponse {
             leader_epoch: 2,
             metadata: "one".into(),
         }],
-        ..Default::default()
     };
     let answer = group.commit(CommitRequest { groups: vec![commit] }).await.unwrap().into_inner();
     assert_eq!(answer.groups[0].errors, [KafkaError::default()]);

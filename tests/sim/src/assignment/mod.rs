@@ -182,7 +182,6 @@ impl Scenario<'_> {
                         generation_id: client.epoch,
                         instance_id: None,
                         offsets: vec![offset],
-                        ..Default::default()
                     });
                 }
             }

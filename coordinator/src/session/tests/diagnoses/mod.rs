@@ -128,7 +128,6 @@ impl Scene {
             member_id: member_id.into(),
             instance_id: None,
             offsets: offsets.into_iter().map(offset).collect(),
-            ..Default::default()
         };
         let ticket = self.leader.call(Call::Commit(CommitRequest { groups: vec![commit] }));
         let Reply::Commit(response) = self.leader.reply(ticket) else { panic!() };

@@ -147,7 +147,6 @@ impl Scenario<'_> {
                         generation_id: thread.epoch,
                         instance_id: None,
                         offsets: vec![CommitOffset { topic, partition: task.1, offset: *count, ..Default::default() }],
-                        ..Default::default()
                     });
                 }
             }
