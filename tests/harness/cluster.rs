@@ -23,6 +23,10 @@ pub struct Cluster {
     coordinators: Vec<Process>,
     brokers: Vec<Process>,
     following: Following,
+    /// The end of each broker's file: the coordinators and the properties.
+    broker_settings: String,
+    /// Gives a further section for each node's file.
+    section: fn() -> String,
     dir: Option<TempDir>,
 }
 
@@ -64,7 +68,6 @@ impl Cluster {
         Cluster::launch(coordinators, brokers, properties, &[], section)
     }
 
-    /// `section` gives a further section for each node's file.
     fn launch(
         coordinators: usize,
         brokers: usize,
@@ -86,22 +89,27 @@ impl Cluster {
         let coordinators: Vec<_> = (1..).zip(&rpcs).map(coordinator).collect();
         let coordinators = coordinators.into_iter().map(Starting::until_ready).collect();
         let rpcs: Vec<String> = rpcs.iter().map(|rpc| format!("'{rpc}'")).collect();
-        let rpcs = rpcs.join(", ");
-        let brokers = (0..brokers).map(|number| {
-            let addr = free_addr();
-            let id = number + 1;
-            let config =
-                format!("roles = ['broker']\n[broker]\nid = {id}\nlisten = ['{addr}']\ncoordinators = [{rpcs}]\n");
-            Process::begin(dir.path(), &format!("broker-{number}"), &addr, &(config + &properties + &section()))
-                .until_ready()
-        });
-        let brokers: Vec<Process> = brokers.collect();
+        let broker_settings = format!("coordinators = [{}]\n{properties}", rpcs.join(", "));
         let following = Following::default();
-        following.lock().extend(brokers.iter().map(|broker| broker.addr.clone()));
-        let cluster = Cluster { brokers, coordinators, following, dir: Some(dir) };
+        let mut cluster =
+            Cluster { brokers: Vec::new(), coordinators, following, broker_settings, section, dir: Some(dir) };
+        for _ in 0..brokers {
+            cluster.add_broker();
+        }
         // Each broker knows the others.
         cluster.until_applied();
         cluster
+    }
+
+    /// Starts a broker with the next id, and returns its position.
+    pub fn add_broker(&mut self) -> usize {
+        let (position, addr) = (self.brokers.len(), free_addr());
+        let own = format!("roles = ['broker']\n[broker]\nid = {}\nlisten = ['{addr}']\n", position + 1);
+        let config = own + &self.broker_settings + &(self.section)();
+        let dir = self.dir.as_ref().expect("only a drop takes it").path();
+        self.brokers.push(Process::begin(dir, &format!("broker-{position}"), &addr, &config).until_ready());
+        self.following.lock().insert(addr);
+        position
     }
 
     /// A user of all brokers. A command that changes metadata returns only when every running broker has applied the change.
@@ -133,6 +141,10 @@ impl Cluster {
     /// As clients are given it.
     pub fn addrs(&self) -> String {
         self.brokers.iter().map(|broker| broker.addr.as_str()).collect::<Vec<_>>().join(",")
+    }
+
+    pub fn addr(&self, broker: usize) -> &str {
+        &self.brokers[broker].addr
     }
 
     /// The process ids of the coordinators and brokers that run.

@@ -3,6 +3,7 @@
 mod bad_input;
 mod connections;
 mod large_requests;
+mod memory;
 mod memory_budget;
 mod open_files;
 mod resources;
