@@ -220,7 +220,8 @@ async fn run(
                 services.coordinators.bind(&id.to_base64());
             }
         }
-        life.begin(disk, opened, &listeners).await
+        let begin = life.begin(Arc::clone(&disk), opened, &listeners);
+        dir_paths::while_in_place(&*disk, &services.config.log_dirs, begin).await?
     };
     let dirs = match begun.await {
         Ok(dirs) => dirs,

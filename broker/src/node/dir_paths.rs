@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_storage::LogDirError;
 use thalweg_world::disk::Disk;
 
+use crate::error::BrokerError;
 use crate::partition::disk::log_dirs::{LogDirs, stored_identity};
 
 /// Returns once no working directory is left at its path. The broker should then stop in order.
@@ -45,12 +45,26 @@ pub(super) async fn while_empty<T>(
     disk: &dyn Disk,
     paths: &[PathBuf],
     step: impl Future<Output = T>,
-) -> Result<T, LogDirError> {
-    let check = || {
-        let has_identity = |path: &&PathBuf| matches!(stored_identity(disk, std::slice::from_ref(path)), Ok(Some(_)));
-        let Some(path) = paths.iter().find(has_identity) else { return Ok(()) };
-        Err(LogDirError::Io { path: path.clone(), source: io::Error::other(FILLED) })
+) -> Result<T, BrokerError> {
+    let check = |path: &PathBuf| match stored_identity(disk, std::slice::from_ref(path)) {
+        Ok(Some(_)) => Err(io::Error::other(format!("{} {FILLED}", path.display()))),
+        Ok(None) | Err(_) => Ok(()),
     };
+    checking(|| paths.iter().try_for_each(check), step).await
+}
+
+/// Runs `step`, which tells the cluster about the opened directories, for as long as all are at their paths. Otherwise the broker
+/// would report a disk as lost that has arrived meanwhile.
+pub(super) async fn while_in_place<T>(
+    disk: &dyn Disk,
+    paths: &[PathBuf],
+    step: impl Future<Output = T>,
+) -> Result<T, BrokerError> {
+    checking(|| paths.iter().try_for_each(|path| disk.check_pinned(path)), step).await
+}
+
+async fn checking<T>(check: impl Fn() -> io::Result<()>, step: impl Future<Output = T>) -> Result<T, BrokerError> {
+    let check = || check().map_err(|cause| BrokerError::Recovery { reason: cause.to_string() });
     let mut step = std::pin::pin!(step);
     loop {
         check()?;
@@ -62,7 +76,7 @@ pub(super) async fn while_empty<T>(
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const FILLED: &str =
-    "it was empty at the start and now holds a broker's data, as after a late mount; start the node again";
+    "was empty at the start and now holds a broker's data, as after a late mount; start the node again";
 
 #[cfg(test)]
 mod tests {
@@ -106,5 +120,20 @@ mod tests {
         let error = while_empty(&RealDisk, &paths, waiting_for_a_coordinator).await.unwrap_err();
 
         assert!(error.to_string().contains(FILLED), "{error}");
+    }
+
+    #[tokio::test]
+    async fn one_displaced_directory_ends_a_start() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = ["a", "b"].map(|name| root.path().join(name));
+        let _dirs = open(&paths);
+        let waiting_for_a_coordinator = async {
+            fs::rename(&paths[1], root.path().join("moved")).unwrap();
+            std::future::pending::<()>().await;
+        };
+
+        let error = while_in_place(&RealDisk, &paths, waiting_for_a_coordinator).await.unwrap_err();
+
+        assert!(error.to_string().contains(&format!("{} no longer leads", paths[1].display())), "{error}");
     }
 }
