@@ -120,8 +120,9 @@ pub fn with_given_paths(text: &str) -> String {
     for part in parts {
         let rest = part.trim_start_matches(|next: char| next.is_ascii_digit());
         let number = part[..part.len() - rest.len()].parse().ok();
+        let without_dot = if rest.starts_with("/./") { &rest[2..] } else { rest };
         match pins.iter().find(|pin| Some(pin.dir.as_raw_fd()) == number) {
-            Some(pin) => result.extend([&*pin.path.to_string_lossy(), rest]),
+            Some(pin) => result.extend([&*pin.path.to_string_lossy(), without_dot]),
             None => result.extend([LINKS, part]),
         }
     }
@@ -218,7 +219,7 @@ mod tests {
         let pin = PinnedDir::open(root.path()).unwrap();
         let (stable, given) = (pin.stable_path().display(), root.path().display());
 
-        let text = with_given_paths(&format!("{stable}/LOCK, {stable}00000/a and {stable}"));
+        let text = with_given_paths(&format!("{stable}/./LOCK, {stable}00000/a and {stable}"));
 
         assert_eq!(text, format!("{given}/LOCK, {stable}00000/a and {given}"));
     }

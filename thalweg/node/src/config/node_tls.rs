@@ -34,7 +34,7 @@ pub fn has_ca(provided: &Path, own: &Path) -> bool {
 }
 
 pub fn may_exist(path: &Path) -> bool {
-    path.try_exists().unwrap_or(true)
+    thalweg_world::fs::exists(path).unwrap_or(true)
 }
 
 pub const OWN_DIR: &str = "identity";

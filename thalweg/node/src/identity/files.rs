@@ -172,7 +172,7 @@ impl Files {
 
     fn warn_if_exposed(&self) {
         for path in [CA_KEY, "node.key"].map(|name| self.provided.join(name)) {
-            if path.metadata().is_ok_and(|file| file.mode() & 0o007 != 0) {
+            if fs::metadata(&path).is_ok_and(|file| file.mode() & 0o007 != 0) {
                 warn!(path = %path.display(), "all users of this machine have access to the private key; chmod 600 it");
             }
         }

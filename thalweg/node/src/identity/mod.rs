@@ -137,7 +137,7 @@ fn broker_id(config: &NodeConfig, files: &Files) -> Result<i32> {
     let stored = thalweg_broker::stored_identity(&RealDisk, &crate::node::config::log_dirs(config))?;
     let founds_alone = config.has_role(Role::Coordinator)
         && config.coordinator.parsed_peers()?.iter().all(|peer| peer.id == config.coordinator.number())
-        && !CoordinatorDir::new(&config.data_dir).store_path().exists();
+        && thalweg_world::fs::metadata(&CoordinatorDir::new(&config.data_dir).store_path()).is_err();
     let id = match stored {
         Some(stored) => Some(stored.node_id.0),
         None => files.broker_id()?.or_else(|| restored_id::read(&config.data_dir)).or(founds_alone.then_some(1)),
