@@ -195,6 +195,10 @@ impl Network {
             .keep_alive_timeout(ping_timeout)
             .keep_alive_while_idle(true);
         let channel = thalweg_node_tls::channel_to(endpoint, self.tls.as_ref(), id);
+        // Most of so many lead to former peers. Calls in flight keep their channels, and the next ones connect again.
+        if shared.channels.len() >= CHANNELS_MAX {
+            shared.channels.clear();
+        }
         shared.channels.insert(key, channel.clone());
         Ok(channel)
     }
@@ -500,12 +504,22 @@ pub(crate) const PADDING: &str = "thalweg-padding";
 const PADDING_BYTES: usize = 10_000;
 /// Of one part of a snapshot.
 pub const PART_BYTES: usize = 1 << 20;
+const CHANNELS_MAX: usize = 1_024;
 const PARTS_QUEUED: usize = 4;
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn channels_to_former_peers_are_bounded() {
+        let network = Network::new(Arc::new(Identity::claim(Arc::new(crate::store::MemStore::new()), 1).unwrap()));
+        for port in 1..=2 * CHANNELS_MAX {
+            network.connection(&format!("127.0.0.1:{port}")).unwrap();
+        }
+        assert!(network.shared.lock().channels.len() <= CHANNELS_MAX);
+    }
 
     #[test]
     fn a_recall_connects_anew_while_an_empty_founder_listens() {
