@@ -209,7 +209,11 @@ impl Image {
     #[doc(hidden)]
     pub fn slow_brokers(&self) -> impl Iterator<Item = SlowBroker> {
         let marks = self.slow_marks.iter().filter(|(_, mark)| mark.stage() != v1::SlowStage::Named);
-        marks.map(|(id, mark)| SlowBroker { id: *id, is_excluded: mark.stage() == v1::SlowStage::Excluded })
+        marks.map(|(id, mark)| SlowBroker {
+            id: *id,
+            is_excluded: mark.stage() == v1::SlowStage::Excluded,
+            median_ms: mark.median_ms,
+        })
     }
 
     pub(crate) fn slow_mark_of(&self, broker: NodeId) -> Option<v1::SlowMark> {

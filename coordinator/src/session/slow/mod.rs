@@ -255,8 +255,8 @@ fn is_copying_a_move(state: &State, id: NodeId) -> bool {
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 const FIRST_WAIT: Duration = Duration::from_secs(20);
 const WAIT_DOUBLINGS_MAX: u32 = 5;
-/// Leaders report an excluded follower that takes longer as lagging.
-const EXCLUDED_TIME_MS_MAX: u32 = 3_000;
+/// An excluded follower may lag by twice its median, and must be able to rejoin within the 15 s of a stop (H5).
+const EXCLUDED_TIME_MS_MAX: u32 = 5_000;
 const REJOIN_TIME: Duration = Duration::from_secs(60);
 /// How long catching up excuses a broker. A slow one may never rejoin its busy partitions, while it delays the quiet ones.
 const CATCH_UP_TIME: Duration = Duration::from_secs(60);

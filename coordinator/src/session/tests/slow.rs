@@ -197,9 +197,11 @@ fn a_broker_that_lags_is_recalled_and_not_excluded_again_for_a_while() {
 }
 
 #[test]
-fn a_broker_that_is_seconds_behind_is_only_named() {
-    let mut cluster = Cluster::of_three();
-    assert_eq!(cluster.run(60, |_, replica| if replica == 3 { 4_000 } else { 3 }), Some((3, Named)));
+fn a_broker_that_could_not_rejoin_during_a_stop_is_only_named() {
+    for (time_ms, stage) in [(4_000, Excluded), (6_000, Named)] {
+        let mut cluster = Cluster::of_three();
+        assert_eq!(cluster.run(60, |_, replica| if replica == 3 { time_ms } else { 3 }), Some((3, stage)));
+    }
 }
 
 fn healthy(_leader: i32, _replica: i32) -> u32 {

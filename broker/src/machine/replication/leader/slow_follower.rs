@@ -14,6 +14,8 @@ use crate::machine::replication::rejoin::{Position, Standing};
 pub struct SlowBroker {
     pub id: NodeId,
     pub is_excluded: bool,
+    /// Its time to copy a write when it was marked.
+    pub median_ms: u32,
 }
 
 /// A leader's view of the excluded follower.
@@ -58,13 +60,17 @@ impl Leader {
 
     pub(super) fn check_exclusion(&mut self, log_end_offset: Offset, by: Judgement<'_>) {
         let Some(exclusion) = &mut self.exclusion else { return };
-        let lacking_since = match self.followers.get(&exclusion.id) {
-            Some(progress) if progress.fetched.is_some_and(|fetched| fetched.is_silent) => exclusion.known_since,
-            Some(progress) if progress.has_everything(log_end_offset) => by.now,
-            Some(progress) => progress.mark.1,
-            None => exclusion.known_since,
+        // A broker whose syncs alone take seconds has no growing backlog, and gains most from the exclusion.
+        let median_ms = self.slow.iter().find(|slow| slow.id == exclusion.id).map_or(0, |slow| slow.median_ms);
+        let limit = EXCLUDED_LAG_MAX.max(Duration::from_millis(median_ms.into()) * 2).min(by.lag_max);
+
+        let known = self.followers.get(&exclusion.id).and_then(|progress| Some((progress, progress.fetched?)));
+        exclusion.has_lagged |= match known {
+            Some((_, fetched)) if fetched.is_silent => by.now.since(exclusion.known_since) > limit,
+            Some((progress, _)) => !progress.has_everything(log_end_offset) && by.now.since(progress.mark.1) > limit,
+            // It may be creating the logs of a new topic, and gets as long for that as a member (L5).
+            None => log_end_offset > Offset::ZERO && by.now.since(exclusion.known_since) > by.lag_max,
         };
-        exclusion.has_lagged |= by.now.since(lacking_since) > EXCLUDED_LAG_MAX.min(by.lag_max);
     }
 
     /// The excluded follower, if the ISR is to do without it.

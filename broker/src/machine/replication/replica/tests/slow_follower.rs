@@ -4,10 +4,14 @@ use std::ops::Range;
 
 use super::*;
 
+fn slow(is_excluded: bool) -> SlowBroker {
+    SlowBroker { id: NodeId(3), is_excluded, median_ms: 400 }
+}
+
 /// Broker 2 has counted all five records, and broker 3 the first `counted`.
 fn leader_with(isr: &[i32], min_isr: usize, counted: i64, is_excluded: bool) -> Node {
     let mut leader = leading(isr, min_isr, 5);
-    leader.replica.set_slow_brokers(at(0), [SlowBroker { id: NodeId(3), is_excluded }].into_iter());
+    leader.replica.set_slow_brokers(at(0), [slow(is_excluded)].into_iter());
     leader.fetched(1, life(2), 5, 5);
     leader.fetched(1, life(3), 5, counted);
     leader
@@ -33,7 +37,7 @@ fn a_move_brings_it_back_only_if_the_move_needs_it() {
         let mut leader = leader_with(&[1, 2], 2, 5, true);
         let (replicas, adding, removing) = (nodes(&[1, 2, 3, 4]), nodes(&[added]), nodes(&[removed]));
         leader.registered(&PartitionImage { replicas, adding, removing, ..registration(1, 1, 2, &[1, 2]) });
-        leader.replica.set_slow_brokers(at(2), [SlowBroker { id: NodeId(3), is_excluded: true }].into_iter());
+        leader.replica.set_slow_brokers(at(2), [slow(true)].into_iter());
 
         assert_eq!(leader.proposal(2).map(|proposal| proposal.isr), is_needed.then(|| members(&[1, 2, 3])));
     }
@@ -86,6 +90,29 @@ fn an_excluded_follower_delays_no_write_while_it_stays_close() {
 }
 
 #[test]
+fn an_excluded_follower_may_stay_as_late_as_it_was_when_it_was_marked() {
+    for (delay_ms, has_lagged) in [(6_000, false), (9_000, true)] {
+        let mut leader = leading(&[1, 2], 2, 0);
+        leader.replica.set_slow_brokers(at(0), [SlowBroker { median_ms: 4_000, ..slow(true) }].into_iter());
+
+        let run = Run::drive(&mut leader, 60_000, |ms, _| Some(ms - delay_ms));
+        assert_eq!(run.lagged_ms.is_some(), has_lagged, "{run:?}");
+    }
+}
+
+#[test]
+fn an_excluded_follower_has_the_lag_time_to_create_a_log() {
+    let late_ms = LAG_MAX_MS + 1;
+    for (record_count, now_ms, has_lagged) in [(0, late_ms, false), (5, LAG_MAX_MS, false), (5, late_ms, true)] {
+        let mut leader = leading(&[1, 2], 2, record_count);
+        leader.replica.set_slow_brokers(at(0), [slow(true)].into_iter());
+
+        leader.proposal(now_ms);
+        assert_eq!(leader.replica.leader().unwrap().lagging_follower().is_some(), has_lagged, "{record_count}");
+    }
+}
+
+#[test]
 fn an_excluded_follower_that_falls_behind_is_reported_and_sets_the_pace_for_a_minute() {
     let run = Run::of(Some(true), 120_000, |ms| Some(ms / 6));
 
@@ -107,7 +134,7 @@ fn a_recalled_follower_is_awaited_at_once_but_not_after_it_has_stalled() {
 #[test]
 fn a_recalled_follower_that_copies_the_whole_log_again_is_not_awaited() {
     let mut leader = leading(&[1, 2], 2, 5);
-    leader.replica.set_slow_brokers(at(100_000), [SlowBroker { id: NodeId(3), is_excluded: false }].into_iter());
+    leader.replica.set_slow_brokers(at(100_000), [slow(false)].into_iter());
     leader.fetched(100_000, life(2), 5, 5);
     leader.fetched(100_000, life(3), 1, 1);
 
@@ -127,7 +154,7 @@ impl Run {
     /// `copied_ms` gives the time up to which broker 3 has counted the records, or `None` if it does not fetch.
     fn of(is_excluded: Option<bool>, duration_ms: i64, copied_ms: impl Fn(i64) -> Option<i64>) -> Run {
         let mut leader = leading(&[1, 2], 2, 0);
-        let slow = is_excluded.map(|is_excluded| SlowBroker { id: NodeId(3), is_excluded });
+        let slow = is_excluded.map(slow);
         leader.replica.set_slow_brokers(at(0), slow.into_iter());
         Run::drive(&mut leader, duration_ms, |ms, _| copied_ms(ms))
     }
