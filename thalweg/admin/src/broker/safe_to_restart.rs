@@ -1,6 +1,7 @@
 //! Checks whether a broker can stop without an outage.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use thalweg_client::admin::Admin;
 use thalweg_client::{Metadata, PartitionInfo};
@@ -35,7 +36,11 @@ pub async fn reasons(admin: &Admin, id: NodeId, small: SmallQuorum) -> Result<Ve
         return Err(error.into());
     }
     let mut cluster = admin.cluster().await?;
-    let survey = Survey::of_unfenced(admin, &cluster).await;
+    let mut survey = Survey::of_unfenced(admin, &cluster).await;
+    if let Some(wait) = time_to_notice_a_backlog(&survey, id) {
+        tokio::time::sleep(wait).await;
+        survey = Survey::of_unfenced(admin, &cluster).await;
+    }
     cluster.brokers.retain(|id, _| !survey.is_unavailable(*id));
     let of_quorum = match survey_quorum(admin, &cluster).await {
         // Without a quorum, the metadata does not show which replicas are in sync.
@@ -65,6 +70,16 @@ pub async fn reasons(admin: &Admin, id: NodeId, small: SmallQuorum) -> Result<Ve
         of_partitions.push(format!("broker(s) {ids} do not respond, have a stuck disk or cannot reach a replica"));
     }
     Ok(of_quorum.into_iter().chain(of_partitions).chain(token_keys::restart_reason(&survey, id)).collect())
+}
+
+/// `None` unless a broker other than `id` is excluded. Leaders report its backlog only once that is older than its limit (REPLICATION D5),
+/// so right after a burst of writes it would pass for close.
+fn time_to_notice_a_backlog(survey: &Survey, id: NodeId) -> Option<Duration> {
+    let others = survey.reports.iter().filter(|(other, _)| **other != id);
+    let excluded = others.filter_map(|(_, report)| report.slowness).find(|slowness| slowness.is_excluded)?;
+    let limit = Duration::from_secs(3).max(Duration::from_millis(excluded.median_ms.into()) * 2);
+    // Leaders check once a second.
+    Some(limit.min(Duration::from_secs(10)) + Duration::from_secs(1))
 }
 
 /// Adds an excluded broker to the ISRs that it rejoins before the stop of `id` is approved. `settled` is `cluster` without the

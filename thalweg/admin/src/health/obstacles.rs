@@ -96,7 +96,11 @@ impl Survey {
             let saturated = report.saturated.iter().filter(|_| !self.is_stuck(*id));
             found.warnings.extend(saturated.map(|one| describe_saturation(*id, one, commands)));
             if let Some(slowness) = report.slowness {
-                let check = check("the broker keeps up with its peers", describe_slowness(*id, slowness, commands));
+                let has_earlier_release = self.reports.values().any(|other| other.lagging_brokers.is_none());
+                let check = check(
+                    "the broker keeps up with its peers",
+                    describe_slowness(*id, slowness, has_earlier_release, commands),
+                );
                 found.checks.push(check.explaining([*id]).tolerated_if(true));
             }
             for keys in report.token_keys.iter().flatten() {
@@ -155,9 +159,15 @@ fn describe_disk(id: NodeId, disk: &DiskDelay) -> Fault {
     Fault { problem, remedy: remedy.to_owned() }
 }
 
-fn describe_slowness(id: NodeId, slowness: Slowness, commands: &Commands) -> Fault {
+fn describe_slowness(id: NodeId, slowness: Slowness, has_earlier_release: bool, commands: &Commands) -> Fault {
     let Slowness { median_ms, peers_median_ms, is_excluded } = slowness;
-    let outlook = if is_excluded {
+    let outlook = if is_excluded && has_earlier_release {
+        let recall = commands.line("cluster config set slow.broker.exclusion.enable false");
+        format!(
+            "it is excluded from leading and from the ISRs that can spare it; to upgrade the other brokers, bring it back \
+             with {recall}, and upgrade it last"
+        )
+    } else if is_excluded {
         "it is excluded from leading and from the ISRs that can spare it, and returns when it is quick again or is needed"
             .to_owned()
     } else {
