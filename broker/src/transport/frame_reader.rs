@@ -18,6 +18,7 @@ use tokio::sync::Notify;
 
 use super::request_budget::{BudgetShare, ByteBudget, RequestKind};
 use super::socket::Source;
+use super::spare_buffers;
 
 /// The bytes that a connection has sent and the broker has not parsed yet.
 #[derive(Debug)]
@@ -92,7 +93,12 @@ impl Input {
                 let kind = self.kind();
                 // The share comes before the memory, and after a first part of the frame: four bytes alone keep no room from others.
                 if self.share.is_none() && self.buffer.len() >= SIZE_BYTES + size.min(FIRST_BYTES) {
-                    self.share = Some(self.budget.begin(size, kind).await);
+                    let share = self.budget.begin(size, kind).await;
+                    if share.bytes() == size && size >= spare_buffers::BYTES_MIN && missing > 0 {
+                        let first = std::mem::replace(&mut self.buffer, self.budget.spares.take(SIZE_BYTES + size));
+                        self.buffer.extend_from_slice(&first);
+                    }
+                    self.share = Some(share);
                 }
                 let needed = size.min(self.buffer.len() - SIZE_BYTES + 1);
                 while let Some(share) = self.share.as_mut().filter(|share| share.bytes() < needed) {
@@ -250,6 +256,8 @@ impl Input {
             let bytes = Bytes::copy_from_slice(&self.buffer[SIZE_BYTES..end]);
             self.buffer.advance(end);
             bytes
+        } else if size >= spare_buffers::BYTES_MIN && end == self.buffer.len() {
+            self.budget.spares.lend(std::mem::take(&mut self.buffer)).slice(SIZE_BYTES..)
         } else {
             self.buffer.split_to(end).freeze().slice(SIZE_BYTES..)
         };
@@ -326,6 +334,8 @@ mod tests {
         }
         assert!(frames[2][..] == large[..]);
         assert_eq!(frames[3][..], [9]);
+        let address = frames.remove(2).as_ptr();
+        assert_eq!(input.budget.spares.take(300_000).as_ptr(), address.wrapping_sub(SIZE_BYTES), "it keeps its buffer");
         for frame in frames {
             assert!(frame.is_unique(), "it keeps more than its own size");
         }

@@ -8,6 +8,7 @@ pub mod open_files;
 pub mod peer;
 pub mod request_budget;
 pub(crate) mod socket;
+mod spare_buffers;
 pub(crate) mod tls;
 pub(crate) mod tokens;
 pub(crate) mod turns;

@@ -12,6 +12,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use super::spare_buffers::SpareBuffers;
+
 /// A bound on request bytes in memory. Clones share it.
 #[derive(Clone, Debug)]
 pub struct ByteBudget {
@@ -23,6 +25,8 @@ pub struct ByteBudget {
     overdraft: Arc<Semaphore>,
     /// Notified each [`WAIT_MAX`] that a request waits.
     starved: Arc<Notify>,
+    /// They use a quarter of the budget at most, and only while half of it is free.
+    pub(super) spares: Arc<SpareBuffers>,
 }
 
 /// Some bytes of the budget; dropping gives them back.
@@ -58,6 +62,7 @@ impl ByteBudget {
             fetch_units: semaphore(unit_count / RESERVE_DIVISOR),
             overdraft: semaphore(1),
             starved: Arc::default(),
+            spares: SpareBuffers::new(bytes / 4),
         }
     }
 
@@ -74,6 +79,7 @@ impl ByteBudget {
         {
             return BudgetShare::new(units, size);
         }
+        self.spares.close();
         // Boxed, as every connection's task would carry the space for this rare wait.
         Box::pin(async {
             let (requested_at, is_small) = (Instant::now(), size <= SMALL_BYTES_MAX && kind != RequestKind::PushedBack);
