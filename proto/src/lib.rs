@@ -146,6 +146,13 @@ pub const DISK_REPORT_REPLICAS_MAX: usize = 2_000;
 #[doc(hidden)]
 pub const LEVEL_OF_DISCONNECT_GRACE: u32 = 15;
 
+/// A cluster that is founded at this level or above stores [`FOUNDING_FLUSH_INTERVAL_MS`].
+#[doc(hidden)]
+pub const LEVEL_OF_LATE_SYNCS: u32 = 16;
+/// The `log.flush.interval.ms` of a new cluster.
+#[doc(hidden)]
+pub const FOUNDING_FLUSH_INTERVAL_MS: &str = "1000";
+
 /// The level of `share.ordering`, and of [`v1::ShareState::undelivered`].
 #[doc(hidden)]
 pub const LEVEL_OF_KEY_ORDER: u32 = 15;

@@ -269,7 +269,10 @@ impl Image {
         for scope in [ConfigScope::BrokerDefault, ConfigScope::Broker(node)] {
             let overrides = self.overrides(&scope).iter();
             let overrides = overrides.filter_map(|(name, value)| Some((properties::topic_key(name)?, value)));
-            let heeded = overrides.filter(|(key, _)| self.heeds_default(key, Some(&scope)));
+            let heeded = overrides.filter(|(key, value)| {
+                let yields = is_founding_default(key, value, &scope) && static_defaults.contains_key(*key);
+                self.heeds_default(key, Some(&scope)) && !yields
+            });
             merged.extend(heeded.map(|(key, value)| (key.to_owned(), value.clone())));
         }
         merged.extend(self.overrides(&ConfigScope::Topic(topic.to_owned())).clone());
@@ -319,6 +322,14 @@ impl Image {
     pub fn live_brokers(&self) -> impl Iterator<Item = (NodeId, &BrokerImage)> {
         self.brokers.iter().filter(|(_, broker)| !broker.fenced).map(|(id, broker)| (*id, broker))
     }
+}
+
+/// Whether the default of a topic's key is the one that a new cluster stores. It ranks below a node's file, so that it
+/// never weakens what an operator has asked for.
+pub(crate) fn is_founding_default(topic_key: &str, value: &str, scope: &ConfigScope) -> bool {
+    topic_key == "flush.ms"
+        && value == thalweg_proto::FOUNDING_FLUSH_INTERVAL_MS
+        && *scope == ConfigScope::BrokerDefault
 }
 
 static NO_OVERRIDES: BTreeMap<String, String> = BTreeMap::new();

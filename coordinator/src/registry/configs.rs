@@ -31,12 +31,14 @@ pub fn grows_replicas(state: &State) -> bool {
     set.is_none_or(|text| text != "false")
 }
 
-/// The [`FOUNDING_SETTINGS`] of a cluster that begins at `level`.
+/// The [`FOUNDING_SETTINGS`] and [`FOUNDING_DEFAULTS`] of a cluster that begins at `level`.
 pub(super) fn founding_settings(level: u32) -> impl Iterator<Item = record::Kind> {
-    FOUNDING_SETTINGS.iter().filter(move |(since, ..)| level >= *since).map(|&(_, key, value)| {
-        let (resource, name) = (Resource::Broker.into(), String::new());
-        record::Kind::Config(ConfigRecord { resource, name, key: key.to_owned(), value: Some(value.to_owned()) })
-    })
+    FOUNDING_SETTINGS.iter().chain(FOUNDING_DEFAULTS).filter(move |(since, ..)| level >= *since).map(
+        |&(_, key, value)| {
+            let (resource, name) = (Resource::Broker.into(), String::new());
+            record::Kind::Config(ConfigRecord { resource, name, key: key.to_owned(), value: Some(value.to_owned()) })
+        },
+    )
 }
 
 /// What is set once some changes are made.
@@ -397,6 +399,9 @@ const FOUNDING_SETTINGS: &[(u32, &str, &str)] = &[
     (slow::LEVEL, slow::EXCLUSION_KEY, "true"),
     (thalweg_proto::LEVEL_OF_DISCONNECT_GRACE, "group.consumer.default.disconnect.grace.ms", "12000"),
 ];
+/// As [`FOUNDING_SETTINGS`], for keys that work at every level.
+const FOUNDING_DEFAULTS: &[(u32, &str, &str)] =
+    &[(thalweg_proto::LEVEL_OF_LATE_SYNCS, "log.flush.interval.ms", thalweg_proto::FOUNDING_FLUSH_INTERVAL_MS)];
 const KIND_TOPIC: i32 = 2;
 /// Kafka's number of the resource type.
 pub const KIND_BROKER: i32 = 4;

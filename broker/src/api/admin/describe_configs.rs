@@ -28,7 +28,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::config::properties::{self, PROPERTIES, Properties, Property, Scope};
 use crate::config::{connections, groups};
-use crate::machine::image::{ConfigScope, Image};
+use crate::machine::image::{ConfigScope, Image, is_founding_default};
 
 pub async fn handle(
     services: &Services,
@@ -175,6 +175,13 @@ impl View<'_> {
                 levels.retain(|level| level.source != Source::DynamicDefaultBroker || level.value != key.default);
                 read_only = levels.first().is_some_and(|level| level.source == Source::DynamicDefaultBroker);
             }
+            // It would also copy the interval that a new cluster stores, and make Kafka sync.
+            if let Some(level) = levels.first_mut().filter(|level| level.source == Source::DynamicDefaultBroker)
+                && is_founding_default(key.name, level.value, &ConfigScope::BrokerDefault)
+            {
+                level.source = Source::Default;
+                levels.truncate(1);
+            }
             let mut entry = self.entry(key.name, key.kind, key.doc, read_only, &levels);
             // Only the broker knows whether there is a bucket, so the command line takes its warning from this text.
             if let (Some(doc), Some(value)) = (&mut entry.documentation, overrides.get(key.name))
@@ -250,7 +257,13 @@ impl View<'_> {
         let levels = scopes.into_iter().filter(|(scope, _)| self.is_heeded(property, Some(scope)));
         let levels = levels.filter_map(|(scope, source)| {
             let value = self.image.overrides(&scope).get(property.name)?;
-            Some(Level { name: property.name, value, source })
+            let is_founding =
+                properties::topic_key(property.name).is_some_and(|key| is_founding_default(key, value, &scope));
+            (!is_founding || self.static_level(property).is_none()).then_some(Level {
+                name: property.name,
+                value,
+                source,
+            })
         });
         levels.collect()
     }
