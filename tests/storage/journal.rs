@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Instant;
 
 use thalweg_tests::calls::{append, create_topic, read_from};
-use thalweg_tests::{Batch, DEADLINE, Node};
+use thalweg_tests::{Batch, Cli, DEADLINE, Node};
 
 fn has_journaled(node: &Node) -> bool {
     !node.http_get("/metrics").contains("thalweg_journal_bytes_total 0\n")
@@ -44,4 +44,45 @@ fn the_journal_can_be_turned_off() {
         append(&mut conn, "t", Batch::values(&["a"]).encode());
     }
     assert!(!has_journaled(&node) && !node.data_dir().join("logs/thalweg.journal.0").exists());
+}
+
+#[test]
+fn metrics_and_doctor_show_the_written_bytes_over_the_stored_ones() {
+    let Some(node) = Node::own(&[]) else { return };
+    let mut conn = node.conn();
+    assert_eq!(create_topic(&mut conn, "t", 1, &[]).error_code, 0);
+    let batch = Batch::values(&["a"]).encode();
+    for _ in 0..10 {
+        append(&mut conn, "t", batch.clone());
+    }
+    let total = |name: &str| -> usize {
+        let (metrics, prefix) = (node.http_get("/metrics"), format!("thalweg_log_dir_{name}_total{{"));
+        metrics
+            .lines()
+            .filter(|line| line.starts_with(&prefix))
+            .map(|line| line.rsplit(' ').next().unwrap().parse::<usize>().unwrap())
+            .sum()
+    };
+    // Each of these flushes writes a page.
+    let deadline = Instant::now() + DEADLINE;
+    while total("stored_bytes") != 10 * batch.len() || total("written_bytes") < 10 * 4096 || total("syncs") < 10 {
+        assert!(Instant::now() < deadline, "{}", node.http_get("/metrics"));
+    }
+    Cli::at(node.addr()).run_until("doctor", |ran| ran.out.contains("bytes for each stored"));
+}
+
+#[test]
+fn a_new_cluster_syncs_replicated_topics_late_unless_the_nodes_file_says_otherwise() {
+    let is_set = |cli: &Cli, value: &str| {
+        let has_value = |line: &str| line.split_whitespace().take(2).eq(["flush.ms", value]);
+        cli.run_until("topic describe t --all-configs", |ran| ran.out.lines().any(has_value));
+    };
+    for (properties, expected) in [(&[][..], "1000"), (&["log.flush.interval.ms=7"], "7")] {
+        let Some(node) = Node::own(properties) else { return };
+        let cli = Cli::at(node.addr());
+        cli.ok("topic create t");
+        is_set(&cli, expected);
+        cli.ok("cluster config set log.flush.interval.ms 20");
+        is_set(&cli, "20");
+    }
 }

@@ -27,6 +27,20 @@ pub struct Obstacles {
     pub lagging_brokers: Option<Vec<i32>>,
     /// One for each listener that takes access tokens. `None` from an earlier release, which stores no keys.
     pub token_keys: Option<Vec<TokenKeys>>,
+    /// The log directories that stored records in the last 30 s.
+    pub writes: Vec<DirWrites>,
+}
+
+/// A log directory's recent rates.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
+pub struct DirWrites {
+    pub path: String,
+    /// What was appended to logs.
+    pub stored_bytes_per_second: u64,
+    /// What syncs brought to the disk, including the journal.
+    pub written_bytes_per_second: u64,
+    pub syncs_per_second: u64,
 }
 
 /// The state of the keys with which a listener checks access tokens.

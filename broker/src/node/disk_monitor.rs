@@ -1,10 +1,11 @@
 //! Samples the file operations and the budget of each log directory, on a thread that never touches a disk.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use thalweg_wire::obstacles::{DiskDelay, Resource};
+use thalweg_wire::obstacles::{DirWrites, DiskDelay, Resource};
 use thalweg_world::disk::Watch;
 use tokio::runtime::Handle;
 use tracing::{error, info};
@@ -15,6 +16,7 @@ use crate::config::keys;
 use crate::machine::node::stuck_disk::{Delay, DiskHistory, SAMPLE_INTERVAL};
 use crate::metrics::{DirLabel, Metrics};
 use crate::partition::disk::budget::DirBudget;
+use crate::partition::disk::flusher::Flushers;
 
 /// The thread ends once `services` is dropped.
 pub(super) fn start(services: &Services, watches: &[Arc<Watch>]) -> io::Result<()> {
@@ -22,11 +24,14 @@ pub(super) fn start(services: &Services, watches: &[Arc<Watch>]) -> io::Result<(
         (Arc::downgrade(&services.disks), Arc::clone(&services.metrics), Handle::current());
     let stuck_after = services.config.properties.read(keys::REPLICA_LAG_TIME_MAX_MS);
     let mut dirs: Vec<Directory> = watches.iter().map(|watch| Directory::new(watch, services)).collect();
-    let saturation = Arc::clone(&services.saturation);
+    let (saturation, flushers) = (Arc::clone(&services.saturation), Arc::downgrade(&services.flushers));
     let run = move || {
-        while let Some(status) = status.upgrade() {
+        while let Some((status, flushers)) = status.upgrade().zip(flushers.upgrade()) {
             status.set_delays(dirs.iter_mut().filter_map(|dir| dir.sample(stuck_after, &metrics, &runtime)).collect());
-            dirs.iter().for_each(|dir| dir.sample_budget(&saturation, &metrics));
+            dirs.iter().for_each(|dir| dir.sample_budget(&flushers, &saturation, &metrics));
+            let writes = dirs.iter_mut().filter_map(|dir| dir.sample_writes(&metrics)).collect();
+            *status.writes.lock() = writes;
+            drop(flushers);
             std::thread::sleep(SAMPLE_INTERVAL);
         }
     };
@@ -39,20 +44,46 @@ struct Directory {
     label: DirLabel,
     history: DiskHistory,
     is_stuck: bool,
+    /// The stored bytes, written bytes and syncs at each recent sample, the oldest first.
+    counts: VecDeque<(Instant, [u64; 3])>,
 }
 
 impl Directory {
     fn new(watch: &Arc<Watch>, services: &Services) -> Directory {
         let budget = services.flushers.budget(watch.root());
         let label = DirLabel { dir: watch.root().display().to_string() };
-        Directory { watch: Arc::clone(watch), budget, label, history: DiskHistory::default(), is_stuck: false }
+        services.flushers.measure_with(watch);
+        let counts = VecDeque::from([(Instant::now(), [0; 3])]);
+        Directory { watch: Arc::clone(watch), budget, label, history: DiskHistory::default(), is_stuck: false, counts }
     }
 
-    fn sample_budget(&self, saturation: &Saturation, metrics: &Metrics) {
+    fn sample_budget(&self, flushers: &Flushers, saturation: &Saturation, metrics: &Metrics) {
         metrics.log_dir_unsynced_bytes.get_or_create(&self.label).set(self.budget.unsynced_bytes().cast_signed());
-        if self.budget.take_has_delayed() {
+        if self.budget.take_has_delayed() || flushers.is_queueing(self.watch.root()) {
             saturation.waited(Resource::Disk, &self.label.dir, Duration::ZERO);
         }
+    }
+
+    /// `None` if nothing was stored lately.
+    fn sample_writes(&mut self, metrics: &Metrics) -> Option<DirWrites> {
+        let counts = [self.budget.stored_bytes(), self.watch.written_bytes(), self.watch.sync_count()];
+        let ((since, oldest), (_, latest)) = (*self.counts.front()?, *self.counts.back()?);
+        let families = [&metrics.log_dir_stored_bytes, &metrics.log_dir_written_bytes, &metrics.log_dir_syncs];
+        for (index, family) in families.iter().enumerate() {
+            family.get_or_create(&self.label).inc_by(counts[index] - latest[index]);
+        }
+        self.counts.push_back((Instant::now(), counts));
+        if self.counts.len() > RATE_SAMPLE_COUNT {
+            self.counts.pop_front();
+        }
+
+        let rate = |index: usize| ((counts[index] - oldest[index]) as f64 / since.elapsed().as_secs_f64()) as u64;
+        (rate(0) > 0).then(|| DirWrites {
+            path: self.label.dir.clone(),
+            stored_bytes_per_second: rate(0),
+            written_bytes_per_second: rate(1),
+            syncs_per_second: rate(2),
+        })
     }
 
     fn sample(&mut self, stuck_after: Duration, metrics: &Metrics, runtime: &Handle) -> Option<DiskDelay> {
@@ -81,3 +112,6 @@ impl Directory {
         })
     }
 }
+
+/// Thirty seconds, which include at least one checkpoint of the journal.
+const RATE_SAMPLE_COUNT: usize = 120;

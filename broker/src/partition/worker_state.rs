@@ -264,7 +264,8 @@ impl WorkerState {
         let Some(writer) = self.writers.get_mut(&number) else { return };
         if let Some(ticket) = writer.wanted_flush(now) {
             let owner = Arc::clone(handle) as Arc<dyn FlushOwner>;
-            self.env.flushers.submit(&writer.partition().dir, Flush { number, ticket, owner });
+            let partition = writer.partition();
+            self.env.flushers.submit(&partition.dir, Flush { number, topic_id: partition.topic_id, ticket, owner });
         } else if let Some(due) = writer.flush_due() {
             self.due.insert((due, number));
         }

@@ -12,6 +12,7 @@ use crate::dir_state::DirState;
 use crate::epochs::file::UnsavedEpochs;
 use crate::error::LogError;
 use crate::journal::Journal;
+use crate::segment::SegmentEnd;
 
 /// The files of a log that were written since the last flush. A log has at most one ticket in flight.
 #[derive(Debug)]
@@ -31,6 +32,8 @@ pub struct FlushTicket {
 #[must_use = "the log does not know that it is flushed until it is told"]
 pub struct FlushOutcome {
     up_to: Offset,
+    /// The base offset of the segment that was active, and how far the flush covered it.
+    covered: (Offset, SegmentEnd),
     generation: u64,
     result: Result<(), Box<LogError>>,
 }
@@ -39,6 +42,24 @@ impl FlushTicket {
     /// The bytes that [`FlushTicket::write_to_journal`] would write; `None` if it has done so, or cannot take this ticket.
     pub fn journal_bytes(&self) -> Option<usize> {
         self.work.entry.as_ref().map(|entry| entry.range.len())
+    }
+
+    /// The bytes of the active segment that the flush would cover after [`FlushTicket::extend`].
+    #[doc(hidden)]
+    pub fn extended_bytes(&self) -> usize {
+        self.work.segment.end().size.max(self.work.end.size).saturating_sub(self.work.start) as usize
+    }
+
+    /// Takes in the records that were appended while the ticket waited. If they are too many, the journal no longer takes it.
+    #[doc(hidden)]
+    pub fn extend(&mut self) {
+        self.work.extend();
+    }
+
+    /// Starts the writeback that [`FlushTicket::sync`] waits for.
+    #[doc(hidden)]
+    pub fn write_out(&self) {
+        self.work.files.iter().for_each(|file| file.write_out(0, u64::from(u32::MAX)));
     }
 
     /// Makes tickets of one log dir durable with one sync of its journal; [`FlushTicket::sync`] then returns at once. Tickets that
@@ -67,7 +88,8 @@ impl FlushTicket {
             Ok(()) if self.dir.is_offline() => Err(LogError::LogDirOffline),
             other => other.map_err(|cause| self.dir.log_error("a sync", cause)),
         };
-        FlushOutcome { up_to: self.up_to, generation: self.generation, result: result.map_err(Box::new) }
+        let covered = (self.work.segment.base_offset, self.work.end);
+        FlushOutcome { up_to: self.up_to, covered, generation: self.generation, result: result.map_err(Box::new) }
     }
 
     fn sync_all(&self) -> io::Result<()> {
@@ -135,9 +157,16 @@ impl PartitionLog {
         }
 
         let is_current = outcome.generation == self.flush.generation() || mutant!("flush-generation");
-        if is_current && outcome.up_to > self.flushed_offset() {
-            check!(InvariantId::Log3, outcome.up_to <= self.active.next_offset);
-            self.view.publish_flushed(outcome.up_to);
+        let ((base_offset, end), mut up_to) = (outcome.covered, outcome.up_to);
+        // The records of an extension may depend on epochs or names that the ticket did not save.
+        let needs_metadata = self.flush.has_metadata() || self.epochs.is_unsaved();
+        if is_current && end.next_offset > up_to && base_offset == self.active.segment.base_offset && !needs_metadata {
+            self.flush.extended(end.size);
+            up_to = end.next_offset;
+        }
+        if is_current && up_to > self.flushed_offset() {
+            check!(InvariantId::Log3, up_to <= self.active.next_offset);
+            self.view.publish_flushed(up_to);
         }
         Ok(self.flushed_offset())
     }
@@ -166,6 +195,12 @@ impl PartitionLog {
         }
         self.flush.resume(is_in_flight);
         flushed
+    }
+
+    /// The bytes of the active segment that need another flush than the one in flight.
+    #[doc(hidden)]
+    pub fn bytes_after_flush(&self) -> u64 {
+        self.flush.unclaimed_bytes(&self.active).into()
     }
 
     /// Whether files of sealed segments are held open for the next flush.

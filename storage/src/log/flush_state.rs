@@ -10,6 +10,7 @@ use super::active::ActiveSegment;
 use crate::journal::marker::{JournaledSegment, PendingEntry};
 use crate::journal::{ENTRY_BYTES_MAX, Journal};
 use crate::partition_dir::PartitionDir;
+use crate::segment::{Segment, SegmentEnd};
 
 #[derive(Debug)]
 pub(super) struct FlushState {
@@ -33,6 +34,26 @@ pub(super) struct FlushWork {
     pub entry: Option<PendingEntry>,
     /// Set when names were added or removed.
     pub names: Option<Arc<PartitionDir>>,
+    /// The active segment when the flush began.
+    pub segment: Arc<Segment>,
+    /// The position of its first unflushed byte.
+    pub start: u32,
+    /// The end of what the flush covers in it.
+    pub end: SegmentEnd,
+}
+
+impl FlushWork {
+    /// Takes in what the segment has gained. Those bytes are written already, so a later sync or journal entry covers them.
+    pub fn extend(&mut self) {
+        let end = self.segment.end();
+        if end.size <= self.end.size || self.files.is_empty() {
+            return;
+        }
+        self.end = end;
+        // A new entry, because an entry must not gain bytes once its marker is being removed (J2).
+        let fits = end.size - self.start <= ENTRY_BYTES_MAX;
+        self.entry = self.entry.take().filter(|_| fits).and_then(|entry| entry.segment.entry(self.start..end.size));
+    }
 }
 
 impl FlushState {
@@ -111,12 +132,24 @@ impl FlushState {
     /// Begins a flush of everything that was written. With `may_journal`, a small one gets a journal entry.
     pub fn begin(&mut self, active: &ActiveSegment, may_journal: bool) -> FlushWork {
         let entry = if may_journal { self.journal_entry(active).filter(|_| !self.has_metadata()) } else { None };
+        let start = self.size_at_flush.min(active.size);
         (self.size_at_flush, self.is_in_flight) = (active.size, true);
         let mut files = SmallVec::from_vec(std::mem::take(&mut self.files));
         // It is open if it was written to: files of the active segment are never closed.
         files.extend(active.segment.pinned_log().ok());
         let names = std::mem::take(&mut self.are_names_unsynced).then(|| Arc::clone(&active.segment.partition_dir));
-        FlushWork { files, entry, names }
+        let end = SegmentEnd { next_offset: active.next_offset, size: active.size };
+        FlushWork { files, entry, names, segment: Arc::clone(&active.segment), start, end }
+    }
+
+    /// The bytes of the active segment that no flush has begun with or been extended to.
+    pub fn unclaimed_bytes(&self, active: &ActiveSegment) -> u32 {
+        active.size.saturating_sub(self.size_at_flush)
+    }
+
+    /// The flush that has ended was extended to this size of the active segment.
+    pub fn extended(&mut self, size: u32) {
+        self.size_at_flush = self.size_at_flush.max(size);
     }
 
     pub fn finish(&mut self) {

@@ -4,8 +4,8 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use thalweg_model::{LeaderEpoch, MonoTime, Offset, PartitionIndex, TopicPartition};
-use thalweg_storage::{FlushTicket, LogConfig, LogDir, OpenError, PartitionLog};
+use thalweg_model::{LeaderEpoch, MonoTime, Offset, PartitionIndex, Timestamp, TopicPartition};
+use thalweg_storage::{AppendOrigin, FlushTicket, LogConfig, LogDir, OpenError, PartitionLog};
 use thalweg_world::disk::{Disk, Fault, OpenMode, Operation, SimDisk, Survival};
 
 use crate::support::*;
@@ -77,10 +77,13 @@ impl Broker {
         self.flush_around(|_| Some(()))
     }
 
-    /// Runs `meanwhile` while the tickets are in flight.
+    /// Runs `meanwhile` while the tickets are in flight. Most then take in what it has appended.
     fn flush_around(&mut self, meanwhile: impl FnOnce(&mut Broker) -> Option<()>) -> Option<()> {
         let mut tickets: Vec<Option<FlushTicket>> = self.logs.iter_mut().map(PartitionLog::flush_ticket).collect();
         meanwhile(self)?;
+        if self.tag % 3 > 0 {
+            tickets.iter_mut().flatten().for_each(FlushTicket::extend);
+        }
         let waiting =
             |tickets: &[Option<FlushTicket>]| tickets.iter().flatten().filter_map(FlushTicket::journal_bytes).count();
         let before = waiting(&tickets);
@@ -147,6 +150,9 @@ impl Broker {
                 }
                 5 => self.append(index, 2).and_then(|()| self.flush_around(|broker| broker.append(index, 25)))?,
                 6..=10 => self.maintain()?,
+                11..=13 => {
+                    self.append(index, 1).and_then(|()| self.flush_around(|broker| broker.append(index, count)))?
+                }
                 _ => self.round()?,
             }
         }
@@ -219,6 +225,42 @@ fn a_power_cut_after_any_operation_keeps_what_was_flushed_and_nothing_removed() 
         }
     }
     assert!(journaled_count > 8 * seed_count, "{journaled_count}");
+}
+
+#[test]
+fn a_ticket_that_waited_covers_later_records_by_either_route() {
+    for uses_journal in [true, false] {
+        let mut broker = Broker::journaling(1);
+        broker.append(0, 1).unwrap();
+        let mut ticket = broker.logs[0].flush_ticket().unwrap();
+        broker.append(0, 2).unwrap();
+        ticket.extend();
+        if uses_journal {
+            FlushTicket::write_to_journal([&mut ticket]);
+            assert_eq!(ticket.journal_bytes(), None);
+        }
+        // Too late for this ticket.
+        let (end, durable) = (broker.logs[0].log_end_offset(), broker.expected[0].written.len());
+        broker.append(0, 1).unwrap();
+        assert_eq!(broker.logs[0].flushed(ticket.sync()).unwrap(), end);
+        broker.expected[0].durable = durable;
+        broker.check(&broker.power_cut(), "after the ticket");
+
+        broker.flush_around(|_| Some(())).unwrap();
+        assert_eq!(broker.expected[0].durable, broker.expected[0].written.len());
+        broker.check(&broker.power_cut(), "after the next ticket");
+    }
+}
+
+#[test]
+fn a_ticket_does_not_count_later_records_of_an_unsaved_epoch() {
+    let mut broker = Broker::journaling(1);
+    broker.append(0, 1).unwrap();
+    let log = &mut broker.logs[0];
+    let (mut ticket, end) = (log.flush_ticket().unwrap(), log.log_end_offset());
+    log.append(&batch(99, 1), Timestamp(1000), LeaderEpoch(1), AppendOrigin::Client).unwrap();
+    ticket.extend();
+    assert_eq!(log.flushed(ticket.sync()).unwrap(), end);
 }
 
 #[test]

@@ -34,6 +34,8 @@ pub struct Watch {
     root: PathBuf,
     now_ms: AtomicU64,
     shards: [Shard; SHARD_COUNT],
+    written_bytes: AtomicU64,
+    sync_count: AtomicU64,
 }
 
 /// Each thread uses one shard, so that reads and writes on many cores share no lock.
@@ -46,8 +48,10 @@ type Started = (u64, &'static str);
 
 impl WatchedDisk {
     pub fn new(disk: Arc<dyn Disk>, roots: &[PathBuf]) -> WatchedDisk {
-        let watch =
-            |root: &PathBuf| Watch { root: root.clone(), now_ms: AtomicU64::new(0), shards: Default::default() };
+        let watch = |root: &PathBuf| {
+            let (now_ms, shards, written_bytes, sync_count) = Default::default();
+            Watch { root: root.clone(), now_ms, shards, written_bytes, sync_count }
+        };
         WatchedDisk { disk, watches: roots.iter().map(watch).map(Arc::new).collect() }
     }
 
@@ -69,6 +73,18 @@ impl WatchedDisk {
 impl Watch {
     pub fn root(&self) -> &Path {
         &self.root
+    }
+
+    /// The bytes that syncs have brought to the disk, in whole pages. The file system's own writes are not included.
+    #[doc(hidden)]
+    pub fn written_bytes(&self) -> u64 {
+        self.written_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The syncs of files that had something to write.
+    #[doc(hidden)]
+    pub fn sync_count(&self) -> u64 {
+        self.sync_count.load(Ordering::Relaxed)
     }
 
     /// Returns the name of the oldest operation and how long it has lasted at least. The next call must come `step` later or more.
@@ -120,6 +136,7 @@ impl Disk for WatchedDisk {
                 watch: Arc::clone(watch),
                 dirty_start: AtomicU64::new(u64::MAX),
                 dirty_end: AtomicU64::new(0),
+                unsynced_bytes: AtomicU64::new(0),
                 _closing: None,
             }))
         })
@@ -190,6 +207,7 @@ struct WatchedFile {
     /// The positions written since the last sync. Only a hint: a sync always covers the whole file.
     dirty_start: AtomicU64,
     dirty_end: AtomicU64,
+    unsynced_bytes: AtomicU64,
     /// Must be declared after `file`, so that it is dropped later. Closing a deleted file writes to the disk.
     _closing: Option<Box<Pending<Arc<Watch>>>>,
 }
@@ -205,6 +223,7 @@ impl WatchedFile {
             self.dirty_start.store(position, Ordering::Relaxed);
         }
         self.dirty_end.store(position.saturating_add(len as u64), Ordering::Relaxed);
+        self.unsynced_bytes.fetch_add(len as u64, Ordering::Relaxed);
     }
 
     /// Writes a large range out as many short operations, so that a disk that makes progress never looks stuck.
@@ -251,8 +270,15 @@ impl DiskFile for WatchedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        let bytes = self.unsynced_bytes.swap(0, Ordering::Relaxed);
+        let page_position = self.dirty_start.load(Ordering::Relaxed) % PAGE_BYTES;
         self.write_out_in_pieces()?;
-        self.timed("sync", || self.file.sync_data())
+        self.timed("sync", || self.file.sync_data())?;
+        if bytes > 0 {
+            self.watch.written_bytes.fetch_add((page_position + bytes).next_multiple_of(PAGE_BYTES), Ordering::Relaxed);
+            self.watch.sync_count.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     fn write_out(&self, position: u64, len: u64) {
@@ -289,6 +315,7 @@ thread_local! {
 }
 
 static THREAD_COUNT: AtomicUsize = AtomicUsize::new(0);
+const PAGE_BYTES: u64 = 4096;
 const SHARD_COUNT: usize = 32;
 const PIECE_BYTES: u64 = 1 << 20;
 /// Submitted beyond the piece that is waited for, to keep a fast disk busy.

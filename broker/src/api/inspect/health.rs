@@ -54,6 +54,7 @@ pub fn obstacles(services: &Services, cx: &RequestContext) -> Obstacles {
         refusals,
         conversions,
         disks: services.disks.delays(),
+        writes: services.disks.writes.lock().clone(),
         node_id: services.node_id().0,
         fenced_addresses: fenced.collect(),
         unreached: services.reach().unreached().iter().map(|peer| peer.broker_id).collect(),

@@ -3,7 +3,7 @@
 use std::sync::{MutexGuard, OnceLock};
 use std::time::Duration;
 
-use thalweg_wire::obstacles::DiskDelay;
+use thalweg_wire::obstacles::{DirWrites, DiskDelay};
 use thalweg_world::sync::Mutex;
 use tokio::sync::watch;
 
@@ -12,6 +12,7 @@ use crate::machine::node::stuck_disk::SLOW_AFTER;
 #[derive(Default)]
 pub(crate) struct DiskStatus {
     delays: Mutex<Vec<DiskDelay>>,
+    pub writes: Mutex<Vec<DirWrites>>,
     is_withdrawn: watch::Sender<bool>,
     /// The directory of the coordinator in this process.
     pub coordinator: OnceLock<(String, SyncAge)>,

@@ -1,25 +1,306 @@
-//! Chooses between the journal and a sync of the segment for a flush (REPLICATION J1).
+//! Chooses between the journal and a sync of the segment for each flush of a log directory (REPLICATION J1, J6).
 //!
-//! The journal writes the bytes twice and saves a sync. A sync is about three disk operations, in whose time a disk writes about
-//! 128 KiB. While few logs are flushing, their syncs run in parallel and none waits, so only small flushes gain from the journal.
+//! The journal writes the bytes twice and saves a sync. While its commits are quick, it takes all small flushes. While they queue, the
+//! disk's bandwidth is the limit. The flushes of busy topics then wait in a backlog, where they grow with their logs. Segment syncs take
+//! the large ones, and each commit takes a few of the others. [`Balance`] sets the two shares by what the disk writes.
 
-/// A flush of up to this size always goes through the journal.
-pub(crate) const SMALL_BYTES: usize = 32 << 10;
-const LARGE_BYTES: usize = 128 << 10;
+mod balance;
+#[cfg(test)]
+mod tests;
 
-/// The largest flush for the journal, while `flush_count` flushes of a directory are under way and `thread_count` threads sync
-/// its segments. It rises with the number of syncs that each thread would have to do in turn.
-pub(crate) fn journal_bytes_max(flush_count: usize, thread_count: usize) -> usize {
-    SMALL_BYTES.saturating_mul(flush_count / thread_count.max(1)).clamp(SMALL_BYTES, LARGE_BYTES)
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use thalweg_model::{MonoTime, TopicId};
+
+use self::balance::{Balance, Measurement, Split};
+
+/// A flush that has not begun.
+pub(crate) trait Pending {
+    /// Its size if it began now.
+    fn bytes(&self) -> usize;
+    fn topic(&self) -> TopicId;
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Invariant: while the backlog is not empty, the journal thread commits, or a sync from the backlog is under way.
+#[derive(Debug)]
+pub(crate) struct FlushRoute<T> {
+    /// With the journal alone, no flush joins the backlog.
+    split: Split,
+    balance: Balance,
+    /// The oldest first, each with its size when it joined.
+    backlog: VecDeque<(T, usize)>,
+    /// The segment syncs from the backlog that have not ended.
+    sync_count: usize,
+    queue: Queue,
+    window: Option<Window>,
+    traffic: Traffic,
+}
 
-    #[test]
-    fn the_limit_rises_once_syncs_would_queue() {
-        let limits = [1, 16, 31, 32, 48, 64, 100_000].map(|count| journal_bytes_max(count, 16) >> 10);
-        assert_eq!(limits, [32, 32, 32, 64, 96, 128, 128]);
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    Journal,
+    Segment,
+    Backlog,
+}
+
+/// Finds out whether flushes queue.
+#[derive(Debug, Default)]
+struct Queue {
+    /// How long a commit takes on an idle disk.
+    base_time: Option<Duration>,
+    /// When a commit was last quick and left no backlog.
+    absent_at: MonoTime,
+    /// When one last was not.
+    present_at: MonoTime,
+    active_at: MonoTime,
+}
+
+/// One measurement of the current split.
+#[derive(Debug)]
+struct Window {
+    began: MonoTime,
+    /// The directory's count of written bytes at that time.
+    written_bytes: u64,
+    journaled_bytes: u64,
+    direct_bytes: u64,
+    /// The flushes that have left the backlog.
+    served_count: usize,
+}
+
+/// The recently flushed bytes, while flushes queue.
+#[derive(Debug, Default)]
+struct Traffic {
+    by_topic: BTreeMap<TopicId, u64>,
+    bytes: u64,
+    quiet_bytes: u64,
+}
+
+impl<T: Pending> FlushRoute<T> {
+    pub fn new() -> FlushRoute<T> {
+        FlushRoute {
+            split: Split::JOURNAL_ONLY,
+            balance: Balance::new(),
+            backlog: VecDeque::new(),
+            sync_count: 0,
+            queue: Queue::default(),
+            window: None,
+            traffic: Traffic::default(),
+        }
+    }
+
+    /// The route of a flush that the journal can take, while `flush_count` flushes are under way. For [`Route::Backlog`], the caller
+    /// passes the flush to [`FlushRoute::join_backlog`].
+    pub fn choose(&mut self, topic: TopicId, bytes: usize, flush_count: usize) -> Route {
+        if !self.is_journal_only() && !self.traffic.count_flush(topic, bytes as u64) {
+            return Route::Backlog;
+        }
+        // While few logs are flushing, their syncs run in parallel and none waits, so only small flushes gain from the journal.
+        let bytes_max = SMALL_BYTES.saturating_mul(flush_count / THREAD_COUNT).clamp(SMALL_BYTES, LARGE_BYTES);
+        if bytes <= bytes_max { Route::Journal } else { Route::Segment }
+    }
+
+    pub fn join_backlog(&mut self, flush: T, bytes: usize) {
+        self.backlog.push_back((flush, bytes));
+    }
+
+    pub fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty()
+    }
+
+    /// Whether the disk limits the rate of flushes.
+    pub fn is_queueing(&self, now: MonoTime) -> bool {
+        self.queue.is_present(now) && now.since(self.queue.active_at) < WINDOW_TIME
+    }
+
+    /// The oldest flushes that are worth a sync of their segments, if more syncs may begin. One thread writes them out together, so
+    /// that they share a write of the file system's log.
+    pub fn next_syncs(&mut self) -> Vec<T> {
+        let count_max = self.split.sync_count_max.saturating_sub(self.sync_count).min(GROUP_COUNT_MAX);
+        let taken = self.take(count_max, GROUP_BYTES, |bytes| bytes >= SYNC_BYTES_MIN);
+        self.sync_count += taken.len();
+        taken
+    }
+
+    /// Whether [`FlushRoute::next_commit`] would return a flush.
+    pub fn has_commit(&self) -> bool {
+        self.backlog.iter().take(SCAN_COUNT).any(|(flush, _)| self.is_journal_only() || flush.bytes() <= LARGE_BYTES)
+    }
+
+    /// Gives the whole backlog to the next commit.
+    pub fn end_backlog(&mut self) {
+        (self.split, self.window, self.traffic) = (Split::JOURNAL_ONLY, None, Traffic::default());
+    }
+
+    /// The flushes of the backlog for the next commit. With the journal alone that is all of them, also those that are too large for it.
+    pub fn next_commit(&mut self) -> Vec<T> {
+        let takes_all = self.is_journal_only();
+        self.take(usize::MAX, self.split.commit_bytes, |bytes| takes_all || bytes <= LARGE_BYTES)
+    }
+
+    /// A commit has ended. `written_bytes`: all that the directory's files have brought to the disk so far.
+    pub fn committed(&mut self, now: MonoTime, commit: Commit, written_bytes: u64) {
+        let Commit { bytes, took, left_backlog } = commit;
+        let is_small = bytes < QUEUED_COMMIT_BYTES;
+        // Without a backlog to explain it, a small commit that is slow shows a slow disk, which more syncs would not help.
+        let is_slow = self.queue.is_slow(took, is_small) && !(is_small && self.is_journal_only());
+        self.queue.note(now, took, is_slow || left_backlog);
+        if let Some(window) = &mut self.window {
+            window.journaled_bytes += bytes as u64;
+        }
+        self.review(now, written_bytes);
+    }
+
+    /// Syncs of segments have ended, by whichever route they came.
+    pub fn synced(&mut self, now: MonoTime, syncs: SegmentSyncs, written_bytes: u64) {
+        if let Some(window) = &mut self.window {
+            window.direct_bytes += syncs.bytes as u64;
+        }
+        if syncs.is_from_backlog {
+            self.sync_count -= syncs.count;
+            if self.has_backlog() {
+                self.queue.note(now, syncs.took, true);
+            }
+            self.review(now, written_bytes);
+        }
+    }
+
+    /// Takes the oldest flushes of a fitting size, until they reach `count_max` or `bytes_max`.
+    fn take(&mut self, count_max: usize, bytes_max: usize, fits: impl Fn(usize) -> bool) -> Vec<T> {
+        let (mut taken, mut taken_bytes, mut index) = (Vec::new(), 0, 0);
+        while taken.len() < count_max && taken_bytes < bytes_max && index < SCAN_COUNT.min(self.backlog.len()) {
+            let bytes = self.backlog[index].0.bytes();
+            if !fits(bytes) {
+                index += 1;
+            } else if let Some((flush, first_bytes)) = self.backlog.remove(index) {
+                self.traffic.add(flush.topic(), bytes.saturating_sub(first_bytes) as u64);
+                taken_bytes += bytes;
+                taken.push(flush);
+            }
+        }
+        if let Some(window) = &mut self.window {
+            window.served_count += taken.len();
+        }
+        taken
+    }
+
+    fn is_journal_only(&self) -> bool {
+        self.split == Split::JOURNAL_ONLY
+    }
+
+    /// Ends the measurement if it is due, and sets the split for the next.
+    fn review(&mut self, now: MonoTime, written_bytes: u64) {
+        match &self.window {
+            None if self.queue.is_present(now) => {}
+            None => return,
+            Some(_) if self.queue.is_gone(now) => return self.end_backlog(),
+            Some(window) if now.since(window.began) < WINDOW_TIME => return,
+            Some(window) => {
+                let seconds = now.since(window.began).as_secs_f64();
+                let found = Measurement {
+                    split: self.split,
+                    written_rate: written_bytes.saturating_sub(window.written_bytes) as f64 / seconds,
+                    direct_share: window.direct_bytes as f64
+                        / (window.direct_bytes + window.journaled_bytes).max(1) as f64,
+                    backlog_seconds: seconds * self.backlog.len() as f64 / window.served_count.max(1) as f64,
+                    was_queueing: self.queue.absent_at <= window.began,
+                };
+                self.balance.measured(now, found);
+            }
+        }
+        self.split = self.balance.split(now);
+        self.traffic.decay();
+        self.window = Some(Window { began: now, written_bytes, journaled_bytes: 0, direct_bytes: 0, served_count: 0 });
     }
 }
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Commit {
+    pub bytes: usize,
+    pub took: Duration,
+    /// Flushes stayed in the backlog when it began.
+    pub left_backlog: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SegmentSyncs {
+    pub count: usize,
+    pub bytes: usize,
+    pub took: Duration,
+    pub is_from_backlog: bool,
+}
+
+impl Queue {
+    fn is_slow(&mut self, took: Duration, is_small: bool) -> bool {
+        // It rises slowly, because one small commit may have waited behind other writes.
+        let base_time = self.base_time.map_or(took, |base| took.min(if is_small { base + base / 16 } else { base }));
+        self.base_time = Some(base_time.max(BASE_TIME_MIN));
+        took >= 3 * base_time + QUEUE_TIME_MIN
+    }
+
+    /// A commit or a sync has ended.
+    fn note(&mut self, now: MonoTime, took: Duration, is_present: bool) {
+        let was_idle = now.since(self.active_at) > took + HOLD_TIME;
+        self.active_at = now;
+        if !is_present || was_idle {
+            self.absent_at = now;
+        } else {
+            self.present_at = now;
+        }
+    }
+
+    fn is_present(&self, now: MonoTime) -> bool {
+        now.since(self.absent_at) >= HOLD_TIME
+    }
+
+    fn is_gone(&self, now: MonoTime) -> bool {
+        !self.is_present(now) && now.since(self.present_at) >= HOLD_TIME
+    }
+}
+
+impl Traffic {
+    /// Returns whether the topic is quiet. The threshold falls as quiet topics near an eighth of the traffic, so the
+    /// quietest always pass.
+    fn count_flush(&mut self, topic: TopicId, bytes: u64) -> bool {
+        let is_quiet = self.add(topic, bytes) < (self.bytes / 8).saturating_sub(self.quiet_bytes) / 8;
+        self.quiet_bytes += if is_quiet { bytes } else { 0 };
+        is_quiet
+    }
+
+    /// Returns the topic's bytes.
+    fn add(&mut self, topic: TopicId, bytes: u64) -> u64 {
+        self.bytes += bytes;
+        *self.by_topic.entry(topic).and_modify(|own| *own += bytes).or_insert(bytes)
+    }
+
+    fn decay(&mut self) {
+        (self.bytes, self.quiet_bytes) = (self.bytes / 2, self.quiet_bytes / 2);
+        self.by_topic.retain(|_, bytes| {
+            *bytes /= 2;
+            *bytes > 0
+        });
+    }
+}
+
+/// A disk serves many syncs at a time faster than one after another (REPLICATION G1).
+pub(crate) const THREAD_COUNT: usize = 16;
+
+const GROUP_COUNT_MAX: usize = 8;
+/// Larger syncs gain little from a group, and more bytes in flight would delay the quiet topics' commits.
+const GROUP_BYTES: usize = 256 << 10;
+
+const SMALL_BYTES: usize = 32 << 10;
+/// The journal takes no larger flush.
+const LARGE_BYTES: usize = 128 << 10;
+/// A sync writes its last page again and an entry of the file system's log, which a smaller flush would not repay.
+const SYNC_BYTES_MIN: usize = 16 << 10;
+/// Bounds the work for one choice.
+const SCAN_COUNT: usize = 64;
+
+const QUEUED_COMMIT_BYTES: usize = 256 << 10;
+const QUEUE_TIME_MIN: Duration = Duration::from_millis(5);
+const BASE_TIME_MIN: Duration = Duration::from_micros(100);
+/// A queue counts as present, or as gone, after this long.
+const HOLD_TIME: Duration = Duration::from_millis(100);
+/// Long enough that the writes in flight at its ends hardly change a measurement.
+const WINDOW_TIME: Duration = Duration::from_millis(400);

@@ -11,11 +11,13 @@ use tokio::sync::oneshot;
 use crate::machine::partition::sync_budget::{Counts, RecentBytes, SyncBudget, Turn};
 use crate::partition::replication::budget::IsrBudgets;
 
-/// Logs only change the two counters. The lock is taken for each request and each commit, never for each small batch.
+/// Logs only change the counters. The lock is taken for each request and each commit, never for each small batch.
 #[derive(Debug)]
 pub(crate) struct DirBudget {
     unsynced_bytes: AtomicU64,
     synced_bytes: AtomicU64,
+    /// All appended bytes, also those outside the budget.
+    stored_bytes: AtomicU64,
     has_delayed: AtomicBool,
     machine: Mutex<Machine>,
     created: Instant,
@@ -49,6 +51,7 @@ impl Default for DirBudget {
         DirBudget {
             unsynced_bytes: AtomicU64::new(0),
             synced_bytes: AtomicU64::new(0),
+            stored_bytes: AtomicU64::new(0),
             has_delayed: AtomicBool::new(false),
             machine: Mutex::new(SyncBudget::new()),
             created: Instant::now(),
@@ -90,6 +93,10 @@ impl DirBudget {
         self.unsynced_bytes.load(Ordering::Relaxed)
     }
 
+    pub fn stored_bytes(&self) -> u64 {
+        self.stored_bytes.load(Ordering::Relaxed)
+    }
+
     fn with<T>(&self, act: impl FnOnce(&mut Machine) -> T) -> T {
         let mut machine = self.machine.lock();
         let synced_bytes = self.synced_bytes.load(Ordering::Relaxed);
@@ -116,17 +123,21 @@ impl UnsyncedBytes {
         UnsyncedBytes { budget, bytes: 0, flushing_bytes: 0 }
     }
 
-    pub fn written(&mut self, bytes: u64) {
-        self.bytes += bytes;
-        self.budget.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed);
+    pub fn written(&mut self, bytes: u64, is_budgeted: bool) {
+        self.budget.stored_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if is_budgeted {
+            self.bytes += bytes;
+            self.budget.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
     }
 
     pub fn flush_began(&mut self) {
         self.flushing_bytes = self.bytes;
     }
 
-    pub fn flush_ended(&mut self) {
-        let bytes = std::mem::take(&mut self.flushing_bytes);
+    /// `extra_bytes`: what the flush took in while it waited.
+    pub fn flush_ended(&mut self, extra_bytes: u64) {
+        let bytes = (std::mem::take(&mut self.flushing_bytes) + extra_bytes).min(self.bytes);
         self.bytes -= bytes;
         self.budget.unsynced_bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.budget.synced_bytes.fetch_add(bytes, Ordering::Relaxed);

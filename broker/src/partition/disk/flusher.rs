@@ -1,20 +1,23 @@
 //! The threads that sync logs. They are mostly blocked on the disk, so each log directory has a pool of its own.
 //!
 //! A log has at most one flush in flight. When it ends, the log's worker starts the next one, which covers everything
-//! written meanwhile. Small flushes of all logs share one sync of the journal.
+//! written meanwhile. Small flushes of all logs share one sync of the journal. [`FlushRoute`] says which those are.
 
 mod journal;
 
 use std::collections::{HashMap, VecDeque};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex, OnceLock};
 use std::time::Instant;
 
+use thalweg_model::MonoTime;
 use thalweg_storage::{FlushOutcome, FlushTicket};
+use thalweg_world::disk::Watch;
 
 use self::journal::JournalQueue;
 pub(crate) use self::journal::{Flush, FlushOwner, grouped};
 use super::budget::DirBudget;
+use crate::machine::partition::flush_route::{FlushRoute, SegmentSyncs, THREAD_COUNT};
 use crate::metrics::{Metrics, observe};
 
 /// The flush threads of every log directory.
@@ -33,12 +36,22 @@ struct Pool {
     state: Mutex<State>,
     work: Condvar,
     journal: JournalQueue,
+    /// Locked before `state`.
+    route: thalweg_world::sync::Mutex<FlushRoute<Flush>>,
     budget: Arc<DirBudget>,
+    watch: OnceLock<Arc<Watch>>,
+    created: Instant,
+}
+
+/// The flushes that one thread syncs in their segments.
+struct Job {
+    flushes: Vec<(FlushTicket, Done)>,
+    is_from_backlog: bool,
 }
 
 #[derive(Default)]
 struct State {
-    jobs: VecDeque<(FlushTicket, Done)>,
+    jobs: VecDeque<Job>,
     idle: usize,
     started: usize,
     stopping: bool,
@@ -55,8 +68,17 @@ impl std::fmt::Debug for State {
 impl Flushers {
     pub fn new(dirs: impl IntoIterator<Item = PathBuf>, metrics: &Arc<Metrics>) -> Flushers {
         let pool = |dir: PathBuf| {
-            let (state, work, budget) = (Mutex::default(), Condvar::new(), Arc::default());
-            Arc::new(Pool { dir, metrics: Arc::clone(metrics), state, work, journal: JournalQueue::new(), budget })
+            Arc::new(Pool {
+                dir,
+                metrics: Arc::clone(metrics),
+                state: Mutex::default(),
+                work: Condvar::new(),
+                journal: JournalQueue::new(),
+                route: thalweg_world::sync::Mutex::new(FlushRoute::new()),
+                budget: Arc::default(),
+                watch: OnceLock::new(),
+                created: Instant::now(),
+            })
         };
         Flushers { pools: dirs.into_iter().map(pool).collect() }
     }
@@ -64,7 +86,7 @@ impl Flushers {
     /// Syncs on a thread of `dir`; `done` is called there.
     pub fn flush(&self, dir: &Path, ticket: FlushTicket, done: Done) {
         match self.pool(dir) {
-            Some(pool) => pool.push(ticket, done),
+            Some(pool) => pool.push(Job { flushes: vec![(ticket, done)], is_from_backlog: false }),
             // An unknown directory is a bug, but the log must not wait for ever.
             None => done(ticket.sync()),
         }
@@ -76,6 +98,19 @@ impl Flushers {
             Some(pool) => pool.submit(flush),
             None => flush.owner.flushed(vec![(flush.number, flush.ticket.sync())]),
         }
+    }
+
+    /// Lets the directory of `watch` choose its routes by the bytes that its disk takes.
+    pub(crate) fn measure_with(&self, watch: &Arc<Watch>) {
+        if let Some(pool) = self.pool(watch.root()) {
+            pool.watch.get_or_init(|| Arc::clone(watch));
+        }
+    }
+
+    /// Whether flushes of `dir` wait for its disk.
+    pub(crate) fn is_queueing(&self, dir: &Path) -> bool {
+        self.pool(dir)
+            .is_some_and(|pool| pool.sync_count() > 2 * THREAD_COUNT || pool.route.lock().is_queueing(pool.now()))
     }
 
     pub(crate) fn budget(&self, dir: &Path) -> Arc<DirBudget> {
@@ -124,9 +159,17 @@ impl Pool {
         state.jobs.len() + state.running.len()
     }
 
-    fn push(self: &Arc<Self>, ticket: FlushTicket, done: Done) {
+    fn now(&self) -> MonoTime {
+        MonoTime::ZERO.plus(self.created.elapsed())
+    }
+
+    fn written_bytes(&self) -> u64 {
+        self.watch.get().map_or(0, |watch| watch.written_bytes())
+    }
+
+    fn push(self: &Arc<Self>, job: Job) {
         let mut state = self.state.lock().expect("no code panics while it holds this lock");
-        state.jobs.push_back((ticket, done));
+        state.jobs.push_back(job);
         if state.idle >= state.jobs.len() {
             // Unlocks first, because the woken thread needs the lock at once.
             drop(state);
@@ -134,7 +177,7 @@ impl Pool {
             return;
         }
 
-        if state.started < THREADS_MAX {
+        if state.started < THREAD_COUNT {
             let number = state.started;
             let pool = Arc::clone(self);
             let spawned = std::thread::Builder::new()
@@ -150,22 +193,19 @@ impl Pool {
                     tracing::error!(%error, dir = %self.dir.display(), "no flush thread can be started, flushing inline");
                     let jobs = std::mem::take(&mut state.jobs);
                     drop(state);
-                    jobs.into_iter().for_each(|(ticket, done)| done(ticket.sync()));
+                    jobs.into_iter().for_each(|job| self.sync(job));
                 }
             }
         }
     }
 
-    fn run(&self, number: usize) {
+    fn run(self: &Arc<Self>, number: usize) {
         let mut state = self.state.lock().expect("no code panics while it holds this lock");
         loop {
-            if let Some((ticket, done)) = state.jobs.pop_front() {
-                let started = Instant::now();
-                state.running.insert(number, started);
+            if let Some(job) = state.jobs.pop_front() {
+                state.running.insert(number, Instant::now());
                 drop(state);
-                done(ticket.sync());
-                observe(&self.metrics.flush_seconds, started.elapsed());
-                self.metrics.flushes.inc();
+                self.sync(job);
                 state = self.state.lock().expect("no code panics while it holds this lock");
                 state.running.remove(&number);
             } else if state.stopping {
@@ -177,8 +217,21 @@ impl Pool {
             }
         }
     }
+
+    fn sync(self: &Arc<Self>, Job { mut flushes, is_from_backlog }: Job) {
+        let (count, started) = (flushes.len(), Instant::now());
+        let bytes = flushes.iter().map(|(ticket, _)| ticket.extended_bytes()).sum();
+        flushes.iter_mut().for_each(|(ticket, _)| ticket.extend());
+        // The disk writes the others while this thread waits for the last.
+        flushes.iter().take(count - 1).for_each(|(ticket, _)| ticket.write_out());
+        let outcomes = Vec::from_iter(flushes.into_iter().rev().map(|(ticket, done)| (ticket.sync(), done)));
+
+        let syncs = SegmentSyncs { count, bytes, took: started.elapsed(), is_from_backlog };
+        observe(&self.metrics.flush_seconds, syncs.took);
+        self.metrics.flushes.inc_by(count as u64);
+        self.serve_backlog(|route| route.synced(self.now(), syncs, self.written_bytes()));
+        outcomes.into_iter().for_each(|(outcome, done)| done(outcome));
+    }
 }
 
-/// A disk serves many syncs at a time faster than one after another (REPLICATION G1).
-const THREADS_MAX: usize = 16;
 const STACK_BYTES: usize = 128 << 10;

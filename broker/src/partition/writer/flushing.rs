@@ -56,9 +56,8 @@ impl PartitionWriter {
     }
 
     pub(super) fn count_unsynced(&mut self, batches: &[&[u8]]) {
-        if self.is_budgeted && !self.may_flush_late() {
-            self.unsynced.written(batches.iter().map(|batch| batch.len() as u64).sum());
-        }
+        let bytes = batches.iter().map(|batch| batch.len() as u64).sum();
+        self.unsynced.written(bytes, self.is_budgeted && !self.may_flush_late());
     }
 
     /// Releases this log's share of the sync budget unless a flush is running or near, so that no writer waits for a
@@ -91,8 +90,10 @@ impl PartitionWriter {
 
     pub fn flushed(&mut self, outcome: FlushOutcome, now: MonoTime) {
         self.flush_under_way = false;
-        self.unsynced.flush_ended();
-        match self.log.flushed(outcome) {
+        let later_bytes = self.log.bytes_after_flush();
+        let flushed = self.log.flushed(outcome);
+        self.unsynced.flush_ended(later_bytes - self.log.bytes_after_flush());
+        match flushed {
             Ok(flushed_offset) => {
                 let counted = self.replica.counted();
                 self.replica.flushed(flushed_offset);

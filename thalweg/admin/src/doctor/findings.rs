@@ -7,7 +7,8 @@ use thalweg_client::admin::report::NodeReport;
 use thalweg_client::{Metadata, TopicInfo};
 use thalweg_common::format::bytes;
 use thalweg_common::time;
-use thalweg_model::Timestamp;
+use thalweg_model::{NodeId, Timestamp};
+use thalweg_wire::obstacles::DirWrites;
 
 use super::clients;
 use crate::commands::Commands;
@@ -121,6 +122,18 @@ fn of_clock(about: &str, broker_ms: i64, sent_at: Timestamp, round_trip_ms: i64)
         return Finding::bad(about, what, "run NTP on both machines; retention and time lag depend on these clocks");
     }
     Finding::good(about, format!("its clock agrees with this machine's to {}", time::span(round_trip_ms.max(skew_ms))))
+}
+
+pub(super) fn of_writes(broker: NodeId, writes: &DirWrites) -> Finding {
+    let DirWrites { path, stored_bytes_per_second: stored, written_bytes_per_second: written, syncs_per_second } =
+        writes;
+    let what = format!(
+        "log directory {path} stores {}/s and writes {}/s in {syncs_per_second} syncs a second: {:.1} bytes for each stored",
+        bytes(*stored),
+        bytes(*written),
+        *written as f64 / (*stored).max(1) as f64
+    );
+    Finding::good(&format!("broker {broker}"), what)
 }
 
 fn of_disks(about: &str, report: &NodeReport, commands: &Commands) -> Vec<Finding> {

@@ -46,6 +46,7 @@ pub async fn diagnose_after(
             Ok(report) => {
                 let report = report.unwrap_or_default();
                 is_explained |= !report.unreached.is_empty() || !report.saturated.is_empty();
+                found.extend(report.writes.iter().map(|writes| findings::of_writes(broker.node, writes)));
                 refused.extend(report.refusals);
                 converted.extend(report.conversions);
             }

@@ -189,7 +189,9 @@ fn describe_saturation(id: NodeId, saturated: &Saturated, commands: &Commands) -
     let Saturated { resource, subject, clients } = saturated;
     let quota = commands.line("quota set --client-id ID --produce SIZE");
     let (name, remedy) = match resource {
-        Resource::Disk => ("disk", format!("limit the producers with {quota}, or add disks or brokers")),
+        Resource::Disk => {
+            ("disk", format!("limit the producers with {quota}, rent more bandwidth, or add disks or brokers"))
+        }
         Resource::Cpu => ("CPU", format!("limit the clients with {quota}, or add cores or brokers")),
         Resource::Logins => ("login capacity", "let the clients keep their connections, or add cores".to_owned()),
         Resource::Replication => ("replication link", format!("limit the producers with {quota}, or add bandwidth")),

@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use thalweg_model::TopicId;
 use thalweg_storage::{FlushOutcome, FlushTicket};
 use thalweg_world::sync::Mutex;
 
-use super::{Pool, THREADS_MAX};
-use crate::machine::partition::flush_route;
+use super::{Done, Job, Pool};
+use crate::machine::partition::flush_route::{Commit, FlushRoute, Pending, Route};
 use crate::machine::partition::journal_pace::JournalPace;
 use crate::metrics::observe;
 use crate::partition::mailbox::Mailbox;
@@ -22,8 +23,32 @@ pub(crate) trait FlushOwner: Send + Sync {
 
 pub(crate) struct Flush {
     pub number: u64,
+    pub topic_id: TopicId,
     pub ticket: FlushTicket,
     pub owner: Arc<dyn FlushOwner>,
+}
+
+impl Flush {
+    fn into_parts(self) -> (FlushTicket, Done) {
+        let Flush { number, ticket, owner, .. } = self;
+        (ticket, Box::new(move |outcome| owner.flushed(vec![(number, outcome)])))
+    }
+}
+
+impl Pending for Flush {
+    fn bytes(&self) -> usize {
+        self.ticket.extended_bytes()
+    }
+
+    fn topic(&self) -> TopicId {
+        self.topic_id
+    }
+}
+
+impl std::fmt::Debug for Flush {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Flush").field("number", &self.number).finish_non_exhaustive()
+    }
 }
 
 pub(super) struct JournalQueue {
@@ -111,23 +136,48 @@ impl Pool {
         });
     }
 
-    /// Sends each flush to the journal or to a sync of its segment.
-    fn route(self: &Arc<Self>, mut flushes: Vec<Flush>) {
-        let exceeds = |flush: &Flush, bytes| flush.ticket.journal_bytes() > Some(bytes);
-        if flushes.iter().any(|flush| exceeds(flush, flush_route::SMALL_BYTES)) {
-            let flush_count = flushes.len() + self.journal.flush_count.load(Ordering::Relaxed) + self.sync_count();
-            let bytes_max = flush_route::journal_bytes_max(flush_count, THREADS_MAX);
-            flushes.extract_if(.., |flush| exceeds(flush, bytes_max)).for_each(|flush| self.sync_segment(flush));
-        }
+    /// Sends each flush to the journal, to a sync of its segment or to the backlog.
+    fn route(self: &Arc<Self>, flushes: Vec<Flush>) {
+        let flush_count = flushes.len() + self.journal.flush_count.load(Ordering::Relaxed) + self.sync_count();
+        let (mut small, mut large) = (Vec::with_capacity(flushes.len()), Vec::new());
+        self.serve_backlog(|route| {
+            for flush in flushes {
+                let bytes = flush.ticket.journal_bytes().unwrap_or(0);
+                match route.choose(flush.topic_id, bytes, flush_count) {
+                    Route::Journal => small.push(flush),
+                    Route::Segment => large.push(flush),
+                    Route::Backlog => route.join_backlog(flush, bytes),
+                }
+            }
+        });
 
-        if !flushes.is_empty() {
-            self.journal.flush_count.fetch_add(flushes.len(), Ordering::Relaxed);
-            self.journal.mailbox.send(Some(flushes));
+        large.into_iter().for_each(|flush| self.sync_segment(flush));
+        if !small.is_empty() {
+            self.journal.flush_count.fetch_add(small.len(), Ordering::Relaxed);
+            self.journal.mailbox.send(Some(small));
         }
     }
 
-    fn sync_segment(self: &Arc<Self>, Flush { number, ticket, owner }: Flush) {
-        self.push(ticket, Box::new(move |outcome| owner.flushed(vec![(number, outcome)])));
+    /// Applies `change`, then starts the syncs that are due, and wakes the journal thread for the rest of the backlog.
+    pub(super) fn serve_backlog(self: &Arc<Self>, change: impl FnOnce(&mut FlushRoute<Flush>)) {
+        let mut route = self.route.lock();
+        change(&mut route);
+        // Asked first, because flushes grow meanwhile: one that was too small for a sync could then be too large for a commit.
+        let has_commit = route.has_commit();
+        let due = Vec::from_iter(std::iter::from_fn(|| Some(route.next_syncs()).filter(|group| !group.is_empty())));
+        let has_commit = has_commit && route.has_backlog();
+        drop(route);
+
+        for group in due {
+            self.push(Job { flushes: group.into_iter().map(Flush::into_parts).collect(), is_from_backlog: true });
+        }
+        if has_commit {
+            self.journal.mailbox.nudge();
+        }
+    }
+
+    fn sync_segment(self: &Arc<Self>, flush: Flush) {
+        self.push(Job { flushes: vec![flush.into_parts()], is_from_backlog: false });
     }
 
     fn has_journal_thread(self: &Arc<Self>) -> bool {
@@ -149,10 +199,13 @@ impl Pool {
             let mut flushes: Vec<Flush> = early.drain(..).chain(messages.drain(..)).flatten().flatten().collect();
 
             let (count, started) = (flushes.len(), Instant::now());
-            self.commit(&mut flushes);
+            let left_backlog = self.add_from_backlog(&mut flushes, is_stopping);
+            self.commit(&mut flushes, left_backlog);
 
             // Checked before any acknowledgement, so that a producer's next request does not count as load.
             self.journal.mailbox.take(&mut early, Some(Duration::ZERO));
+            // That call has used up any nudge, and the backlog may have grown too large for the journal.
+            self.serve_backlog(|_| ());
             let is_overlapped = wakeups::deferred(|| deliver(flushes)) || !early.is_empty();
             // Lowered only now, so that the same logs' next flushes are routed by the load that they were part of.
             self.journal.flush_count.fetch_sub(count, Ordering::Relaxed);
@@ -168,8 +221,27 @@ impl Pool {
         }
     }
 
+    /// Adds the backlog's share of the next commit. Returns whether a backlog remains.
+    fn add_from_backlog(self: &Arc<Self>, flushes: &mut Vec<Flush>, is_stopping: bool) -> bool {
+        let mut route = self.route.lock();
+        if is_stopping {
+            route.end_backlog();
+        }
+        let (taken, has_backlog) = (route.next_commit(), route.has_backlog());
+        drop(route);
+
+        for mut flush in taken {
+            flush.ticket.extend();
+            match flush.ticket.journal_bytes() {
+                Some(_) => flushes.push(flush),
+                None => self.sync_segment(flush),
+            }
+        }
+        has_backlog
+    }
+
     /// Commits `flushes` to the journal. Those that it does not take are removed, and sync their segments instead.
-    fn commit(self: &Arc<Self>, flushes: &mut Vec<Flush>) {
+    fn commit(self: &Arc<Self>, flushes: &mut Vec<Flush>, left_backlog: bool) {
         let started = Instant::now();
         let bytes: usize = flushes.iter().filter_map(|flush| flush.ticket.journal_bytes()).sum();
         self.journal.set_running_since(Some(started));
@@ -183,9 +255,11 @@ impl Pool {
         }
 
         if !flushes.is_empty() {
-            observe(&self.metrics.flush_seconds, started.elapsed());
+            let commit = Commit { bytes: bytes - left_bytes, took: started.elapsed(), left_backlog };
+            observe(&self.metrics.flush_seconds, commit.took);
             self.metrics.flushes.inc();
-            self.metrics.journal_bytes.inc_by((bytes - left_bytes) as u64);
+            self.metrics.journal_bytes.inc_by(commit.bytes as u64);
+            self.route.lock().committed(self.now(), commit, self.written_bytes());
         }
     }
 }

@@ -1,0 +1,301 @@
+//! Runs the machine against modelled disks, in steps of simulated time.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use super::*;
+
+/// Serves requests in turn. An operation has at most 256 KiB, and a sync of a segment takes two.
+#[derive(Clone, Copy)]
+struct Disk {
+    bytes_per_second: f64,
+    operations_per_second: f64,
+    latency: f64,
+    /// As on a spinning disk: the time for operations and for bytes adds up.
+    has_one_budget: bool,
+}
+
+const VOLUME: Disk =
+    Disk { bytes_per_second: 125e6, operations_per_second: 3000.0, latency: 0.0007, has_one_budget: false };
+const FAST_VOLUME: Disk = Disk { operations_per_second: 16_000.0, ..VOLUME };
+const FEW_OPERATIONS: Disk = Disk { operations_per_second: 600.0, ..VOLUME };
+const SSD: Disk =
+    Disk { bytes_per_second: 400e6, operations_per_second: 10_000.0, latency: 0.0002, has_one_budget: true };
+const DISTANT: Disk =
+    Disk { bytes_per_second: 1e9, operations_per_second: 50_000.0, latency: 0.02, has_one_budget: false };
+
+/// A log's unflushed bytes, which grow while its flush waits.
+struct Waiting(usize, Rc<Cell<usize>>);
+
+impl Pending for Waiting {
+    fn bytes(&self) -> usize {
+        self.1.get()
+    }
+
+    fn topic(&self) -> TopicId {
+        TopicId([u8::from(self.0 == QUIET); 16])
+    }
+}
+
+/// The log of another topic, which gets a record every 20 ms.
+const QUIET: usize = 0;
+const STEP: f64 = 0.0005;
+const RECORD_BYTES: usize = 1000;
+
+#[derive(Default)]
+struct Log {
+    unflushed: Rc<Cell<usize>>,
+    is_flushing: bool,
+    /// In the journal, and not yet in the segment.
+    journaled: usize,
+    oldest_write: f64,
+}
+
+/// A commit, the syncs of one thread, or a step of a checkpoint.
+struct Work {
+    flushes: Vec<(usize, usize)>,
+    began: f64,
+    end: f64,
+    written: usize,
+    /// Whether a commit left a backlog, or syncs came from it.
+    concerns_backlog: bool,
+}
+
+struct Model {
+    disk: Disk,
+    route: FlushRoute<Waiting>,
+    /// `false` hides the commits' times from the machine, so that it never leaves the journal.
+    is_adaptive: bool,
+    logs: Vec<Log>,
+    now: f64,
+    /// Until when the bytes and the operations are spent.
+    busy_until: [f64; 2],
+    for_journal: Vec<Waiting>,
+    commit: Option<Work>,
+    syncs: Vec<Work>,
+    checkpoint: Option<Work>,
+    next_log: usize,
+    unflushed: usize,
+    flushed: usize,
+    written: usize,
+    quiet_waits: Vec<f64>,
+    backlog_count: usize,
+}
+
+impl Model {
+    fn new(disk: Disk, log_count: usize, is_adaptive: bool) -> Model {
+        Model {
+            disk,
+            route: FlushRoute::new(),
+            is_adaptive,
+            logs: (0..=log_count).map(|_| Log::default()).collect(),
+            now: 0.0,
+            busy_until: [0.0; 2],
+            for_journal: Vec::new(),
+            commit: None,
+            syncs: Vec::new(),
+            checkpoint: None,
+            next_log: 0,
+            unflushed: 0,
+            flushed: 0,
+            written: 0,
+            quiet_waits: Vec::new(),
+            backlog_count: 0,
+        }
+    }
+
+    /// Offers so many bytes a second, within a budget of unsynced bytes. Returns the flushed bytes a second.
+    fn run(&mut self, seconds: f64, offered: f64) -> f64 {
+        let (before, budget) = (self.flushed, (self.disk.bytes_per_second / 4.0) as usize);
+        (self.quiet_waits, self.backlog_count) = (Vec::new(), 0);
+        for step in 0..(seconds / STEP) as usize {
+            self.now += STEP;
+            if step % 40 == 0 {
+                self.append(QUIET, RECORD_BYTES);
+            }
+            let room = ((offered * STEP) as usize).min(budget.saturating_sub(self.unflushed));
+            for _ in 0..room / (4 * RECORD_BYTES) {
+                self.next_log = self.next_log % (self.logs.len() - 1) + 1;
+                self.append(self.next_log, 4 * RECORD_BYTES);
+            }
+            self.finish_work();
+            self.start_work();
+        }
+        (self.flushed - before) as f64 / seconds
+    }
+
+    fn append(&mut self, number: usize, bytes: usize) {
+        let log = &mut self.logs[number];
+        if log.unflushed.replace(log.unflushed.get() + bytes) == 0 {
+            log.oldest_write = self.now;
+        }
+        self.unflushed += bytes;
+        self.flush(number);
+    }
+
+    fn flush(&mut self, number: usize) {
+        let log = &mut self.logs[number];
+        let flush = Waiting(number, Rc::clone(&log.unflushed));
+        let bytes = flush.bytes();
+        if bytes == 0 || std::mem::replace(&mut log.is_flushing, true) {
+            return;
+        }
+        let count =
+            self.for_journal.len() + self.syncs.len() + self.commit.as_ref().map_or(0, |commit| commit.flushes.len());
+        match if bytes > LARGE_BYTES { Route::Segment } else { self.route.choose(flush.topic(), bytes, count) } {
+            Route::Journal => self.for_journal.push(flush),
+            Route::Segment => self.sync(vec![flush], false),
+            Route::Backlog => {
+                self.backlog_count += 1;
+                self.route.join_backlog(flush, bytes);
+            }
+        }
+    }
+
+    fn start_work(&mut self) {
+        while let Some(group) = Some(self.route.next_syncs()).filter(|group| !group.is_empty()) {
+            self.sync(group, true);
+        }
+        if self.commit.is_none() {
+            let (small, large): (Vec<_>, Vec<_>) =
+                self.route.next_commit().into_iter().partition(|flush| flush.bytes() <= LARGE_BYTES);
+            large.into_iter().for_each(|flush| self.sync(vec![flush], false));
+            let flushes =
+                Vec::from_iter(self.for_journal.drain(..).chain(small).map(|flush| (flush.0, flush.1.take())));
+            let bytes = flushes.iter().map(|(_, bytes)| bytes).sum();
+            self.commit = (bytes > 0).then(|| self.work(flushes, bytes, 0, self.route.has_backlog()));
+        }
+        if self.checkpoint.is_none() {
+            let due = self.logs.iter_mut().filter(|log| log.journaled >= 256 << 10).take(8);
+            let sizes = Vec::from_iter(due.map(|log| std::mem::take(&mut log.journaled)));
+            self.checkpoint =
+                (!sizes.is_empty()).then(|| self.work(Vec::new(), sizes.iter().sum(), sizes.len(), false));
+        }
+    }
+
+    fn sync(&mut self, group: Vec<Waiting>, is_from_backlog: bool) {
+        let flushes = Vec::from_iter(group.iter().map(|flush| (flush.0, flush.1.take())));
+        let bytes = flushes
+            .iter()
+            .map(|(number, bytes)| bytes + std::mem::take(&mut self.logs[*number].journaled) + 4096)
+            .sum();
+        let work = self.work(flushes, bytes, group.len(), is_from_backlog);
+        self.syncs.push(work);
+    }
+
+    fn work(
+        &mut self,
+        flushes: Vec<(usize, usize)>,
+        written: usize,
+        sync_count: usize,
+        concerns_backlog: bool,
+    ) -> Work {
+        let for_bytes = written as f64 / self.disk.bytes_per_second;
+        let for_operations = (2 * sync_count).max(written.div_ceil(256 << 10)) as f64 / self.disk.operations_per_second;
+        let times =
+            if self.disk.has_one_budget { [for_bytes + for_operations, 0.0] } else { [for_bytes, for_operations] };
+        self.busy_until = [0, 1].map(|index| self.busy_until[index].max(self.now) + times[index]);
+        let end = self.busy_until[0].max(self.busy_until[1]) + self.disk.latency;
+        Work { flushes, began: self.now, end, written, concerns_backlog }
+    }
+
+    fn finish_work(&mut self) {
+        let (seconds, now) = (self.now, MonoTime::ZERO.plus(Duration::from_secs_f64(self.now)));
+        self.written += self.checkpoint.take_if(|work| work.end <= seconds).map_or(0, |work| work.written);
+        let commit = self.commit.take_if(|work| work.end <= seconds).map(|work| (work, true));
+        let syncs = Vec::from_iter(self.syncs.extract_if(.., |work| work.end <= seconds).map(|work| (work, false)));
+
+        for (work, is_commit) in commit.into_iter().chain(syncs) {
+            let (count, bytes) = (work.flushes.len(), work.flushes.iter().map(|(_, bytes)| bytes).sum());
+            let took = Duration::from_secs_f64(seconds - work.began);
+            (self.written, self.flushed, self.unflushed) =
+                (self.written + work.written, self.flushed + bytes, self.unflushed - bytes);
+            if !is_commit {
+                self.route.synced(
+                    now,
+                    SegmentSyncs { count, bytes, took, is_from_backlog: work.concerns_backlog },
+                    self.written as u64,
+                );
+            } else if self.is_adaptive {
+                self.route.committed(
+                    now,
+                    Commit { bytes, took, left_backlog: work.concerns_backlog },
+                    self.written as u64,
+                );
+            }
+            for (number, bytes) in work.flushes {
+                let log = &mut self.logs[number];
+                (log.is_flushing, log.journaled) = (false, log.journaled + if is_commit { bytes } else { 0 });
+                if number == QUIET {
+                    self.quiet_waits.push(seconds - log.oldest_write.min(work.began));
+                }
+                self.flush(number);
+            }
+        }
+    }
+
+    fn median_quiet_wait(&mut self) -> f64 {
+        self.quiet_waits.sort_by(f64::total_cmp);
+        self.quiet_waits[self.quiet_waits.len() / 2]
+    }
+}
+
+/// The top rate over the disk's bandwidth, and the quiet topic's median wait in seconds.
+fn saturated(disk: Disk, log_count: usize, is_adaptive: bool) -> (f64, f64) {
+    let mut model = Model::new(disk, log_count, is_adaptive);
+    model.run(6.0, 2.0 * disk.bytes_per_second);
+    let rate = model.run(10.0, 2.0 * disk.bytes_per_second);
+    (rate / disk.bytes_per_second, model.median_quiet_wait())
+}
+
+#[test]
+fn a_volume_spends_its_operations_to_save_bytes() {
+    for (disk, log_count, least) in [(VOLUME, 300, 0.85), (VOLUME, 1000, 0.6), (FAST_VOLUME, 1000, 0.75)] {
+        let ((rate, wait), (journal_rate, journal_wait)) =
+            (saturated(disk, log_count, true), saturated(disk, log_count, false));
+        assert!(rate >= least && rate >= 1.15 * journal_rate, "{log_count} logs: {rate} against {journal_rate}");
+        assert!(wait < journal_wait / 2.0, "{log_count} logs: the quiet topic waits {wait} s against {journal_wait}");
+    }
+}
+
+#[test]
+fn no_disk_is_slower_than_with_the_journal_alone() {
+    for (index, disk) in [VOLUME, FEW_OPERATIONS, SSD].into_iter().enumerate() {
+        for log_count in [12, 100, 1000, 5000] {
+            let (rate, journal_rate) = (saturated(disk, log_count, true).0, saturated(disk, log_count, false).0);
+            assert!(rate >= 0.95 * journal_rate, "disk {index}, {log_count} logs: {rate} against {journal_rate}");
+        }
+    }
+}
+
+#[test]
+fn nothing_waits_on_a_disk_that_keeps_up_however_long_its_syncs_take() {
+    for disk in [VOLUME, DISTANT] {
+        let mut model = Model::new(disk, 100, true);
+        model.run(5.0, 24e6);
+        assert_eq!(model.backlog_count, 0);
+    }
+}
+
+#[test]
+fn the_backlog_ends_with_the_queue() {
+    let mut model = Model::new(VOLUME, 1000, true);
+    model.run(5.0, 250e6);
+    assert!(model.backlog_count > 0);
+    model.run(4.0, 24e6);
+    model.run(2.0, 24e6);
+    assert_eq!((model.backlog_count, model.route.has_backlog()), (0, false));
+
+    model.run(5.0, 250e6);
+    model.run(3.0, 0.0);
+    assert!(model.unflushed <= RECORD_BYTES, "{} bytes still wait", model.unflushed);
+}
+
+#[test]
+fn the_split_follows_a_disk_that_loses_its_operations() {
+    let mut model = Model::new(FAST_VOLUME, 1000, true);
+    model.run(6.0, 250e6);
+    model.disk = FEW_OPERATIONS;
+    model.run(6.0, 250e6);
+    assert!(model.run(5.0, 250e6) / 125e6 >= 0.9 * saturated(FEW_OPERATIONS, 1000, false).0);
+}
