@@ -120,6 +120,7 @@ class Trial:
         """Waits for new records to pass through each partition. Returns the clients for which they did not."""
         deadline, marks = time.monotonic() + timeout_s, list(zip(self.applications, self.next_numbers(), strict=True))
         while (waiting := [one.client.name for one, number in marks if not one.has_passed(number)]) and time.monotonic() < deadline:
+            self.cluster.check()
             time.sleep(0.1)
         return waiting
 
