@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 
 import sandbox
+from harness.nodes import until
 
 HERE = Path(__file__).resolve().parent
 
@@ -74,10 +75,9 @@ class Clients:
         return [failure for name in names if (failure := self.wait(name))]
 
     def wait(self, name, timeout=300):
-        process = self.processes[name]
-        try:
-            code = process.wait(timeout)
-        except subprocess.TimeoutExpired:
+        process, deadline = self.processes[name], time.monotonic() + timeout
+        until(lambda: process.poll() is not None or time.monotonic() > deadline, timeout_s=float("inf"))
+        if (code := process.poll()) is None:
             process.kill()
             process.wait()
             code = "a kill, as it did not end"
