@@ -272,6 +272,7 @@ fn config(place: &Place, places: &[Place], arguments: &DevArguments) -> String {
 
 /// A running process.
 struct Node {
+    number: u16,
     child: Child,
 }
 
@@ -322,7 +323,7 @@ impl Node {
                 drop(news.send(News::Ended(number, format!("(process {pid}) has ended"))));
             });
         }
-        Ok(Node { child })
+        Ok(Node { number, child })
     }
 
     fn runs(&mut self) -> bool {
@@ -338,8 +339,13 @@ impl Node {
         }
     }
 
+    /// Reports a failure, because a node that a signal ends cannot say so itself.
     fn wait(&mut self) {
-        drop(self.child.wait());
+        if let Ok(status) = self.child.wait()
+            && !status.success()
+        {
+            stdio::say(&format!("node {} (process {}) has ended; {status}", self.number, self.child.id()));
+        }
     }
 }
 
