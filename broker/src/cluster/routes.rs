@@ -65,7 +65,7 @@ pub async fn explore(cluster: &ClusterContext, client_id: &str) {
             image.live_brokers().filter(is_unknown).map(|(id, _)| id).filter(has_choice).collect()
         };
         join_all(unknown.into_iter().map(|id| connect(cluster, id, client_id))).await;
-        sleep(EXPLORE_PAUSE).await;
+        sleep(thalweg_model::jittered(EXPLORE_PAUSE, rand::random())).await;
     }
 }
 

@@ -60,7 +60,7 @@ pub(super) async fn clear(manager: &ReplicaManager, partition: &Arc<Partition>, 
     let (securing, began) = (Securing::of(manager, partition, &head), Instant::now());
     let is_held = loop {
         match securing.all(offsets.clone()).await {
-            Err(_) if began.elapsed() < CLEARANCE_WAIT => sleep(TICK).await,
+            Err(_) if began.elapsed() < CLEARANCE_WAIT => sleep(thalweg_model::jittered(TICK, rand::random())).await,
             held => break held.unwrap_or(false),
         }
     };

@@ -178,7 +178,7 @@ impl Formation {
                     }
                 }
             }
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(thalweg_model::jittered(pause, rand::random())).await;
         }
     }
 

@@ -59,7 +59,7 @@ pub async fn follow_coordinators(
             Ok(None) => return,
             Err(error) => warn!("{error:#}"),
         }
-        sleep(pause).await;
+        sleep(thalweg_model::jittered(pause, rand::random())).await;
     }
 }
 
