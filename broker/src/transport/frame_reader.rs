@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 
 use super::request_budget::{BudgetShare, ByteBudget, RequestKind};
 use super::socket::Source;
-use super::spare_buffers;
+use super::spare_buffers::{self, Loan};
 
 /// The bytes that a connection has sent and the broker has not parsed yet.
 #[derive(Debug)]
@@ -28,6 +28,8 @@ pub struct Input {
     buffer: BytesMut,
     /// Held for the frame at the front of `buffer` once its size is known.
     share: Option<BudgetShare>,
+    /// Set while `buffer` is borrowed for that frame.
+    loan: Option<Loan>,
     /// How much the next read asks for when it need not stop at a frame's end: more while the client keeps up with it.
     read_bytes: usize,
     ended: bool,
@@ -70,6 +72,7 @@ impl Input {
             budget,
             buffer: BytesMut::new(),
             share: None,
+            loan: None,
             read_bytes: READ_BYTES_MIN,
             ended: false,
             patience: STALL_MAX,
@@ -93,12 +96,10 @@ impl Input {
                 let kind = self.kind();
                 // The share comes before the memory, and after a first part of the frame: four bytes alone keep no room from others.
                 if self.share.is_none() && self.buffer.len() >= SIZE_BYTES + size.min(FIRST_BYTES) {
-                    let share = self.budget.begin(size, kind).await;
-                    if share.bytes() == size && size >= spare_buffers::BYTES_MIN && missing > 0 {
-                        let first = std::mem::replace(&mut self.buffer, self.budget.spares.take(SIZE_BYTES + size));
-                        self.buffer.extend_from_slice(&first);
+                    self.share = Some(self.budget.begin(size, kind).await);
+                    if size >= spare_buffers::BYTES_MIN && missing > 0 {
+                        self.borrow_buffer(SIZE_BYTES + size);
                     }
-                    self.share = Some(share);
                 }
                 let needed = size.min(self.buffer.len() - SIZE_BYTES + 1);
                 while let Some(share) = self.share.as_mut().filter(|share| share.bytes() < needed) {
@@ -120,6 +121,13 @@ impl Input {
             };
             self.more(stream).await?;
             self.read(stream, wanted)?;
+        }
+    }
+
+    fn borrow_buffer(&mut self, bytes: usize) {
+        if let Some((mut buffer, loan)) = self.budget.spares.take(bytes) {
+            buffer.extend_from_slice(&self.buffer);
+            (self.buffer, self.loan) = (buffer, Some(loan));
         }
     }
 
@@ -256,8 +264,9 @@ impl Input {
             let bytes = Bytes::copy_from_slice(&self.buffer[SIZE_BYTES..end]);
             self.buffer.advance(end);
             bytes
-        } else if size >= spare_buffers::BYTES_MIN && end == self.buffer.len() {
-            self.budget.spares.lend(std::mem::take(&mut self.buffer)).slice(SIZE_BYTES..)
+        } else if let Some(loan) = self.loan.take() {
+            let after = BytesMut::from(&self.buffer[end..]);
+            loan.freeze(std::mem::replace(&mut self.buffer, after)).slice(SIZE_BYTES..end)
         } else {
             self.buffer.split_to(end).freeze().slice(SIZE_BYTES..)
         };
@@ -335,7 +344,11 @@ mod tests {
         assert!(frames[2][..] == large[..]);
         assert_eq!(frames[3][..], [9]);
         let address = frames.remove(2).as_ptr();
-        assert_eq!(input.budget.spares.take(300_000).as_ptr(), address.wrapping_sub(SIZE_BYTES), "it keeps its buffer");
+        assert_eq!(
+            input.budget.spares.take(300_000).unwrap().0.as_ptr(),
+            address.wrapping_sub(SIZE_BYTES),
+            "it keeps its buffer"
+        );
         for frame in frames {
             assert!(frame.is_unique(), "it keeps more than its own size");
         }

@@ -25,7 +25,7 @@ pub struct ByteBudget {
     overdraft: Arc<Semaphore>,
     /// Notified each [`WAIT_MAX`] that a request waits.
     starved: Arc<Notify>,
-    /// They use a quarter of the budget at most, and only while half of it is free.
+    /// They take half of the budget at most.
     pub(super) spares: Arc<SpareBuffers>,
 }
 
@@ -62,7 +62,7 @@ impl ByteBudget {
             fetch_units: semaphore(unit_count / RESERVE_DIVISOR),
             overdraft: semaphore(1),
             starved: Arc::default(),
-            spares: SpareBuffers::new(bytes / 4),
+            spares: SpareBuffers::new(bytes / 2),
         }
     }
 
@@ -79,7 +79,6 @@ impl ByteBudget {
         {
             return BudgetShare::new(units, size);
         }
-        self.spares.close();
         // Boxed, as every connection's task would carry the space for this rare wait.
         Box::pin(async {
             let (requested_at, is_small) = (Instant::now(), size <= SMALL_BYTES_MAX && kind != RequestKind::PushedBack);

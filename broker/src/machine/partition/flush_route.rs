@@ -142,8 +142,8 @@ impl<T: Pending> FlushRoute<T> {
     pub fn committed(&mut self, now: MonoTime, commit: Commit, written_bytes: u64) {
         let Commit { bytes, took, left_backlog } = commit;
         let is_small = bytes < QUEUED_COMMIT_BYTES;
-        // Without a backlog to explain it, a small commit that is slow shows a slow disk, which more syncs would not help.
-        let is_slow = self.queue.is_slow(took, is_small) && !(is_small && self.is_journal_only());
+        // Small commits that are slow show a slow disk, which more syncs would not help. They can only prolong a queue.
+        let is_slow = self.queue.is_slow(took, is_small) && !(is_small && self.window.is_none());
         self.queue.note(now, took, is_slow || left_backlog);
         if let Some(window) = &mut self.window {
             window.journaled_bytes += bytes as u64;

@@ -84,7 +84,8 @@ impl Balance {
         known.peak = known.peak.max(known.recent);
         // The segments save half of their share. A smaller loss than that leaves the rate above the journal's.
         if rate >= known.peak * (1.0 - LOSS_MAX.min(found.direct_share / 2.0)) {
-            (self.level, self.low_rate) = (self.level.saturating_sub(1), None);
+            let step = if rate >= known.peak * FULL_RATIO { 2 } else { 1 };
+            (self.level, self.low_rate) = (self.level.saturating_sub(step), None);
             return;
         }
 
@@ -118,6 +119,7 @@ const LEVEL_MAX: u32 = LEVEL_OF_LARGEST_COMMIT + 4 * SYNC_COUNT_MAX.ilog2() + 1;
 /// Above the noise of a measurement.
 const LOSS_MAX: f64 = 0.12;
 const SHORT_BACKLOG_SECONDS: f64 = 0.1;
+const FULL_RATIO: f64 = 0.95;
 const NEAR_RATIO: f64 = 0.75;
 /// Volumes change their bandwidth, for example when a burst allowance ends.
 const BANDWIDTH_AGE_MAX: Duration = Duration::from_secs(60);

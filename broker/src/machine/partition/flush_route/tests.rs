@@ -75,6 +75,7 @@ struct Model {
     syncs: Vec<Work>,
     checkpoint: Option<Work>,
     next_log: usize,
+    next_checkpointed: usize,
     unflushed: usize,
     flushed: usize,
     written: usize,
@@ -96,6 +97,7 @@ impl Model {
             syncs: Vec::new(),
             checkpoint: None,
             next_log: 0,
+            next_checkpointed: 0,
             unflushed: 0,
             flushed: 0,
             written: 0,
@@ -166,10 +168,15 @@ impl Model {
             self.commit = (bytes > 0).then(|| self.work(flushes, bytes, 0, self.route.has_backlog()));
         }
         if self.checkpoint.is_none() {
-            let due = self.logs.iter_mut().filter(|log| log.journaled >= 256 << 10).take(8);
-            let sizes = Vec::from_iter(due.map(|log| std::mem::take(&mut log.journaled)));
-            self.checkpoint =
-                (!sizes.is_empty()).then(|| self.work(Vec::new(), sizes.iter().sum(), sizes.len(), false));
+            let debt: usize = self.logs.iter().map(|log| log.journaled).sum();
+            let excess = debt.saturating_sub((self.logs.len() * (256 << 10)).min(128 << 20));
+            let (mut bytes, mut count) = (0, 0);
+            while bytes < excess {
+                self.next_checkpointed = (self.next_checkpointed + 1) % self.logs.len();
+                let journaled = std::mem::take(&mut self.logs[self.next_checkpointed].journaled);
+                (bytes, count) = (bytes + journaled, count + usize::from(journaled > 0));
+            }
+            self.checkpoint = (bytes > 0).then(|| self.work(Vec::new(), bytes, count, false));
         }
     }
 
