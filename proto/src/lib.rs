@@ -151,7 +151,7 @@ pub const LEVEL_OF_DISCONNECT_GRACE: u32 = 15;
 pub const LEVEL_OF_LATE_SYNCS: u32 = 16;
 /// The `log.flush.interval.ms` of a new cluster.
 #[doc(hidden)]
-pub const FOUNDING_FLUSH_INTERVAL_MS: &str = "1000";
+pub const FOUNDING_FLUSH_INTERVAL_MS: &str = "250";
 
 /// The level of `share.ordering`, and of [`v1::ShareState::undelivered`].
 #[doc(hidden)]

@@ -77,7 +77,7 @@ fn a_new_cluster_syncs_replicated_topics_late_unless_the_nodes_file_says_otherwi
         let has_value = |line: &str| line.split_whitespace().take(2).eq(["flush.ms", value]);
         cli.run_until("topic describe t --all-configs", |ran| ran.out.lines().any(has_value));
     };
-    for (properties, expected) in [(&[][..], "1000"), (&["log.flush.interval.ms=7"], "7")] {
+    for (properties, expected) in [(&[][..], "250"), (&["log.flush.interval.ms=7"], "7")] {
         let Some(node) = Node::own(properties) else { return };
         let cli = Cli::at(node.addr());
         cli.ok("topic create t");

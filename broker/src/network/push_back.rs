@@ -16,7 +16,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::partition::commit_budget::{CHECK_INTERVAL, Write};
 use crate::machine::partition::sync_budget::RecentBytes;
-use crate::partition::disk::budget::{DirBudget, Reservation, is_budgeted};
+use crate::partition::disk::budget::{DirBudget, Reservation, Syncs, is_budgeted};
 use crate::partition::worker::{Append, RequiredAcks, extract};
 
 /// Batches of one directory for which a budget has no room yet.
@@ -35,11 +35,12 @@ pub(super) async fn append_admitted(
 ) -> Vec<Delayed> {
     let mut delayed = Vec::new();
     while let Some(first) = left.first().map(|append| Arc::clone(&append.partition)) {
-        let mut appends = match services.config.log_dirs.len() {
-            1 => std::mem::take(&mut left),
-            _ => extract(&mut left, |append| append.partition.dir.as_os_str() == first.dir.as_os_str()),
-        };
-        let (budget, bytes) = (services.flushers.budget(&first.dir), bytes_of(&appends));
+        let syncs = Syncs::of(&first.config());
+        let mut appends = extract(&mut left, |Append { partition, .. }| {
+            (services.config.log_dirs.len() == 1 || partition.dir.as_os_str() == first.dir.as_os_str())
+                && (partition.topic_id == first.topic_id || Syncs::of(&partition.config()) == syncs)
+        });
+        let (budget, bytes) = (services.flushers.budget(&first.dir, syncs), bytes_of(&appends));
         recent.add(services.clock.mono(), bytes);
         services.saturation.used(Resource::Disk, &first.dir.to_string_lossy(), bytes, || cx.client_name());
 

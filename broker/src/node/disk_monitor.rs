@@ -15,7 +15,7 @@ use crate::cluster::saturation::Saturation;
 use crate::config::keys;
 use crate::machine::node::stuck_disk::{Delay, DiskHistory, SAMPLE_INTERVAL};
 use crate::metrics::{DirLabel, Metrics};
-use crate::partition::disk::budget::DirBudget;
+use crate::partition::disk::budget::{DirBudget, Syncs};
 use crate::partition::disk::flusher::Flushers;
 
 /// The thread ends once `services` is dropped.
@@ -40,7 +40,7 @@ pub(super) fn start(services: &Services, watches: &[Arc<Watch>]) -> io::Result<(
 
 struct Directory {
     watch: Arc<Watch>,
-    budget: Arc<DirBudget>,
+    budgets: [Arc<DirBudget>; 2],
     label: DirLabel,
     history: DiskHistory,
     is_stuck: bool,
@@ -50,23 +50,29 @@ struct Directory {
 
 impl Directory {
     fn new(watch: &Arc<Watch>, services: &Services) -> Directory {
-        let budget = services.flushers.budget(watch.root());
+        let budgets = [Syncs::Prompt, Syncs::Late].map(|syncs| services.flushers.budget(watch.root(), syncs));
         let label = DirLabel { dir: watch.root().display().to_string() };
         services.flushers.measure_with(watch);
         let counts = VecDeque::from([(Instant::now(), [0; 3])]);
-        Directory { watch: Arc::clone(watch), budget, label, history: DiskHistory::default(), is_stuck: false, counts }
+        Directory { watch: Arc::clone(watch), budgets, label, history: DiskHistory::default(), is_stuck: false, counts }
     }
 
     fn sample_budget(&self, flushers: &Flushers, saturation: &Saturation, metrics: &Metrics) {
-        metrics.log_dir_unsynced_bytes.get_or_create(&self.label).set(self.budget.unsynced_bytes().cast_signed());
-        if self.budget.take_has_delayed() || flushers.is_queueing(self.watch.root()) {
+        let [prompt, late] = &self.budgets;
+        let unsynced_bytes = prompt.unsynced_bytes() + late.unsynced_bytes();
+        metrics.log_dir_unsynced_bytes.get_or_create(&self.label).set(unsynced_bytes.cast_signed());
+        if (prompt.take_has_delayed() | late.take_has_delayed()) || flushers.is_queueing(self.watch.root()) {
             saturation.waited(Resource::Disk, &self.label.dir, Duration::ZERO);
         }
     }
 
     /// `None` if nothing was stored lately.
     fn sample_writes(&mut self, metrics: &Metrics) -> Option<DirWrites> {
-        let counts = [self.budget.stored_bytes(), self.watch.written_bytes(), self.watch.sync_count()];
+        let counts = [
+            self.budgets.iter().map(|budget| budget.stored_bytes()).sum(),
+            self.watch.written_bytes(),
+            self.watch.sync_count(),
+        ];
         let ((since, oldest), (_, latest)) = (*self.counts.front()?, *self.counts.back()?);
         let families = [&metrics.log_dir_stored_bytes, &metrics.log_dir_written_bytes, &metrics.log_dir_syncs];
         for (index, family) in families.iter().enumerate() {

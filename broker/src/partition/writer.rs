@@ -11,7 +11,7 @@ use thalweg_storage::{LogConfig, PartitionLog};
 use tracing::error;
 
 use super::ack::{Ack, AppendOutcome};
-use super::disk::budget::{UnsyncedBytes, is_budgeted};
+use super::disk::budget::{Syncs, UnsyncedBytes, is_budgeted};
 use super::partitions::Partition;
 use super::replication::fetch_link::FetchLink;
 use super::replication::integrity::Cause;
@@ -98,6 +98,8 @@ pub struct PartitionWriter {
     unsynced: UnsyncedBytes,
     /// As of the last configuration; see [`is_budgeted`].
     is_budgeted: bool,
+    /// The budget of `unsynced`.
+    syncs: Syncs,
     /// A follower that fetches nothing until its flush ends, because the directory's budget is full.
     is_paused: bool,
     /// The deadline of a postponed flush.
@@ -138,11 +140,12 @@ impl PartitionWriter {
         log.advance_high_watermark(replica.high_watermark());
         let tombstones = TombstoneGuard::new(log.removal_state());
         partition.compaction.publish(tombstones.mark());
-        let is_budgeted = is_budgeted(&partition.config());
+        let (is_budgeted, syncs) = (is_budgeted(&partition.config()), Syncs::of(&partition.config()));
 
         PartitionWriter {
-            unsynced: UnsyncedBytes::new(env.flushers.budget(&partition.dir)),
+            unsynced: UnsyncedBytes::new(env.flushers.budget(&partition.dir, syncs)),
             is_budgeted,
+            syncs,
             is_paused: false,
             partition,
             log,
@@ -308,6 +311,9 @@ impl PartitionWriter {
 
         self.publish_synced_counted();
         self.is_budgeted = is_budgeted(&configuration.topic);
+        if std::mem::replace(&mut self.syncs, Syncs::of(&configuration.topic)) != self.syncs {
+            self.unsynced = UnsyncedBytes::new(self.env.flushers.budget(&self.partition.dir, self.syncs));
+        }
         self.log.set_config(configuration.log);
         self.partition.set_config(configuration.topic);
     }

@@ -1,7 +1,7 @@
 //! Keeps the buffers of large requests for the next ones. The allocator would return them to the kernel, and each new request would
 //! then take a page fault for every page.
 //!
-//! A request gets other memory only after the spare buffers are freed, so they never add to a full request budget.
+//! A large request gets other memory only after the spare buffers are freed.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -145,7 +145,7 @@ pub const PROPERTIES: &[Property] = &[
     other("log.dirs", List, "", Shown, "the log directories of this broker"),
     other("log.durability", Text, "flushed", TopicDefault("durability"), "flushed acknowledges a record once it is on disk, replicated once it is in the page cache"),
     number("log.flush.interval.messages", Long, "9223372036854775807", 1, TopicDefault("flush.messages"), "with durability=replicated, sync a log after this many records"),
-    number("log.flush.interval.ms", Long, "5", 0, TopicDefault("flush.ms"), "with durability=replicated, sync a log this long after its first unsynced record; a new cluster sets it to 1000"),
+    number("log.flush.interval.ms", Long, "5", 0, TopicDefault("flush.ms"), "with durability=replicated, sync a log this long after its first unsynced record; a new cluster sets it to 250"),
     number("log.flush.offset.checkpoint.interval.ms", Int, "60000", 1, Broker, "how often recovery points are saved to disk"),
     number("log.flush.start.offset.checkpoint.interval.ms", Int, "60000", 1, Broker, "how often log start offsets are saved to disk"),
     number("log.index.interval.bytes", Int, "4096", 0, TopicDefault("index.interval.bytes"), "bytes of log between two index entries"),

@@ -110,7 +110,7 @@ impl<T: Pending> FlushRoute<T> {
 
     /// Whether the disk limits the rate of flushes.
     pub fn is_queueing(&self, now: MonoTime) -> bool {
-        self.queue.is_present(now) && now.since(self.queue.active_at) < WINDOW_TIME
+        self.queue.is_present(self.queue.active_at) && now.since(self.queue.active_at) < WINDOW_TIME
     }
 
     /// The oldest flushes that are worth a sync of their segments, if more syncs may begin. One thread writes them out together, so
@@ -140,10 +140,12 @@ impl<T: Pending> FlushRoute<T> {
 
     /// A commit has ended. `written_bytes`: all that the directory's files have brought to the disk so far.
     pub fn committed(&mut self, now: MonoTime, commit: Commit, written_bytes: u64) {
-        let Commit { bytes, took, left_backlog } = commit;
+        let Commit { bytes, took, cpu_time, left_backlog } = commit;
         let is_small = bytes < QUEUED_COMMIT_BYTES;
         // Small commits that are slow show a slow disk, which more syncs would not help. They can only prolong a queue.
         let is_slow = self.queue.is_slow(took, is_small) && !(is_small && self.window.is_none());
+        // Where the processor is the limit, syncs of segments would cost more than the journal.
+        let is_slow = is_slow && cpu_time < took / 2;
         self.queue.note(now, took, is_slow || left_backlog);
         if let Some(window) = &mut self.window {
             window.journaled_bytes += bytes as u64;
@@ -218,6 +220,8 @@ impl<T: Pending> FlushRoute<T> {
 pub(crate) struct Commit {
     pub bytes: usize,
     pub took: Duration,
+    /// The part of `took` in which its thread ran or waited for a processor. Only needed from [`QUEUED_COMMIT_BYTES`] on.
+    pub cpu_time: Duration,
     /// Flushes stayed in the backlog when it began.
     pub left_backlog: bool,
 }
@@ -297,7 +301,7 @@ const SYNC_BYTES_MIN: usize = 16 << 10;
 /// Bounds the work for one choice.
 const SCAN_COUNT: usize = 64;
 
-const QUEUED_COMMIT_BYTES: usize = 256 << 10;
+pub(crate) const QUEUED_COMMIT_BYTES: usize = 256 << 10;
 const QUEUE_TIME_MIN: Duration = Duration::from_millis(5);
 const BASE_TIME_MIN: Duration = Duration::from_micros(100);
 /// A queue counts as present, or as gone, after this long.

@@ -12,6 +12,8 @@ use thalweg_model::MonoTime;
 #[derive(Debug)]
 pub(crate) struct SyncBudget<T> {
     limit_bytes: u64,
+    /// What a full budget adds to the time until a write is synced.
+    queue_time: Duration,
     counts: Counts,
     /// Admitted, and not yet written.
     reserved_bytes: u64,
@@ -60,6 +62,7 @@ impl<T> SyncBudget<T> {
     pub fn new() -> SyncBudget<T> {
         SyncBudget {
             limit_bytes: FIRST_LIMIT_BYTES,
+            queue_time: QUEUE_TIME,
             counts: Counts::default(),
             reserved_bytes: 0,
             round: None,
@@ -70,6 +73,11 @@ impl<T> SyncBudget<T> {
             served_position: 0,
             turn_count: 0,
         }
+    }
+
+    /// For logs that postpone their syncs. No producer waits for those, so they may queue longer and grow larger.
+    pub fn for_late_syncs() -> SyncBudget<T> {
+        SyncBudget { limit_bytes: FIRST_LATE_LIMIT_BYTES, queue_time: LATE_QUEUE_TIME, ..SyncBudget::new() }
     }
 
     /// Reserves `bytes` unless the client must wait. `recent` includes them.
@@ -147,7 +155,7 @@ impl<T> SyncBudget<T> {
     fn adjust(&mut self, peak_bytes: u64, took: Duration) {
         self.base_time = if peak_bytes <= 3 * LIMIT_BYTES_MIN { took } else { self.base_time.min(took) };
         // A write waits for the sync under way and then for its own, however few bytes there are.
-        let target = (QUEUE_TIME + 2 * self.base_time).min(TARGET_TIME_MAX);
+        let target = (self.queue_time + 2 * self.base_time).min(TARGET_TIME_MAX);
         let fitting = u128::from(peak_bytes) * target.as_nanos() / took.as_nanos().max(1);
         let fitting = u64::try_from(fitting).unwrap_or(u64::MAX);
         if took > target {
@@ -180,8 +188,10 @@ pub(crate) fn admission_time(timeout: Duration) -> Duration {
 
 const FIRST_LIMIT_BYTES: u64 = 4 << 20;
 const LIMIT_BYTES_MIN: u64 = 1 << 20;
-/// What a full budget adds to the time until a write is synced.
 const QUEUE_TIME: Duration = Duration::from_millis(250);
+const LATE_QUEUE_TIME: Duration = Duration::from_secs(1);
+/// Large, because the limit grows only once for each postponed sync.
+const FIRST_LATE_LIMIT_BYTES: u64 = 128 << 20;
 const TARGET_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

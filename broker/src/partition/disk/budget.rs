@@ -46,21 +46,41 @@ pub(crate) struct UnsyncedBytes {
     flushing_bytes: u64,
 }
 
-impl Default for DirBudget {
-    fn default() -> DirBudget {
-        DirBudget {
-            unsynced_bytes: AtomicU64::new(0),
-            synced_bytes: AtomicU64::new(0),
-            stored_bytes: AtomicU64::new(0),
-            has_delayed: AtomicBool::new(false),
-            machine: Mutex::new(SyncBudget::new()),
-            created: Instant::now(),
-            uncommitted: IsrBudgets::default(),
+/// Which of a directory's two budgets a topic uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Syncs {
+    Prompt,
+    /// Also for a topic that counts in no budget.
+    Late,
+}
+
+impl Syncs {
+    pub fn of(config: &TopicConfig) -> Syncs {
+        if flush_delay(config) <= PROMPT_DELAY_MAX { Syncs::Prompt } else { Syncs::Late }
+    }
+
+    /// The longest `flush.ms` in this budget.
+    pub fn delay_max(self) -> Duration {
+        match self {
+            Syncs::Prompt => PROMPT_DELAY_MAX,
+            Syncs::Late => LATE_DELAY_MAX,
         }
     }
 }
 
 impl DirBudget {
+    pub fn new(syncs: Syncs) -> Arc<DirBudget> {
+        Arc::new(DirBudget {
+            unsynced_bytes: AtomicU64::new(0),
+            synced_bytes: AtomicU64::new(0),
+            stored_bytes: AtomicU64::new(0),
+            has_delayed: AtomicBool::new(false),
+            machine: Mutex::new(if syncs == Syncs::Late { SyncBudget::for_late_syncs() } else { SyncBudget::new() }),
+            created: Instant::now(),
+            uncommitted: IsrBudgets::default(),
+        })
+    }
+
     pub fn try_reserve(self: &Arc<Self>, bytes: u64, recent: &RecentBytes) -> Option<Reservation> {
         let is_reserved = self.with(|machine| machine.try_reserve(bytes, recent));
         is_reserved.then(|| Reservation { budget: Arc::clone(self), bytes, turn: None })
@@ -169,10 +189,18 @@ impl Drop for UnsyncedBytes {
     }
 }
 
-/// A topic that postpones its syncs neither counts nor waits. The kernel's limit of dirty pages bounds it.
+/// A topic that postpones its syncs for long neither counts nor waits. The kernel's limit of dirty pages bounds it.
 pub(crate) fn is_budgeted(config: &TopicConfig) -> bool {
-    config.durability == Durability::Flushed || Duration::from_millis(config.flush_ms.unsigned_abs()) <= FLUSH_DELAY_MAX
+    flush_delay(config) <= LATE_DELAY_MAX
 }
 
-pub(crate) const FLUSH_DELAY_MAX: Duration = Duration::from_millis(50);
+fn flush_delay(config: &TopicConfig) -> Duration {
+    match config.durability {
+        Durability::Flushed => Duration::ZERO,
+        Durability::Replicated => Duration::from_millis(config.flush_ms.unsigned_abs()),
+    }
+}
+
+const PROMPT_DELAY_MAX: Duration = Duration::from_millis(50);
+const LATE_DELAY_MAX: Duration = Duration::from_millis(500);
 const LIGHT_LOG_BYTES_MAX: u64 = 128 << 10;

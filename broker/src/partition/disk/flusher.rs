@@ -16,7 +16,7 @@ use thalweg_world::disk::Watch;
 
 use self::journal::JournalQueue;
 pub(crate) use self::journal::{Flush, FlushOwner, grouped};
-use super::budget::DirBudget;
+use super::budget::{DirBudget, Syncs};
 use crate::machine::partition::flush_route::{FlushRoute, SegmentSyncs, THREAD_COUNT};
 use crate::metrics::{Metrics, observe};
 
@@ -38,7 +38,8 @@ struct Pool {
     journal: JournalQueue,
     /// Locked before `state`.
     route: thalweg_world::sync::Mutex<FlushRoute<Flush>>,
-    budget: Arc<DirBudget>,
+    /// By [`Syncs`].
+    budgets: [Arc<DirBudget>; 2],
     watch: OnceLock<Arc<Watch>>,
     created: Instant,
 }
@@ -75,7 +76,7 @@ impl Flushers {
                 work: Condvar::new(),
                 journal: JournalQueue::new(),
                 route: thalweg_world::sync::Mutex::new(FlushRoute::new()),
-                budget: Arc::default(),
+                budgets: [Syncs::Prompt, Syncs::Late].map(DirBudget::new),
                 watch: OnceLock::new(),
                 created: Instant::now(),
             })
@@ -109,17 +110,16 @@ impl Flushers {
 
     /// Whether flushes of `dir` wait for its disk.
     pub(crate) fn is_queueing(&self, dir: &Path) -> bool {
-        self.pool(dir)
-            .is_some_and(|pool| pool.sync_count() > 2 * THREAD_COUNT || pool.route.lock().is_queueing(pool.now()))
+        self.pool(dir).is_some_and(|pool| pool.route.lock().is_queueing(pool.now()))
     }
 
-    pub(crate) fn budget(&self, dir: &Path) -> Arc<DirBudget> {
-        self.pool(dir).map(|pool| Arc::clone(&pool.budget)).unwrap_or_default()
+    pub(crate) fn budget(&self, dir: &Path, syncs: Syncs) -> Arc<DirBudget> {
+        self.pool(dir).map_or_else(|| DirBudget::new(syncs), |pool| Arc::clone(&pool.budgets[syncs as usize]))
     }
 
     /// Call it after a group of flushes has ended, or a leader's response is written.
     pub(crate) fn update_budgets(&self) {
-        self.pools.iter().for_each(|pool| pool.budget.update());
+        self.pools.iter().flat_map(|pool| &pool.budgets).for_each(|budget| budget.update());
     }
 
     fn pool(&self, dir: &Path) -> Option<&Arc<Pool>> {

@@ -6,7 +6,6 @@ use thalweg_model::{Durability, MonoTime};
 use thalweg_storage::{FlushOutcome, FlushTicket};
 
 use super::PartitionWriter;
-use crate::partition::disk::budget::FLUSH_DELAY_MAX;
 
 impl PartitionWriter {
     /// The deadline of the next flush. `None` also if the unflushed records were truncated, or the disk has failed.
@@ -64,7 +63,7 @@ impl PartitionWriter {
     /// flush that never comes. That happens when the records were refused, truncated or synced in another way, the log
     /// has failed, or its topic now postpones its syncs.
     pub(in crate::partition) fn leave_budget_unless_flushing(&mut self, now: MonoTime) {
-        if !self.flush_under_way && self.flush_due().is_none_or(|due| due.since(now) > 2 * FLUSH_DELAY_MAX) {
+        if !self.flush_under_way && self.flush_due().is_none_or(|due| due.since(now) > 2 * self.syncs.delay_max()) {
             self.unsynced.forget();
             self.resume_fetching();
         }

@@ -127,11 +127,12 @@ fn of_clock(about: &str, broker_ms: i64, sent_at: Timestamp, round_trip_ms: i64)
 pub(super) fn of_writes(broker: NodeId, writes: &DirWrites) -> Finding {
     let DirWrites { path, stored_bytes_per_second: stored, written_bytes_per_second: written, syncs_per_second } =
         writes;
+    // Bytes count as written when their sync ends, so the ratio says nothing while syncs are behind.
+    let ratio = Some(*written as f64 / (*stored).max(1) as f64).filter(|ratio| *ratio >= 1.0);
+    let ratio = ratio.map_or(String::new(), |ratio| format!(": {ratio:.1} bytes for each stored"));
+    let (stored, written) = (bytes(*stored), bytes(*written));
     let what = format!(
-        "log directory {path} stores {}/s and writes {}/s in {syncs_per_second} syncs a second: {:.1} bytes for each stored",
-        bytes(*stored),
-        bytes(*written),
-        *written as f64 / (*stored).max(1) as f64
+        "log directory {path} stores {stored}/s and writes {written}/s in {syncs_per_second} syncs a second{ratio}"
     );
     Finding::good(&format!("broker {broker}"), what)
 }

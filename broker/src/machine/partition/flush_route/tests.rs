@@ -226,7 +226,7 @@ impl Model {
             } else if self.is_adaptive {
                 self.route.committed(
                     now,
-                    Commit { bytes, took, left_backlog: work.concerns_backlog },
+                    Commit { bytes, took, cpu_time: Duration::ZERO, left_backlog: work.concerns_backlog },
                     self.written as u64,
                 );
             }
@@ -282,6 +282,26 @@ fn nothing_waits_on_a_disk_that_keeps_up_however_long_its_syncs_take() {
         model.run(5.0, 24e6);
         assert_eq!(model.backlog_count, 0);
     }
+}
+
+#[test]
+fn only_slow_commits_that_wait_for_the_disk_are_a_queue() {
+    let is_queueing_after = |bytes, took_ms, cpu_ms, period_ms: u64| {
+        let mut route = FlushRoute::<Waiting>::new();
+        let at = |ms| MonoTime::ZERO.plus(Duration::from_millis(ms));
+        let commit = |bytes, took, cpu| Commit {
+            bytes,
+            took: Duration::from_millis(took),
+            cpu_time: Duration::from_millis(cpu),
+            left_backlog: false,
+        };
+        route.committed(at(0), commit(1000, 1, 0), 0);
+        (1..=10).for_each(|number| route.committed(at(number * period_ms), commit(bytes, took_ms, cpu_ms), 0));
+        route.is_queueing(at(10 * period_ms + 200))
+    };
+    assert!(is_queueing_after(2 << 20, 20, 2, 20));
+    assert!(!is_queueing_after(2 << 20, 20, 15, 20), "the processor is the limit");
+    assert!(!is_queueing_after(1000, 1, 0, 300), "the disk is idle between commits");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use thalweg_storage::{FlushOutcome, FlushTicket};
 use thalweg_world::sync::Mutex;
 
 use super::{Done, Job, Pool};
-use crate::machine::partition::flush_route::{Commit, FlushRoute, Pending, Route};
+use crate::machine::partition::flush_route::{Commit, FlushRoute, Pending, QUEUED_COMMIT_BYTES, Route};
 use crate::machine::partition::journal_pace::JournalPace;
 use crate::metrics::observe;
 use crate::partition::mailbox::Mailbox;
@@ -244,6 +244,7 @@ impl Pool {
     fn commit(self: &Arc<Self>, flushes: &mut Vec<Flush>, left_backlog: bool) {
         let started = Instant::now();
         let bytes: usize = flushes.iter().filter_map(|flush| flush.ticket.journal_bytes()).sum();
+        let cpu_before = if bytes >= QUEUED_COMMIT_BYTES { thread_cpu_time() } else { None };
         self.journal.set_running_since(Some(started));
         FlushTicket::write_to_journal(flushes.iter_mut().map(|flush| &mut flush.ticket));
         self.journal.set_running_since(None);
@@ -255,13 +256,20 @@ impl Pool {
         }
 
         if !flushes.is_empty() {
-            let commit = Commit { bytes: bytes - left_bytes, took: started.elapsed(), left_backlog };
+            let cpu_time = cpu_before.and_then(|before| thread_cpu_time()?.checked_sub(before)).unwrap_or_default();
+            let commit = Commit { bytes: bytes - left_bytes, took: started.elapsed(), cpu_time, left_backlog };
             observe(&self.metrics.flush_seconds, commit.took);
             self.metrics.flushes.inc();
             self.metrics.journal_bytes.inc_by(commit.bytes as u64);
             self.route.lock().committed(self.now(), commit, self.written_bytes());
         }
     }
+}
+
+/// How long this thread has run or waited for a processor. Source: Linux, Documentation/scheduler/sched-stats.rst.
+fn thread_cpu_time() -> Option<Duration> {
+    let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+    text.split(' ').take(2).map(|field| field.parse().ok().map(Duration::from_nanos)).sum()
 }
 
 /// Gives the outcomes to their owners. Returns whether one of them began another flush on this thread.
