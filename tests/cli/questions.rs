@@ -42,6 +42,7 @@ fn a_declined_command_says_what_would_go_and_changes_nothing() {
         ("topic delete --regex '.*'", "deletes topic t:"),
         ("topic trim t --to 2", "2 record(s)"),
         ("topic add-partitions t --by 2", "from 1 to 3"),
+        ("topic add-partitions t --by 2", "These groups read it: g."),
         ("topic alter t --set retention.ms=7", "older than 7 ms"),
         ("topic alter t --set retention.bytes=1KiB", "the last 1.0 KiB"),
         ("topic alter t --append cleanup.policy=compact", "last record of each key"),

@@ -55,7 +55,7 @@ class Pages(unittest.TestCase):
         page.keys("4")
         page.see("It has 4 partitions", "can only grow")
         page.type(to="6")
-        page.see("thalweg topic add-partitions draft", "--to 6", "cannot be removed")
+        page.see("thalweg topic add-partitions draft", "--to 6", "cannot shrink again", "No group was found")
         page.check("add-partitions")
         page.confirm("Add")
         until(lambda: len(self.node.api("topic/describe", topic="draft")["data"][0]["partitions"]) == 6)

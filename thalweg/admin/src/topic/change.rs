@@ -1,14 +1,18 @@
 //! Creates, alters and deletes topics.
 
+use std::time::Duration;
+
 use serde::Serialize;
 use thalweg_client::admin::{Admin, ConfigChange, ConfigResource};
-use thalweg_client::{ClientError, NewTopic};
-use thalweg_common::text::last_argument;
+use thalweg_client::{Client, ClientError, NewTopic};
+use thalweg_common::text::{last_argument, shell_word};
 use thalweg_model::{ErrorCode, TopicConfigError, topic_config};
 
 use crate::Notes;
 use crate::configs::{key_and_value, unit_warning, untiered_warning_of};
 use crate::failure::Failure;
+use crate::gaps::Gaps;
+use crate::group::consumers;
 
 #[derive(Debug, Serialize)]
 pub struct Created {
@@ -76,12 +80,42 @@ async fn check_deleted_keys(admin: &Admin, name: &str, changes: &[ConfigChange])
 }
 
 /// `count` computes the new number of partitions from the current one.
-pub async fn add_partitions(
-    admin: &Admin,
+pub async fn add_partitions(admin: &Admin, name: &str, count: impl FnOnce(i32) -> i32) -> Result<Notes, Failure> {
+    let (before, count) = partition_counts(admin, name, count).await?;
+    admin.add_partitions(name, count).await?;
+    Ok(vec![format!("topic {name} grew from {before} to {count} partitions; keys may now map to other partitions")])
+}
+
+/// What [`add_partitions`] would change, and for which groups.
+pub async fn preview_added_partitions(
+    client: &Client,
     name: &str,
     count: impl FnOnce(i32) -> i32,
-    is_dry_run: bool,
 ) -> Result<Notes, Failure> {
+    let (before, count) = partition_counts(&client.admin(), name, count).await?;
+    let mut notes = vec![format!(
+        "Topic {name} grows from {before} to {count} partitions and cannot shrink again. Keys that move to another \
+         partition lose their order with earlier records."
+    )];
+    let (mut gaps, mut caveats) = (Gaps::default(), Notes::new());
+    notes.push(match consumers::of_topic(client, name, SEARCH_TIME_MAX, &mut gaps, &mut caveats).await {
+        Ok(found) if found.is_empty() => "No group was found that reads it.".to_owned(),
+        Ok(found) => {
+            let names = Vec::from_iter(found.iter().take(NAMED_GROUPS_MAX).map(|one| shell_word(&one.group.group_id)));
+            let more = match found.len() - names.len() {
+                0 => String::new(),
+                count => format!(" and {count} more"),
+            };
+            format!("These groups read it: {}{more}.", names.join(", "))
+        }
+        Err(failure) => format!("The groups that read it are unknown: {}", failure.message()),
+    });
+    notes.extend(caveats);
+    Ok(notes)
+}
+
+/// Before and after.
+async fn partition_counts(admin: &Admin, name: &str, count: impl FnOnce(i32) -> i32) -> Result<(i32, i32), Failure> {
     let before = admin.topic(name).await?.partition_count();
     let count = count(before);
     if count <= before {
@@ -89,11 +123,7 @@ pub async fn add_partitions(
             "topic {name} has {before} partition(s) already; the count can only grow"
         )));
     }
-    if is_dry_run {
-        return Ok(Notes::new());
-    }
-    admin.add_partitions(name, count).await?;
-    Ok(vec![format!("topic {name} grew from {before} to {count} partitions; keys may now map to other partitions")])
+    Ok((before, count))
 }
 
 pub async fn delete(admin: &Admin, name: &str, may_be_missing: bool, notes: &mut Notes) -> Result<(), Failure> {
@@ -103,3 +133,6 @@ pub async fn delete(admin: &Admin, name: &str, may_be_missing: bool, notes: &mut
     });
     Ok(())
 }
+
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);
+const NAMED_GROUPS_MAX: usize = 20;

@@ -28,18 +28,12 @@ pub struct AddPartitions {
 
 impl AddPartitions {
     pub async fn run(self) -> Result<(), Failure> {
-        let admin = self.connection.open().await?.admin();
+        let client = self.connection.open().await?;
         let count = |before: i32| self.to.unwrap_or(before.saturating_add(self.by.unwrap_or(0)));
         if self.confirm.will_ask() {
-            change::add_partitions(&admin, &self.topic, count, true).await?;
-            let (name, before) = (&self.topic, admin.topic(&self.topic).await?.partition_count());
-            self.confirm.ask_if_typed(&[format!(
-                "Topic {name} grows from {before} to {} partitions and cannot shrink again. Keys that move to another \
-                 partition lose their order with earlier records.",
-                count(before)
-            )])?;
+            self.confirm.ask_if_typed(&change::preview_added_partitions(&client, &self.topic, count).await?)?;
         }
-        change::add_partitions(&admin, &self.topic, count, false).await?.iter().for_each(|line| note(line));
+        change::add_partitions(&client.admin(), &self.topic, count).await?.iter().for_each(|line| note(line));
         Ok(())
     }
 }

@@ -107,7 +107,11 @@ pub async fn add_partitions(call: &mut Call) -> Result<Reply> {
     let count = count.ok_or_else(|| flags::missing("--to <N>"))?;
     let mut line = call.command("topic/add-partitions", Some(&topic));
     line.option("--to", given);
-    Ok(line.reply(Value::Null, change::add_partitions(&call.admin(), &topic, |_| count, is_dry_run).await?))
+    let notes = match is_dry_run {
+        true => change::preview_added_partitions(&call.link.client, &topic, |_| count).await?,
+        false => change::add_partitions(&call.admin(), &topic, |_| count).await?,
+    };
+    Ok(line.reply(Value::Null, notes))
 }
 
 /// `topic_id` and the offsets in `until` are those of a preview. They protect the records that were written after it.

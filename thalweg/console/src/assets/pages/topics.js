@@ -193,7 +193,8 @@ function addPartitions(topic) {
     title: `Add partitions to ${topic}?`,
     verb: "Add",
     isDestructive: true,
-    content: [total, notices(["Partitions cannot be removed. A key may then map to another partition, which breaks its order with earlier records."])],
+    content: [total],
+    preview: () => "",
     parameters: (form) => ({ ...form, topic }),
   });
 }
