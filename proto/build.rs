@@ -18,6 +18,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "raft",
         "nodes",
         "operations",
+        "pause",
         "certificates",
         "rebalancing",
         "recovery",
@@ -55,6 +56,16 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "GroupDiagnosis",
         "GroupMemberLoad",
         "GroupTopicCounts",
+        "SelectedTopic",
+        "GroupPause",
+        "GroupPauseRecord",
+        "ChangePause",
+        "ChangePauseRequest",
+        "ChangePauseResponse",
+        "DescribePausesRequest",
+        "DescribePausesResponse",
+        "DescribedPause",
+        "PauseHolder",
         "ProbeVotersRequest",
         "ProbeVotersResponse",
         "ExpiredOffsets",
@@ -86,6 +97,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".thalweg.v1.ConsumerHeartbeats.streams")
         .boxed(".thalweg.v1.ConsumerHeartbeatResults.streams")
         .client_attribute("GroupDiagnoses", "#[doc(hidden)]")
+        .client_attribute("GroupPauses", "#[doc(hidden)]")
         .client_attribute("Reachability", "#[doc(hidden)]")
         .client_attribute("RetentionGroups", "#[doc(hidden)]")
         .boxed(".thalweg.v1.CommandExtension.kind.change_link")
@@ -102,9 +114,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .extern_path(".thalweg.v1", "crate::v1")
         .codec_path("crate::codec::ServerCodec")
         .server_attribute("GroupDiagnoses", "#[doc(hidden)]")
+        .server_attribute("GroupPauses", "#[doc(hidden)]")
         .server_attribute("Reachability", "#[doc(hidden)]")
         .server_attribute("RetentionGroups", "#[doc(hidden)]")
         .trait_attribute("GroupDiagnoses", "#[doc(hidden)]")
+        .trait_attribute("GroupPauses", "#[doc(hidden)]")
         .trait_attribute("Reachability", "#[doc(hidden)]")
         .trait_attribute("RetentionGroups", "#[doc(hidden)]")
         .out_dir(servers)

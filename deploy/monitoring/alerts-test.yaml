@@ -32,6 +32,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="ThalwegGroupProblem",group="a"}', value: 1}
           - {labels: '{alertname="ThalwegGroupLostRecords",group="c"}', value: 1}
+  - name: the lag of a paused group raises no alert until retention threatens its records
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_group_lag_seconds{group="a",topic="t",instance="2"}', values: 400+60x20}
+      - {series: 'thalweg_group_lag_seconds{group="b",topic="t",instance="2"}', values: 400+60x20}
+      - {series: 'thalweg_group_partitions_paused{group="a",topic="t",instance="1"}', values: 2x20}
+      - {series: 'thalweg_group_problem{group="a",condition="paused"}', values: _x5 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertname=~"ThalwegGroup.*", alertstate="firing"})
+        eval_time: 19m
+        exp_samples:
+          - {labels: '{alertname="ThalwegGroupPausedTooLong",group="a"}', value: 1}
+          - {labels: '{alertname="ThalwegGroupBehind",group="b"}', value: 1}
   - name: failing dead letters warn first, and the stopped queue is critical
     interval: 1m
     input_series:

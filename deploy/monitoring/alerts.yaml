@@ -142,7 +142,7 @@ groups:
         annotations:
           remedy: thalweg group describe GROUP; thalweg group explain GROUP
           summary: "{{ $labels.group }} is {{ $value }} s behind in {{ $labels.topic }}"
-        expr: max by (group, topic) (thalweg_group_lag_seconds) > 300
+        expr: max by (group, topic) (thalweg_group_lag_seconds) > 300 unless on (group, topic) thalweg_group_partitions_paused
         for: 10m
         labels:
           severity: warning
@@ -150,8 +150,16 @@ groups:
         annotations:
           remedy: thalweg group describe GROUP names the cause and the remedy
           summary: "{{ $labels.group }} is stuck, falls behind or cannot finish a rebalance"
-        expr: max by (group) (thalweg_group_problem{condition!~"no_members|lost_records"}) > 0
+        expr: max by (group) (thalweg_group_problem{condition!~"no_members|lost_records|paused"}) > 0
         for: 10m
+        labels:
+          severity: warning
+      - alert: ThalwegGroupPausedTooLong
+        annotations:
+          remedy: thalweg group describe GROUP; resume the group, or raise the topic's retention
+          summary: retention will soon delete records that the paused group {{ $labels.group }} has not read
+        expr: max by (group) (thalweg_group_problem{condition="paused"}) > 0
+        for: 1m
         labels:
           severity: warning
       - alert: ThalwegGroupLostRecords

@@ -50,6 +50,8 @@ conditions! {
     FallingBehind = "falling_behind",
     /// The partition's leader has not reported its log.
     Unknown = "unknown",
+    /// An operator has paused partitions. As a problem, retention is about to delete the `count` records of one.
+    Paused = "paused",
     Rebalancing = "rebalancing",
     /// A transaction has been open at the offset for the duration.
     WaitingForTransaction = "waiting_for_transaction",

@@ -157,6 +157,10 @@ pub const FOUNDING_FLUSH_INTERVAL_MS: &str = "250";
 #[doc(hidden)]
 pub const LEVEL_OF_KEY_ORDER: u32 = 15;
 
+/// The level of `classic.assignment` and of pauses.
+#[doc(hidden)]
+pub const LEVEL_OF_PAUSES: u32 = 16;
+
 /// The level of client quotas.
 pub const LEVEL_OF_QUOTAS: u32 = 11;
 

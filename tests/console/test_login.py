@@ -70,6 +70,8 @@ class Login(unittest.TestCase):
             "topic/download": {"topic": "secret"},
             "topic/add-partitions": {"topic": "public", "to": 99},
             "group/delete": {"group": "readers"},
+            "group/pause": {"group": "readers"},
+            "group/resume": {"group": "readers"},
             "group/remove-member": {"group": "other", "member": "m"},
             "cluster/config/set": {"set": "log.retention.ms=7d"},
             "user/create": {"user": "eve", "password": PASSWORD},

@@ -1,4 +1,4 @@
-"""A group's problem on the overview, its members' load, and the removal of a member."""
+"""A group's problem on the overview, its members' load, the removal of a member, and pauses."""
 
 import json
 import unittest
@@ -52,6 +52,22 @@ class Members(unittest.TestCase):
         self.assertEqual(len(members()), 1)
         page.confirm("Remove")
         page.see("No members", "Removed by an operator: app as")
+
+    def test_a_group_is_paused_and_resumed(self):
+        node, page = self.node, self.page
+        commit(node, "g", "t", [0])
+        page.open(node, "groups", "g")
+        page.press("Pause")
+        page.see("thalweg group pause g", within="dialog")
+        page.check("pause")
+        page.confirm("Pause")
+        page.see("Paused by User:ANONYMOUS since", "Assigned by")
+        page.check("paused")
+        page.press("Resume")
+        page.see("thalweg group resume g", within="dialog")
+        page.confirm("Resume")
+        page.see("Resumed by User:ANONYMOUS")
+        self.assertIsNone(node.api("group/describe", group="g")["data"][0]["pause"])
 
     def test_the_shown_command_removes_the_member_when_pasted(self):
         self.leave_static_member(MARKUP)

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::pause::Pause;
+
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub struct Diagnoses {
@@ -42,6 +44,9 @@ pub struct Diagnosis {
     pub silent_ms: Option<i64>,
     pub load_relief_percent: u32,
     pub assignor: String,
+    pub pause: Option<Pause>,
+    pub can_pause: bool,
+    pub can_assign: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]

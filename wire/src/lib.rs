@@ -34,6 +34,8 @@ pub mod messages;
 pub mod obstacles;
 #[doc(hidden)]
 pub mod paths;
+#[doc(hidden)]
+pub mod pause;
 pub mod placement;
 mod question;
 pub mod queues;

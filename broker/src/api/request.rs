@@ -97,14 +97,20 @@ pub(super) fn question_of(body: &[u8]) -> Option<Question> {
     body.first().and_then(|code| Question::from_code(i8::from_be_bytes([*code])))
 }
 
-/// Some documents of Inspect list partitions, topics or certificates. That of compaction is parsed before the caller is authorized.
+/// Some documents of Inspect list partitions, topics or certificates. Those of compaction and pauses are parsed before the caller is authorized.
 fn string_bytes_max(key: Api, body: &[u8]) -> usize {
     if key != Api::Inspect {
         return STRING_BYTES_MAX;
     }
     match question_of(body) {
         Some(Question::Order) => 64 << 20,
-        Some(Question::Compaction | Question::FollowerLease | Question::LinkOrder | Question::LoginOffer) => 4 << 20,
+        Some(
+            Question::Compaction
+            | Question::FollowerLease
+            | Question::LinkOrder
+            | Question::LoginOffer
+            | Question::ChangePause,
+        ) => 4 << 20,
         Some(_) | None => STRING_BYTES_MAX,
     }
 }

@@ -1,4 +1,4 @@
-//! The client of the coordinators' services for consumer groups (KIP-848) and streams groups (KIP-1071).
+//! The client of the coordinators' services for consumer groups (KIP-848), streams groups (KIP-1071) and pauses.
 
 use std::sync::Arc;
 
@@ -6,6 +6,7 @@ use prost::Message;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_proto::v1::consumer_groups_client::ConsumerGroupsClient;
+use thalweg_proto::v1::group_pauses_client::GroupPausesClient;
 use thalweg_proto::v1::streams_groups_client::StreamsGroupsClient;
 use tonic::{Request, Response, Status};
 
@@ -63,6 +64,19 @@ impl ConsumerCalls {
         call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
     }
 
+    pub async fn change_pause(&self, request: v1::ChangePauseRequest) -> Result<v1::ChangePauseResponse, ErrorCode> {
+        let send = |channel, request| async move { pauses(channel).change(request).await };
+        call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
+    }
+
+    pub async fn describe_pauses(
+        &self,
+        request: v1::DescribePausesRequest,
+    ) -> Result<v1::DescribePausesResponse, ErrorCode> {
+        let send = |channel, request| async move { pauses(channel).describe(request).await };
+        call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
+    }
+
     pub async fn report_load(&self, report: v1::LoadReport) -> Result<v1::LoadReportResponse, ErrorCode> {
         let send = |channel, request| async move { consumers(channel).report_load(request).await };
         call(&self.coordinators, Lane::Groups, report, send).await.map_err(|error| to_client(&error))
@@ -95,6 +109,10 @@ impl ConsumerCalls {
 
 fn consumers(channel: StampedChannel) -> ConsumerGroupsClient<StampedChannel> {
     ConsumerGroupsClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+}
+
+fn pauses(channel: StampedChannel) -> GroupPausesClient<StampedChannel> {
+    GroupPausesClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
 }
 
 fn streams(channel: StampedChannel) -> StreamsGroupsClient<StampedChannel> {

@@ -3,6 +3,7 @@
 use super::groups::GroupKey;
 use super::key::Text;
 
+pub(crate) const CLASSIC_ASSIGNMENT: GroupKey<Text> = GroupKey::new("classic.assignment");
 pub(crate) const CONSUMER_ASSIGNMENT_INTERVAL_MS: GroupKey<i64> = GroupKey::new("consumer.assignment.interval.ms");
 pub(crate) const CONSUMER_ASSIGNOR: GroupKey<Text> = GroupKey::new("consumer.assignor");
 pub(crate) const CONSUMER_DISCONNECT_GRACE_MS: GroupKey<i64> = GroupKey::new("consumer.disconnect.grace.ms");

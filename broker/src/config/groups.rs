@@ -63,6 +63,7 @@ pub(crate) fn check_shares_are_on(properties: &Properties) -> Result<(), (ErrorC
 pub(super) fn check(key: &str, value: &str) -> Result<(), String> {
     let is_assignor = |name: &str| Assignor::from_name(name.trim()).is_some();
     let (is_valid, expected) = match key {
+        "group.classic.assignment" => (matches!(value, "client" | "coordinator"), "client or coordinator"),
         "consumer.assignor" => (value.is_empty() || is_assignor(value), "uniform, range or load"),
         "group.consumer.assignors" => (value.split(',').all(is_assignor), "a list of uniform, range and load"),
         "group.consumer.migration.policy" => (
@@ -112,6 +113,7 @@ const fn own(name: &'static str, kind: ConfigType, default: &'static str, doc: &
 }
 
 const INHERITED_KEYS: &[&str] = &[
+    "classic.assignment",
     "consumer.assignment.interval.ms",
     "consumer.disconnect.grace.ms",
     "consumer.heartbeat.interval.ms",

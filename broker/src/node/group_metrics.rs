@@ -47,6 +47,8 @@ pub(super) fn register(registry: &mut Registry, diagnoses: Vec<GroupDiagnosis>) 
     registry.register("group_deleted_records", help, by_topic(|counts| counts.deleted_count));
     let help = "assigned partitions that have records and no committed offset";
     registry.register("group_partitions_without_offset", help, by_topic(|counts| counts.without_offset_count.into()));
+    let help = "partitions that an operator has paused for the group";
+    registry.register("group_partitions_paused", help, by_topic(|counts| counts.paused_count.into()));
 
     let problems = diagnoses.into_iter().filter(|one| one.is_problem);
     let problems = problems.map(|one| (ProblemLabel { group: one.group_id, condition: one.condition }.into(), 1));

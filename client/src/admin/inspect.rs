@@ -27,7 +27,7 @@ impl Admin {
         self.client.retrying(ask).await
     }
 
-    /// The diagnosis and timeline of one group, or the diagnoses of all that the user may describe. Share groups have none.
+    /// The diagnosis and timeline of one group, or the diagnoses of all that the user may describe. A share group has one only while it is paused.
     ///
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; error 42 if the broker or the coordinator is too old.

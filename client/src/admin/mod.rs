@@ -6,6 +6,7 @@ mod configs;
 mod group_kinds;
 mod group_members;
 mod group_offsets;
+mod group_pauses;
 mod groups;
 mod health;
 mod history;

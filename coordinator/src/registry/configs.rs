@@ -124,11 +124,12 @@ pub(super) fn precheck(state: &State, resources: &[ConfigResource]) -> Result<Op
     Ok((!refusals.is_empty() && refusals.len() == resources.len()).then_some(Outcome::AlteredConfigs(refusals)))
 }
 
-/// Refuses the keys of [`FOUNDING_SETTINGS`] while they would have no effect.
+/// Refuses the keys of [`FOUNDING_SETTINGS`] and [`LATE_KEYS`] while they would have no effect.
 fn check_founding_levels(state: &State, records: &[Record]) -> Result<(), KafkaError> {
-    let mut early = FOUNDING_SETTINGS.iter().filter(|(since, ..)| state.feature_level(features::VERSION) < *since);
-    match early.find(|(_, key, _)| Changed::by(state, records).concerns(key)) {
-        Some((since, key, _)) => Err(topic_values::not_finalized(key, *since)),
+    let keys = FOUNDING_SETTINGS.iter().map(|&(since, key, _)| (since, key)).chain(LATE_KEYS.iter().copied());
+    let mut early = keys.filter(|(since, _)| state.feature_level(features::VERSION) < *since);
+    match early.find(|(_, key)| Changed::by(state, records).concerns(key)) {
+        Some((since, key)) => Err(topic_values::not_finalized(key, since)),
         None => Ok(()),
     }
 }
@@ -402,6 +403,8 @@ const FOUNDING_SETTINGS: &[(u32, &str, &str)] = &[
 /// As [`FOUNDING_SETTINGS`], for keys that work at every level.
 const FOUNDING_DEFAULTS: &[(u32, &str, &str)] =
     &[(thalweg_proto::LEVEL_OF_LATE_SYNCS, "log.flush.interval.ms", thalweg_proto::FOUNDING_FLUSH_INTERVAL_MS)];
+/// Other keys of brokers that need a level.
+const LATE_KEYS: &[(u32, &str)] = &[(thalweg_proto::LEVEL_OF_PAUSES, "group.classic.assignment")];
 const KIND_TOPIC: i32 = 2;
 /// Kafka's number of the resource type.
 pub const KIND_BROKER: i32 = 4;

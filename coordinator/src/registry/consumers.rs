@@ -155,6 +155,11 @@ pub(super) fn change(state: &State, context: &Context, command: &ChangeConsumerG
     (Outcome::Done, kinds.map(|kind| Record { kind: Some(kind) }).collect())
 }
 
+/// Whether the command stores fields of level 16.
+pub(super) fn assigns_classic(command: &ChangeConsumerGroup) -> bool {
+    command.group.iter().any(|header| header.is_classic || header.settings.is_some_and(|own| own.assigns_classic))
+}
+
 /// An earlier epoch may commit the partitions that the member has owned since then (KIP-1251).
 pub(crate) fn check_other_epoch(
     state: &State,
@@ -201,9 +206,12 @@ pub(crate) fn unknown_member(group_id: &str, member_id: &str) -> KafkaError {
 }
 
 fn stale_epoch(member: &ConsumerMember, epoch: i32) -> KafkaError {
+    error(stale_code(member), format!("the member's epoch is {}, not {epoch}", member.epoch))
+}
+
+pub(super) fn stale_code(member: &ConsumerMember) -> ErrorCode {
     let is_classic = member.profile.as_ref().is_some_and(|profile| profile.classic.is_some());
-    let code = if is_classic { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch };
-    error(code, format!("the member's epoch is {}, not {epoch}", member.epoch))
+    if is_classic { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
 }
 
 /// The protocol type of consumers, and the group type of KIP-848.

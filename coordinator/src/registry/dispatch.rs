@@ -9,8 +9,8 @@ use super::outcome::Outcome;
 use super::state::State;
 use super::{
     adoption, brokers, configs, consumers, coordinators, deleted_topics, durability, error, features, groups, handover,
-    isr, leaders, links, marks, offline, offsets, plans, producer_ids, reassignment, replicas, resources, revocations,
-    schemas, shares, slow, streams, tiering, tokens, topics, transactions,
+    isr, leaders, links, marks, offline, offsets, pauses, plans, producer_ids, reassignment, replicas, resources,
+    revocations, schemas, shares, slow, streams, tiering, tokens, topics, transactions,
 };
 
 /// What a command comes to in this state. Changes nothing, so that "validate only" is the same code.
@@ -19,6 +19,7 @@ pub fn decide_command(state: &State, context: &Context, kind: &Kind) -> (Outcome
     let is_local = !matches!(kind, Kind::ChangeLink(_));
     let (outcome, records) = dispatch(state, context, kind);
     let mut records = if is_local { links::with_consequences(state, context, kind, records) } else { records };
+    pauses::add_removals(state, &mut records);
     handover::name_successors(state, context, &mut records);
     (outcome, records)
 }
@@ -99,6 +100,7 @@ fn dispatch(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Reco
         Kind::DeleteGroup(command) => groups::delete_group(state, &command.group_id),
         Kind::DeleteOffsets(command) => offsets::delete_offsets(state, command),
         Kind::ExpireOffsets(command) => offsets::expire_offsets(state, context, command),
+        Kind::ChangePause(command) => pauses::change(state, context, command),
         Kind::ChangeStreamsGroup(command) => streams::change(state, context, command.clone()),
         Kind::StartAutomaticPlan(command) => plans::start_automatic(state, context, command.clone()),
         Kind::ExpireShareGroups(command) => shares::expire(state, context, command),

@@ -64,12 +64,16 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
         Kind::Transaction(_) => thalweg_proto::LEVEL_OF_TRANSACTIONS,
         Kind::Share(command) if super::shares::stores_undelivered(command) => thalweg_proto::LEVEL_OF_KEY_ORDER,
         Kind::Share(command) if super::shares::stores_delays(command) => thalweg_proto::LEVEL_OF_RETRY_DELAYS,
+        Kind::ChangeConsumerGroup(command) if super::consumers::assigns_classic(command) => {
+            thalweg_proto::LEVEL_OF_PAUSES
+        }
         Kind::Share(_) | Kind::ChangeConsumerGroup(_) | Kind::ExpireUnsubscribed(_) => {
             thalweg_proto::LEVEL_OF_ASSIGNMENT
         }
         Kind::ReportResources(_) => super::resources::LEVEL,
         Kind::MarkSlow(_) => super::slow::LEVEL,
         Kind::WithdrawReplicas(_) | Kind::ElectReplica(_) => thalweg_proto::LEVEL_OF_REPAIR,
+        Kind::ChangePause(_) => thalweg_proto::LEVEL_OF_PAUSES,
         Kind::ChangeStreamsGroup(_) => thalweg_proto::LEVEL_OF_STREAMS_GROUPS,
         Kind::StartAutomaticPlan(_) => thalweg_proto::LEVEL_OF_AUTO_REBALANCE,
         Kind::CommitHeads(_) | Kind::ClaimBucket(_) | Kind::ForgetTopics(_) => thalweg_proto::LEVEL_OF_TIERING,

@@ -6,6 +6,7 @@ use thalweg_proto::v1::schema_entry;
 use thalweg_proto::v1::streams_record::Part;
 
 pub use super::compat::keys::{ops, ops_of};
+use super::pauses::table::is_removal;
 use super::state::ReplayError;
 
 /// A change of the store.
@@ -69,6 +70,10 @@ pub(crate) fn store_ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, Rep
         Kind::ConsumerGroup(record) => {
             let key = Key::new(CONSUMER_GROUP).rest(&record.group_id);
             vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::GroupPause(record) => {
+            let key = Key::new(GROUP_PAUSE).rest(&record.group_id);
+            vec![if is_removal(record) { Op::Delete { key } } else { put(key) }]
         }
         Kind::ConsumerMember(record) => {
             let key = Key::new(CONSUMER_MEMBER).text(&record.group_id).rest(&record.member_id);
@@ -264,6 +269,7 @@ const CONSUMER_GROUP: u8 = 111;
 const CONSUMER_MEMBER: u8 = 112;
 const CONSUMER_SUBSCRIPTION: u8 = 113;
 const STREAMS_GROUP: u8 = 114;
+const GROUP_PAUSE: u8 = 117;
 const SHARE_GROUP: u8 = 119;
 const SHARE_MEMBER: u8 = 120;
 const SHARE_PARTITION: u8 = 121;

@@ -14,13 +14,14 @@ use thalweg_model::limits::{CHANGES_MAX, STRING_BYTES_MAX};
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{
-    AlterConfigs, ConfigResource, ConsumerHeartbeat, GroupCommit, GrowTopic, JoinRequest, KafkaError, NewTopic,
-    RegisterBrokerRequest, StreamsHeartbeat,
+    AlterConfigs, ChangePause, ConfigResource, ConsumerHeartbeat, GroupCommit, GrowTopic, JoinRequest, KafkaError,
+    NewTopic, RegisterBrokerRequest, StreamsHeartbeat,
 };
 
 use super::brokers::is_same_storage;
 use super::outcome::Outcome;
 use super::state::State;
+use super::topics::readers::bytes_per_partition;
 use super::{configs, error, security};
 
 type Checked = Result<(), KafkaError>;
@@ -76,6 +77,7 @@ fn check_sizes(kind: &Kind) -> Checked {
         Kind::StartAutomaticPlan(plan) => check_bytes(plan, ADMIN_BYTES_MAX),
         Kind::CommitHeads(request) => check_count(request.changes.len(), PARTITIONS_MAX, "changes"),
         Kind::ForgetTopics(emptied) => check_count(emptied.topic_ids.len(), PARTITIONS_MAX, "topics"),
+        Kind::ChangePause(change) => check_pause(change),
         Kind::ChangeLink(change) => links::check(change),
         Kind::ChangeSchemas(change) => schemas::check(change),
         // These store no new names.
@@ -183,6 +185,14 @@ pub(crate) fn check_streams(state: &State, group_id: &str, request: &StreamsHear
     check_group(state, group_id)
 }
 
+fn check_pause(change: &ChangePause) -> Checked {
+    check_count(change.first_offsets.len(), PARTITIONS_MAX, "offsets")?;
+    // The record of each offset repeats the group id.
+    let copies = change.group_id.len().saturating_mul(change.first_offsets.len());
+    check_count(copies, ADMIN_BYTES_MAX, "bytes of the group id, once for each offset")?;
+    check_bytes(change, ADMIN_BYTES_MAX)
+}
+
 pub(crate) fn check_commit(state: &State, commit: &GroupCommit) -> Checked {
     check_group(state, &commit.group_id)?;
     state.usage().check_metadata(state, commit)
@@ -242,10 +252,23 @@ fn check_new_topics(topics: &[NewTopic], per_topic_max: i32) -> Checked {
 fn check_growth(state: &State, topics: &[GrowTopic], per_topic_max: i32) -> Checked {
     // The registry refuses a topic that is named twice, so counting its partitions once is enough.
     let wanted: BTreeMap<&str, i32> = topics.iter().map(|topic| (topic.name.as_str(), topic.partitions)).collect_tree();
-    let added = wanted.into_iter().filter_map(|(name, count)| {
-        usize::try_from(count).ok()?.checked_sub(state.partitions_of(state.topic(name)?.id).count())
-    });
-    check_new_partitions(added, per_topic_max)
+    let grown =
+        Vec::from_iter(wanted.into_iter().filter(|(_, count)| *count <= per_topic_max).filter_map(|(name, count)| {
+            let topic = state.topic(name)?;
+            Some((name, topic, usize::try_from(count).ok()?.checked_sub(state.partition_count_of(topic.id))?))
+        }));
+    check_new_partitions(grown.iter().map(|(_, _, added)| *added), per_topic_max)?;
+
+    let bytes = grown.iter().map(|(name, topic, added)| bytes_per_partition(state, name, topic).saturating_mul(*added));
+    if bytes.fold(0, usize::saturating_add) <= FIRST_OFFSETS_BYTES_MAX {
+        return Ok(());
+    }
+    let message = format!(
+        "each group that reads the topic gets an offset in each new partition, and one request stores at most {} MiB of them; \
+         add the partitions in smaller steps, or delete unused groups",
+        FIRST_OFFSETS_BYTES_MAX >> 20
+    );
+    Err(error(ErrorCode::PolicyViolation, message))
 }
 
 /// A topic above `per_topic_max` does not count: the registry refuses it with an error of its own.
@@ -299,6 +322,8 @@ const PARTITIONS_MAX: usize = 100_000;
 /// Tools such as MirrorMaker name every topic in one request. Only settings that change count against [`CHANGES_MAX`].
 const RESOURCES_MAX: usize = 100_000;
 const SETTINGS_BYTES_MAX: usize = 64 << 20;
+/// About 400,000 offsets.
+const FIRST_OFFSETS_BYTES_MAX: usize = 32 << 20;
 const ADMIN_BYTES_MAX: usize = 32 << 20;
 /// Of commands that hold only ids, hashes and an address.
 const SMALL_BYTES_MAX: usize = 4 << 10;

@@ -31,6 +31,7 @@ pub mod offline;
 pub mod offsets;
 #[doc(hidden)]
 pub mod outcome;
+pub(crate) mod pauses;
 mod persistent;
 pub mod placement;
 pub mod plans;
@@ -53,6 +54,7 @@ pub(crate) mod slow;
 pub(crate) mod stamps;
 pub mod state;
 pub(crate) mod streams;
+pub(crate) mod subscription;
 mod tiering;
 pub mod tokens;
 mod topic_values;

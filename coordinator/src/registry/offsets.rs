@@ -17,19 +17,23 @@ use super::groups::{find_member, group_removal, record_of_group};
 use super::outcome::Outcome;
 use super::retention_groups::keeps_offsets;
 use super::state::{CommittedOffset, State, id_bytes};
-use super::{consumers, error, ok};
+use super::{consumers, error, ok, pauses};
 
 /// Commits offsets of one group. The member and its generation must be the stored ones; without a member, the group must
-/// be empty or new.
+/// be empty or new, or the partitions paused.
 pub(crate) fn commit_offsets(state: &State, context: &Context, commit: &GroupCommit) -> (Outcome, Vec<Record>) {
-    if let Err(refused) = check_committer(state, commit) {
+    if let Err(refused) = check_committer(state, commit)
+        && !pauses::is_seek(state, commit)
+    {
         let errors = commit.offsets.iter().map(|_| refused.clone()).collect();
         return (Outcome::Committed(GroupCommitResult { errors }), Vec::new());
     }
 
     let (result, mut records) = commit_records(state, context, commit);
+    records.extend(pauses::after_commit(state, commit, &records));
     // A transaction that commits later must not replace this offset with one that it staged earlier.
-    let named = commit.offsets.iter().map(|offset| (offset.topic.as_str(), offset.partition));
+    let named = commit.offsets.iter().filter(|offset| pauses::fence(state, commit, offset).is_none());
+    let named = named.map(|offset| (offset.topic.as_str(), offset.partition));
     records.extend(staged_removals(state, &commit.group_id, named));
     (Outcome::Committed(result), records)
 }
@@ -49,6 +53,10 @@ pub(super) fn commit_records(
             errors.push(error(ErrorCode::UnknownTopicOrPartition, message));
             continue;
         };
+        if let Some(refused) = pauses::fence(state, commit, offset) {
+            errors.push(refused);
+            continue;
+        }
 
         errors.push(ok());
         records.push(Record {
@@ -115,7 +123,8 @@ pub(crate) fn expire_offsets(state: &State, context: &Context, command: &ExpireO
     let mut records = Vec::new();
     let staged = state.transactions().staged();
     let has_members = |id: &str| state.consumers.has_members(id) || state.streams.has_members(id);
-    for group_id in command.group_ids.iter().filter(|id| !has_members(id) && !state.links.holds_group(id)) {
+    let is_kept = |id: &str| has_members(id) || state.links.holds_group(id) || state.pauses.get(id).is_some();
+    for group_id in command.group_ids.iter().filter(|id| !is_kept(id)) {
         let Some(group) = state.group(group_id).filter(|group| group.members.is_empty()) else { continue };
         let since = |committed: &CommittedOffset| match group.protocol_type.is_empty() {
             true => committed.committed_at_ms,
@@ -157,6 +166,7 @@ pub(super) fn expire_unsubscribed(
     let id = &command.group_id;
     // A later generation may subscribe to the topics again.
     let offsets = state.offsets_of(id).filter(|_| state.last_generation(id) == command.generation_id);
+    let offsets = offsets.filter(|_| state.pauses.get(id).is_none());
     let mut records = Vec::new();
     for topic in command.topics.iter().filter(|topic| !keeps_offsets(state, topic, id)) {
         for (partition, committed) in offsets.and_then(|offsets| offsets.get(topic)).into_iter().flatten() {

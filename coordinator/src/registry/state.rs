@@ -3,6 +3,7 @@
 mod offsets;
 mod partitions;
 mod records;
+mod subscribers;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -25,12 +26,14 @@ use self::offsets::OffsetTable;
 use self::partitions::PartitionTable;
 #[doc(hidden)]
 pub use self::records::is_for_brokers;
+use self::subscribers::Subscribers;
 use self::topics::TopicTable;
 pub use super::compat::state::{is_fed, partition_record};
 use super::consumers::ConsumerGroups;
 use super::deleted_topics::DeletedTopics;
 use super::election::Partition;
 use super::links::table::LinkTable;
+use super::pauses::table::Pauses;
 use super::persistent::{Map, shrink, upsert};
 use super::schemas::table::SchemaTable;
 use super::security::Security;
@@ -54,7 +57,9 @@ pub struct State {
     groups: Map<String, GroupRecord>,
     pub(crate) consumers: ConsumerGroups,
     pub(crate) streams: StreamsGroups,
+    pub(crate) pauses: Pauses,
     offsets: OffsetTable,
+    subscribers: Subscribers,
     next_producer_id: i64,
     coordinators: Map<u64, CoordinatorRecord>,
     plan: Option<Arc<PlanRecord>>,
@@ -248,6 +253,7 @@ impl State {
     pub fn replay_record(&mut self, record: &Record) -> Result<(), ReplayError> {
         let kind = record.kind.as_ref().ok_or(ReplayError::UnknownKind)?;
         self.usage = self.usage.with(self, kind);
+        self.index_subscriptions(kind);
         match kind {
             Kind::Cluster(cluster) => self.cluster_id = Some(cluster.cluster_id.clone()),
             Kind::Feature(feature) => {
@@ -317,6 +323,7 @@ impl State {
                 self.offsets.remove(&removed.group_id, &removed.topic, removed.partition);
             }
             Kind::Streams(record) => self.streams.replay(record.clone())?,
+            Kind::GroupPause(record) => self.pauses.replay(record),
             Kind::AutomaticPlans(plans) => self.automatic_plans = Arc::new(plans.clone()),
             Kind::BucketHead(head) => self.tiering.replay_head(head.clone())?,
             Kind::Bucket(bucket) => self.tiering.bucket = *bucket,

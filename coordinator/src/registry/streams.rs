@@ -168,6 +168,8 @@ pub(crate) fn check_convertible(state: &State, id: &str, has_new_members: bool) 
         format!("group '{id}' is a consumer group; use another application.id")
     } else if has_new_members || state.group(id).is_some_and(|group| !group.members.is_empty()) {
         format!("classic group '{id}' has members; stop them all before a start with group.protocol=streams")
+    } else if state.pauses.get(id).is_some() {
+        format!("group '{id}' is paused, which a streams group cannot be; run: thalweg group resume")
     } else {
         return Ok(());
     };

@@ -1,6 +1,7 @@
 //! Topics: created, grown, deleted.
 
 mod candidates;
+pub(crate) mod readers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -288,7 +289,8 @@ fn growth(
     // An earlier topic of this name may have had these partitions.
     let leader_epoch = first_leader_epoch(state, &topic.name);
     let partitions = replicas.iter().map(|replicas| on_live(state, replicas, min_isr, leader_epoch));
-    Ok(partitions.zip(now..).map(|(partition, index)| record_of_partition(stored.id, index, &partition)).collect())
+    let records = partitions.zip(now..).map(|(partition, index)| record_of_partition(stored.id, index, &partition));
+    Ok(records.chain(readers::first_offsets(state, context, &topic.name, stored, now..topic.partitions)).collect())
 }
 
 fn find<'a>(state: &'a State, topic: &'a TopicRef) -> Result<(&'a str, TopicId), KafkaError> {

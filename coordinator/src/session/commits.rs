@@ -15,7 +15,7 @@ use super::{Purpose, Session, Ticket};
 use crate::registry::consumers::PROTOCOL_TYPE;
 use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
-use crate::registry::{error, limits, ok};
+use crate::registry::{error, limits, ok, pauses};
 
 /// A response that is assembled from the outcomes of several commands.
 pub(super) struct Gathered {
@@ -50,7 +50,7 @@ impl Session {
                 continue;
             }
 
-            let known = self.remove_oversized(&mut commit);
+            let known = self.remove_refused(state, &mut commit);
             if !commit.offsets.is_empty() {
                 self.note_commit(now, state, &commit);
                 proposed.push((position, commit));
@@ -222,12 +222,18 @@ impl Session {
     fn check_commit(&mut self, now: MonoTime, state: &State, commit: &GroupCommit) -> Result<(), KafkaError> {
         check_size(&commit.group_id, commit.offsets.len())?;
         limits::check_commit(state, commit)?;
+        if pauses::is_seek(state, commit) {
+            return Ok(());
+        }
         self.consumers.check_commit(state, commit).unwrap_or_else(|| self.groups.check_commit(now, state, commit))
     }
 
-    /// Removes the offsets whose metadata is too large. Returns, for each offset given, its error if it was removed.
-    pub(super) fn remove_oversized(&self, commit: &mut GroupCommit) -> Vec<Option<KafkaError>> {
-        let errors: Vec<_> = commit.offsets.iter().map(|offset| self.oversized(&offset.metadata)).collect();
+    /// Removes the offsets that are fenced or whose metadata is too large. Returns, for each offset given, its error if it was
+    /// removed.
+    pub(super) fn remove_refused(&self, state: &State, commit: &mut GroupCommit) -> Vec<Option<KafkaError>> {
+        let offsets = commit.offsets.iter();
+        let errors: Vec<_> =
+            offsets.map(|one| self.oversized(&one.metadata).or_else(|| pauses::fence(state, commit, one))).collect();
         let mut refused = errors.iter().map(Option::is_some);
         commit.offsets.retain(|_| !refused.next().unwrap_or(false));
         errors

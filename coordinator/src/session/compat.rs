@@ -226,8 +226,11 @@ impl From<events::Reply> for Reply {
             events::Reply::ReportCreationFailure => heartbeats(Vec::new(), Some(Box::default())),
             events::Reply::DescribeConsumers(response) => Self::DescribeConsumers(response),
             events::Reply::RebalanceConsumers(response) => Self::RebalanceConsumers(response),
-            // No released call leads to the second.
-            events::Reply::ReportLoad | events::Reply::ReportBounds(_) => Self::ReportLoad,
+            // Released calls lead only to the first.
+            events::Reply::ReportLoad
+            | events::Reply::ReportBounds(_)
+            | events::Reply::ChangePause(_)
+            | events::Reply::DescribePauses(_) => Self::ReportLoad,
             events::Reply::DescribeLevels(response) => Self::DescribeLevels(response),
             events::Reply::RaiseLevel(response) => Self::RaiseLevel(response),
             events::Reply::Transaction(response) => Self::Transaction(response.into()),

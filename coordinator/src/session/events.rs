@@ -49,6 +49,8 @@ pub enum Call {
     ConsumerHeartbeats(Vec<v1::ConsumerHeartbeat>),
     DescribeConsumers(v1::DescribeConsumersRequest),
     RebalanceConsumers(v1::RebalanceConsumersRequest),
+    ChangePause(v1::ChangePauseRequest),
+    DescribePauses(v1::DescribePausesRequest),
     ReportLoad(v1::LoadReport),
     ReportBounds(v1::BoundsReport),
     StreamsHeartbeat(Box<v1::StreamsHeartbeat>),
@@ -105,6 +107,7 @@ impl Call {
             | Call::Transaction(Action::Add(_))
             | Call::RaiseLevel { .. } => true,
             Call::DescribeConsumers(_) | Call::ReportLoad(_) | Call::ReportBounds(_) => true,
+            Call::ChangePause(_) | Call::DescribePauses(_) => true,
             // A repeated partial heartbeat could be fenced. After an error, the client sends a full one.
             Call::ConsumerHeartbeats(_) | Call::StreamsHeartbeat(_) => false,
             Call::RebalanceConsumers(_) | Call::ReportCreationFailure { .. } => false,
@@ -125,6 +128,7 @@ impl Call {
             Call::ConsumerHeartbeats(_) | Call::StreamsHeartbeat(_) => true,
             Call::ReportLoad(_) | Call::ReportBounds(_) | Call::ReportCreationFailure { .. } => true,
             Call::DescribeConsumers(_) | Call::RebalanceConsumers(_) => false,
+            Call::ChangePause(_) | Call::DescribePauses(_) => false,
             // Decisions go through the log, and partitions ignore an outdated transaction number or marker (T1, T3).
             Call::Transaction(_) | Call::PollMarkers { .. } | Call::ReportMarkers(_) => true,
             Call::ReportUnreachable(_)
@@ -173,6 +177,8 @@ pub enum Reply {
     ConsumerHeartbeats(Vec<v1::ConsumerHeartbeatResult>),
     DescribeConsumers(v1::DescribeConsumersResponse),
     RebalanceConsumers(v1::RebalanceConsumersResponse),
+    ChangePause(v1::ChangePauseResponse),
+    DescribePauses(v1::DescribePausesResponse),
     ReportLoad,
     ReportBounds(v1::TimelineUpdate),
     StreamsHeartbeat(Box<v1::StreamsHeartbeatResult>),

@@ -9,6 +9,7 @@ use thalweg_proto::v1::{
     LeaveResponse, LeftMember, MemberHeartbeat,
 };
 
+use super::consumer::check_joiner;
 use super::disconnects::Disconnects;
 use super::events::{Effect, Reply};
 use super::group::{Cx, Group, GroupCall, GroupEffect, refused_join, refused_sync};
@@ -270,6 +271,7 @@ impl Session {
             return Err(no_group_id());
         }
         limits::check_join(state, request)?;
+        check_joiner(state, request)?;
 
         check_not_share(state, &request.group_id)
             .map_err(|refused| error(ErrorCode::InconsistentGroupProtocol, refused.message))?;
@@ -330,7 +332,13 @@ impl Session {
     }
 
     pub(crate) fn describe_group(&self, state: &State, id: &str) -> DescribedGroup {
+        if let Some(described) = self.consumers.describe_as_classic(state, id) {
+            return described;
+        }
+        let was_classic = state.consumers.get(id).is_some_and(|stored| stored.header.is_classic)
+            && self.consumers.state_name(id).is_none();
         match (self.groups.get(id), state.group(id)) {
+            (None, Some(stored)) if was_classic => described_empty(id, stored),
             _ if self.is_consumer_group(state, id) || self.is_streams_group(state, id) || state.has_share_group(id) => {
                 described_dead(id, format!("group '{id}' is not a classic group"))
             }

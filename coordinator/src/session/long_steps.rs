@@ -65,6 +65,8 @@ fn request_bytes(call: &Call) -> Option<usize> {
         | Call::Explain(_)
         | Call::DescribeShareGroup(_)
         | Call::DescribeConsumers(_)
+        | Call::ChangePause(_)
+        | Call::DescribePauses(_)
         | Call::RebalanceConsumers(_) => None,
     }
 }

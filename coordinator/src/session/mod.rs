@@ -24,6 +24,7 @@ mod logs;
 mod long_steps;
 mod markers;
 mod outages;
+mod pauses;
 mod plans;
 mod progress;
 mod reach;
@@ -32,7 +33,6 @@ mod shares;
 mod slow;
 mod step;
 mod streams;
-mod subscription;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -48,6 +48,7 @@ use thalweg_proto::v1;
 pub use self::compat::{Call, Effect, Event, Reply, command};
 pub(crate) use self::diagnosis::Diagnoses;
 pub(crate) use self::listing::LiveGroups;
+use crate::registry::subscription;
 use crate::registry::Machine;
 use crate::registry::context::{Context, Seed};
 use crate::settings::CoordinatorSettings;
@@ -86,6 +87,7 @@ enum Purpose {
     Group(String),
     ConsumerGroup(String),
     StreamsGroup(String),
+    Pause(Box<pauses::PauseCall>),
     /// Part `position` of a call on many groups.
     Part {
         call: Ticket,

@@ -50,7 +50,7 @@ impl Session {
                     self.connection_closed(now, report);
                 }
                 let errors =
-                    request.members.iter().map(|member| self.classic_heartbeat(now, machine, member)).collect();
+                    request.members.iter().map(|member| self.classic_heartbeat(now, machine, member, out)).collect();
                 out.push(Effect::Reply(ticket, Reply::Heartbeat(v1::HeartbeatResponse { errors })));
             }
             Call::StreamsHeartbeat(request) => self.streams_heartbeat(now, machine, ticket, *request, out),
@@ -65,6 +65,8 @@ impl Session {
                 out.push(Effect::Reply(ticket, Reply::DescribeConsumers(v1::DescribeConsumersResponse { groups })));
             }
             Call::RebalanceConsumers(request) => self.rebalance_consumers(now, machine, ticket, &request, out),
+            Call::ChangePause(request) => self.change_pause(machine.state(), ticket, request, out),
+            Call::DescribePauses(request) => self.describe_pauses(now, machine, ticket, request, out),
             Call::ReportLoad(report) => out.push(Effect::Reply(ticket, self.report_load(now, &report))),
             Call::ReportBounds(report) => {
                 out.push(Effect::Reply(ticket, Reply::ReportBounds(self.report_bounds(now, machine.state(), report))));
@@ -137,6 +139,7 @@ impl Session {
             Purpose::Group(id) => self.group_settled(now, machine, &id, &outcome, out),
             Purpose::ConsumerGroup(id) => self.consumers_settled(now, machine, &id, &outcome, out),
             Purpose::StreamsGroup(id) => self.streams_settled(now, machine.state(), &id, &outcome, out),
+            Purpose::Pause(call) => self.pause_settled(now, machine, *call, outcome, out),
             Purpose::Part { call, position } => self.part_settled(call, position, outcome, out),
             Purpose::DeleteOffsets { call, refused } => self.offsets_deleted(call, refused, outcome, out),
             Purpose::PlanMoves => self.plan_moves_settled(outcome),

@@ -130,7 +130,7 @@ impl Session {
                     self.check_staging_member(state, commit)?;
                 }
                 limits::check_commit(state, commit)?;
-                Ok(self.remove_oversized(commit))
+                Ok(self.remove_refused(state, commit))
             }
             _ => Ok(Vec::new()),
         });

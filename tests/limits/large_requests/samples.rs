@@ -252,6 +252,7 @@ fn questions(topic_id: &Value) -> Vec<Sample> {
             "exposure" => (107, json!(""), 0),
             "group-plan" => (111, json!(GROUP), 69),
             "group-rebalance" => (112, json!(GROUP), 69),
+            "group-pause" => (114, json!({"group": GROUP, "is_resume": true, "topics": {"t": [0]}}), 0),
             "queues" => (119, json!(GROUP), 69),
             _ => panic!("no sample of the Inspect question {name}"),
         };

@@ -86,6 +86,10 @@ fn a_denied_topic_is_not_listed_changed_or_distinguishable_from_a_missing_one() 
         8,
         &request!(OffsetCommitRequest { group_id: "secret-group", topics: [{ name: "mine", partitions: [{}] }] }),
     );
+    server.cli.ok("group pause g -t secret --unread-from earliest");
+    let shown = Probe::new(alice).send("Inspect pause");
+    assert!(shown.contains("paused_at_ms") && !shown.contains("secret"), "{shown}");
+    assert!(Probe::new(admin).send("Inspect pause").contains("secret"));
     for question in ["Inspect diagnosis", "Inspect diagnoses"] {
         let shown = Probe::new(alice).send(question);
         assert!(shown.contains("condition") && !shown.contains("secret"), "{shown}");

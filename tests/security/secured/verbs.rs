@@ -51,7 +51,7 @@ cluster info; cluster health; doctor => every port is secured; doctor listeners;
 topic create t -r 2; topic list; topic describe t; topic alter t --set retention.ms=-1; topic produce t
 topic consume t -e -G g; topic why-kept t; export t --dir ~/export --group export
 group list; group describe g; group explain g; group seek g --to earliest; group offset-delete g -t t; group delete export
-group remove-member g x => no member
+group remove-member g x => no member; group pause g -t t --unread-from latest; group resume g
 perf produce t --records 10; perf consume t --records 10; perf e2e t --records 3; topic trim t --to 1
 partition list; partition verify t; partition move t:0 --to 1,2; partition transfer-leader t:0 --to 2
 partition elect t --unclean --yes => leader; partition rebuild t:0 --broker 3 --yes => replica

@@ -160,7 +160,7 @@ impl World {
             client_id: format!("c{member}"),
             client_host: "h".to_owned(),
             api_version: 9,
-            reason: String::new(),
+            ..Default::default()
         };
         session(Call::Join { request, fresh_id: String::new() })
     }

@@ -31,6 +31,7 @@ pub enum Scenario {
     Outage,
     Handover,
     Rejoin,
+    Pauses,
 }
 
 /// A seed that broke a rule.
@@ -129,6 +130,7 @@ fn run_scenarios(seed: u64, only: Option<Scenario>, world: &mut World) -> Result
         Scenario::Links => links::run(seed, world.story.as_mut()).map(drop),
         Scenario::Liveness => liveness::run(seed, world.story.as_mut()).map(drop),
         Scenario::Outage => outage::run(seed, &mut world.counts.outages, world.story.as_mut()),
+        Scenario::Pauses => assignment::run_with_operator(seed, world.story.as_mut()).map(drop),
         Scenario::Producers => producers::run(seed, world.story.as_mut()).map(drop),
         Scenario::Schemas => schemas::run(seed, world.story.as_mut()).map(drop),
         Scenario::Rejoin => rejoin::run(seed, world.story.as_mut()).map(drop),

@@ -2,8 +2,8 @@
 
 use self::Detector::{Script, SecondRule, Seed};
 use crate::run::Scenario::{
-    self, Assignment, Clocks, Compaction, Handover, Links, Liveness, Outage, Producers, Rejoin, Replication, Retention,
-    Schemas, Shares, Streams, Tiering, Transactions,
+    self, Assignment, Clocks, Compaction, Handover, Links, Liveness, Outage, Pauses, Producers, Rejoin, Replication,
+    Retention, Schemas, Shares, Streams, Tiering, Transactions,
 };
 use crate::scripts::{cleaner, cluster, handover, journal, producers, registry, replica};
 
@@ -286,6 +286,10 @@ pub const ZOO: &[Mutant] = &[
         "an earlier epoch commits only partitions owned since then (Q7)",
         Seed(Assignment),
     ),
+    one(&["pause-withholds"], "a paused partition is in no member's target (Q12)", Seed(Pauses)),
+    one(&["pause-keeps-form"], "a paused group does not return to the classic form (Q11)", Seed(Pauses)),
+    one(&["pause-seek-released"], "an operator sets only the offsets of released partitions (Q12)", Seed(Pauses)),
+    one(&["pause-fence"], "only its next owner replaces an offset that was set during a pause (Q12)", Seed(Pauses)),
     one(&["streams-awaits-release"], "a task becomes active only when no other member owns it (Q8)", Seed(Streams)),
     one(&["streams-needs-report"], "a revoked task stays owned until its member reports its end (Q8)", Seed(Streams)),
     one(&["streams-restore-revoking"], "a new leader knows the tasks that are being revoked (Q8)", Seed(Streams)),

@@ -9,6 +9,7 @@ use thalweg_wire::holds::GroupHold;
 use thalweg_wire::inspect::GroupReport;
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
 use thalweg_wire::obstacles::RefusedRequests;
+use thalweg_wire::pause::PauseOrder;
 use thalweg_wire::replicas::ReplicaRequest;
 use thalweg_wire::{Api, Question, link};
 
@@ -85,6 +86,11 @@ pub(super) fn change(request: &InspectRequest) -> Option<String> {
     let Need::Permission { row, .. } = classify(request)? else { return None };
     let question = Question::from_code(request.kind)?;
     let is_change = Row::of(Action::Inspect(row))?.is_explicit || question == Question::GroupRebalance;
+    if question == Question::ChangePause {
+        let PauseOrder { group, is_resume, topics, dry_run, .. } = serde_json::from_str(&request.subject).ok()?;
+        let order = serde_json::json!({"group": group, "is_resume": is_resume, "topics": topics});
+        return (!dry_run).then(|| format!("{row} {order}"));
+    }
     if question == Question::LinkOrder {
         // Parsing drops unknown fields, so the login has only one place.
         let mut order = serde_json::to_value(serde_json::from_str::<link::LinkOrder>(&request.subject).ok()?).ok()?;
@@ -121,10 +127,16 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::Traffic => on_cluster("traffic"),
         Question::Throughput | Question::Lags => on_cluster("traffic"),
         Question::Diagnoses if subject.is_empty() => Need::EachItem,
-        Question::LagHistory | Question::Diagnoses => on("group", ResourceType::Group, subject.clone()),
+        Question::LagHistory | Question::Diagnoses | Question::Pause => {
+            on("group", ResourceType::Group, subject.clone())
+        }
         Question::Queues => on("queues", ResourceType::Group, subject.clone()),
         Question::GroupPlan => on("group-plan", ResourceType::Group, subject.clone()),
         Question::GroupRebalance => on("group-rebalance", ResourceType::Group, subject.clone()),
+        // The handler checks the topics.
+        Question::ChangePause => {
+            on("group-pause", ResourceType::Group, serde_json::from_str::<PauseOrder>(subject).ok()?.group)
+        }
         Question::Quorum | Question::VoterRacks => on_cluster("quorum"),
         Question::BrokerHealth | Question::MetadataLag | Question::Clocks => on_cluster("health"),
         Question::Obstacles | Question::Paths => on_cluster("health"),

@@ -109,6 +109,7 @@ table! {
     Inspect("group") => [(Group, Describe)];
     Inspect("group-plan") => [(Group, Describe)];
     Inspect("group-rebalance") => [(Group, AlterConfigs)];
+    Inspect("group-pause") => [(Group, AlterConfigs), (Topic, Describe)];
     Api(Api::ListGroups) => [(Group, Describe)].or(Describe);
     Api(Api::DeleteGroups) => [(Group, Delete)];
     Api(Api::ShareGroupHeartbeat) => [(Group, Read), (Topic, Describe)];

@@ -8,6 +8,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::machine::network::heartbeats::Beat;
+use crate::share::queue::with_config;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
     let record = MemberRequest::begin(services, cx);
@@ -17,6 +18,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: Heartbeat
         member_id: request.member_id.clone(),
         instance_id: request.group_instance_id,
         connection: record.connection(),
+        settings: with_config(services, &request.group_id, |config| config.classic_settings()),
     };
     let code = match services.groups.heartbeat(member).await {
         Ok(error) => kafka_code(Some(&error)),

@@ -13,19 +13,21 @@ use thalweg_wire::messages::{JoinGroupRequest, JoinGroupResponse};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
+use crate::share::queue::with_config;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
     let member_id = request.member_id.clone();
-    match services.groups.join(forwarded(cx, request)).await {
+    match services.groups.join(forwarded(services, cx, request)).await {
         Ok(joined) => answer(joined, member_id),
         Err(code) => refused(code, member_id),
     }
 }
 
-fn forwarded(cx: &RequestContext, request: JoinGroupRequest) -> v1::JoinRequest {
+fn forwarded(services: &Services, cx: &RequestContext, request: JoinGroupRequest) -> v1::JoinRequest {
     let has_own_timeout = cx.version() >= 1;
     let protocols = request.protocols.into_iter();
     v1::JoinRequest {
+        settings: with_config(services, &request.group_id, |config| config.classic_settings()),
         group_id: request.group_id,
         member_id: request.member_id,
         instance_id: request.group_instance_id,

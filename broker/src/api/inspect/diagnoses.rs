@@ -8,6 +8,7 @@ use thalweg_proto::v1;
 use thalweg_wire::Api;
 use thalweg_wire::diagnosis::{Diagnoses, Diagnosis, EventMember, OffsetChange, TimelineEvent};
 
+use super::pauses;
 use crate::api::access::Access;
 use crate::api::access::table::Action;
 use crate::api::request::RequestContext;
@@ -54,6 +55,7 @@ fn diagnosis(found: v1::GroupDiagnosis, shows_topic: impl Fn(&str) -> bool) -> D
         condition: found.condition,
         is_problem: found.is_problem,
         member_count: found.member_count,
+        pause: found.pause.map(|pause| pauses::pause(pause, &shows_topic)),
         ..Diagnosis::default()
     };
     if !shows_topic(&found.topic) {
@@ -74,6 +76,8 @@ fn diagnosis(found: v1::GroupDiagnosis, shows_topic: impl Fn(&str) -> bool) -> D
         silent_ms: found.silent_ms,
         load_relief_percent: found.load_relief_percent,
         assignor: found.assignor,
+        can_pause: found.can_pause,
+        can_assign: found.can_assign,
         ..outline
     }
 }
@@ -89,7 +93,7 @@ fn event(event: v1::GroupEvent) -> TimelineEvent {
     }
 }
 
-fn member(member: v1::RebalanceMember) -> EventMember {
+pub(super) fn member(member: v1::RebalanceMember) -> EventMember {
     let v1::RebalanceMember { member_id, instance_id, client_id, client_host, .. } = member;
     EventMember { member_id, instance_id, client_id, client_host }
 }

@@ -14,6 +14,7 @@ mod holds;
 mod local_retention;
 mod node;
 mod paths;
+mod pauses;
 mod placement;
 mod replicas;
 mod schemas;
@@ -94,6 +95,8 @@ async fn answer(
             GroupPlan => group_rebalance::handle(services, cx, moves(subject, true)).await?,
             GroupRebalance => group_rebalance::handle(services, cx, moves(subject, false)).await?,
             Diagnoses => Box::pin(diagnoses::report(services, cx, subject)).await.map_err(explained)?,
+            ChangePause => Box::pin(pauses::change(services, cx, &subject)).await?,
+            Pause => Box::pin(pauses::status(services, cx, subject)).await?,
             Traffic => traffic(services),
             Throughput => services.history.lock().throughput().iter().copied().collect(),
             LagHistory => history::lag_history(services, cx, &subject).await?,

@@ -1,4 +1,4 @@
-//! AlterShareGroupOffsets (key 91, version 0): sets the start offsets of a share group without members, or creates the group.
+//! AlterShareGroupOffsets (key 91, version 0): sets the start offsets of a share group without members or of paused partitions, or creates the group.
 
 use thalweg_model::{ErrorCode, TopicId, TopicName};
 use thalweg_proto::v1;

@@ -101,7 +101,7 @@ fn begin(exchange: &mut Exchange<'_>, request: &ShareFetchRequest) -> Result<Vec
         let message = format!("a share session has at most {SESSION_PARTITIONS_MAX} partitions; add consumers");
         return Err((ErrorCode::InvalidRequest, message));
     }
-    // An operator may have reset the offsets while the group was empty.
+    // An operator may have reset the offsets while the group was empty, or the partition paused.
     for queue in added.into_iter().filter_map(|id| queues.find(&exchange.member.group, id)) {
         queue.update(SharePartition::verify_claim);
     }

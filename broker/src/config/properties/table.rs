@@ -66,6 +66,7 @@ pub const PROPERTIES: &[Property] = &[
     other("errors.deadletterqueue.topic.name.prefix", Text, "dlq.", Running, "the required prefix of dead-letter topic names"),
     number("fetch.max.bytes", Int, "57671680", 1_024, Broker, "the maximum size of the records in a fetch response"),
     number("follower.replication.throttled.rate", Long, "9223372036854775807", 1, Running, "bytes per second that this broker receives for moves; by default the rate adapts to produce latency"),
+    other("group.classic.assignment", Text, "client", Running, "who assigns the partitions of a classic group: client or coordinator"),
     number("group.consumer.assignment.interval.ms", Int, "1000", 0, Running, "the minimum time between two assignments of a consumer group"),
     other("group.consumer.assignors", List, "uniform,range,load", Running, "the assignors that members may request; the first is the default"),
     number("group.consumer.default.disconnect.grace.ms", Int, "0", 0, Cluster, "the disconnect grace where neither the group nor the broker sets one; a new cluster sets it to 12000"),

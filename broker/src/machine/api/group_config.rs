@@ -7,7 +7,7 @@ use std::time::Duration;
 use thalweg_model::NodeId;
 use thalweg_model::limits::prefix;
 use thalweg_proto::v1::{Assignor, ConfigRecord, ConsumerSettings, StreamsSettings};
-use thalweg_proto::{LEVEL_OF_DISCONNECT_GRACE, LEVEL_OF_KEY_ORDER, LEVEL_OF_RETRY_DELAYS};
+use thalweg_proto::{LEVEL_OF_DISCONNECT_GRACE, LEVEL_OF_KEY_ORDER, LEVEL_OF_PAUSES, LEVEL_OF_RETRY_DELAYS};
 
 use crate::config::groups::GroupKey;
 pub(crate) use crate::config::groups::reset_duration_ms;
@@ -66,7 +66,14 @@ impl<'a> GroupConfig<'a> {
             load_interval_ms: number(group_keys::CONSUMER_LOAD_INTERVAL_MS),
             allows_upgrade: allows("upgrade"),
             allows_downgrade: allows("downgrade"),
+            assigns_classic: self.image.level() >= LEVEL_OF_PAUSES
+                && self.read(group_keys::CLASSIC_ASSIGNMENT) == "coordinator",
         }
+    }
+
+    /// What a classic member's JoinGroup and Heartbeat carry.
+    pub fn classic_settings(&self) -> Option<ConsumerSettings> {
+        (self.image.level() >= LEVEL_OF_PAUSES).then(|| self.consumer_settings())
     }
 
     pub fn streams_settings(&self) -> StreamsSettings {
@@ -192,7 +199,8 @@ impl Image {
 }
 
 /// The level from which the keys with a prefix can be set.
-const KEY_LEVELS: [(&str, u32); 3] = [
+const KEY_LEVELS: [(&str, u32); 4] = [
+    ("classic.assignment", LEVEL_OF_PAUSES),
     ("share.retry.delay.", LEVEL_OF_RETRY_DELAYS),
     ("consumer.disconnect.", LEVEL_OF_DISCONNECT_GRACE),
     ("share.ordering", LEVEL_OF_KEY_ORDER),

@@ -151,6 +151,7 @@ impl ImageBuilder {
             | Kind::StagedOffset(_)
             | Kind::Recovery(_)
             | Kind::Streams(_)
+            | Kind::GroupPause(_)
             | Kind::LinkedGroup(_)
             | Kind::SchemaEntry(_)
             | Kind::SchemaHead(_)

@@ -48,6 +48,10 @@ pub(super) fn longest(kind: &Kind) -> usize {
         Kind::CommitHeads(request) => most(&request.changes, of_head_change),
         Kind::ClaimBucket(claim) => claim.url.len(),
         Kind::ForgetTopics(emptied) => most(&emptied.topic_ids, |id| [id.len()]),
+        Kind::ChangePause(change) => (most(&change.topics, |topic| [topic.name.len()]))
+            .max(most(&change.first_offsets, |offset| [offset.topic.len(), offset.metadata.len()]))
+            .max(most(&change.subscribed_topics, |name| [name.len()]))
+            .max(change.group_id.len().max(change.user.len())),
         Kind::ChangeLink(change) => change.link_id.len(),
         Kind::InitCluster(_)
         | Kind::VerifyHash(_)

@@ -160,6 +160,8 @@ pub(super) fn consequences(state: &State, context: &Context, kind: &command::Kin
         |id: &str, mark| state.links.links_of_group(id).map(|link| group_record(link, id, mark)).collect::<Vec<_>>();
     let reset = match kind {
         _ if records.is_empty() => return Vec::new(),
+        // The offsets of added partitions are no sign that a group is used here.
+        command::Kind::CreatePartitions(_) => return Vec::new(),
         command::Kind::DeleteGroup(deletion) => {
             let id = &deletion.group_id;
             return [marks(id, Mark::Removed), counted_deletion(state, id), noted_deletion(state, id)].concat();
@@ -202,7 +204,7 @@ fn noted_deletion(state: &State, group_id: &str) -> Vec<Record> {
 }
 
 /// The link wrote the offsets of an idle group long ago, so they would otherwise expire at the next check.
-fn restarted_retention(state: &State, context: &Context, id: &str) -> Vec<Record> {
+pub(in crate::registry) fn restarted_retention(state: &State, context: &Context, id: &str) -> Vec<Record> {
     let offsets = state.offsets_of(id).into_iter().flatten().flat_map(|(topic, partitions)| {
         partitions.iter().map(move |(partition, stored)| {
             Kind::Offset(OffsetRecord {

@@ -17,6 +17,7 @@ use thalweg_proto::metadata::{Record, command};
 use thalweg_proto::v1::{KafkaError, LinkChange, LinkRecord, LinkUpdate};
 
 pub(crate) use self::deletions::held_offsets;
+pub(super) use self::groups::restarted_retention;
 pub(super) use self::moved::check_deletion;
 use self::table::LinkId;
 use super::context::Context;

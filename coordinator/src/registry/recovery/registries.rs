@@ -59,7 +59,7 @@ registries! {
     Offsets: "committed offsets", Origin::Source,
         "consumers read later records again; newer groups use auto.offset.reset";
     Groups: "groups", Origin::Source,
-        "newer ones start anew, and deleted ones return";
+        "newer ones start anew, deleted ones return, and later pauses and resumes are undone";
     SharePartitions: "progress of share groups", Origin::Source,
         "later acknowledgements are lost; newer subscriptions use share.auto.offset.reset";
     Transactions: "transactions", Origin::Source,
@@ -136,7 +136,7 @@ impl Registry {
             Kind::ProducerIds(_) | Kind::NodeIds(_) | Kind::Recovery(_) => Registry::Counters,
             Kind::Cluster(_) | Kind::Feature(_) => Registry::Cluster,
             Kind::Streams(record) if matches!(record.part, Some(Part::Member(_))) => Registry::Members,
-            Kind::Streams(_) => Registry::Groups,
+            Kind::Streams(_) | Kind::GroupPause(_) => Registry::Groups,
             Kind::AutomaticPlans(_) => Registry::Plan,
             Kind::BucketHead(_) | Kind::Bucket(_) => Registry::Bucket,
             Kind::Link(_)

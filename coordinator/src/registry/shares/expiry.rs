@@ -17,6 +17,9 @@ use crate::registry::state::{State, topic_id};
 pub(super) fn expire(state: &State, context: &Context, command: &ShareExpiry, out: &mut Vec<Kind>) {
     for id in BTreeSet::from_iter(&command.group_ids).into_iter().filter(|id| !state.links.holds_group(id)) {
         let Some(group) = state.shares.group(id).filter(|group| group.members.is_empty()) else { continue };
+        if state.pauses.get(id).is_some() {
+            continue;
+        }
         if group.empty_since_ms == 0 || context.time.0.saturating_sub(group.empty_since_ms) < command.retention_ms {
             continue;
         }

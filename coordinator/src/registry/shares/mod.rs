@@ -12,8 +12,8 @@ use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::share_range::Status;
 use thalweg_proto::v1::{
-    DrainedReport, KafkaError, ShareClaim, ShareCommand, ShareExpiry, ShareGroupRecord, ShareGroupUpdate, ShareKey,
-    ShareMemberRecord, ShareOffset, SharePartitionRecord, ShareReset, ShareResult, ShareState,
+    CommitOffset, DrainedReport, KafkaError, ShareClaim, ShareCommand, ShareExpiry, ShareGroupRecord, ShareGroupUpdate,
+    ShareKey, ShareMemberRecord, ShareOffset, SharePartitionRecord, ShareReset, ShareResult, ShareState,
 };
 
 use self::table::ShareGroup;
@@ -147,10 +147,9 @@ fn update(state: &State, context: &Context, command: &ShareGroupUpdate, out: &mu
     let is_empty = command.member.is_none() && group.members.keys().all(|member_id| removed_ids.contains(member_id));
     let empty_since_ms = if is_empty { retention_start(state, context) } else { 0 };
     if !out.is_empty() {
-        let epoch = group.epoch.max(FIRST_EPOCH).checked_add(1).unwrap_or(FIRST_EPOCH);
         out.push(Kind::ShareGroup(ShareGroupRecord {
             group_id: id.clone(),
-            epoch,
+            epoch: epoch_after(group),
             empty_since_ms,
             ..Default::default()
         }));
@@ -159,6 +158,17 @@ fn update(state: &State, context: &Context, command: &ShareGroupUpdate, out: &mu
         out.push(Kind::ShareGroup(ShareGroupRecord { empty_since_ms, ..group.record(id) }));
     }
     Ok(())
+}
+
+fn epoch_after(group: &ShareGroup) -> i32 {
+    group.epoch.max(FIRST_EPOCH).checked_add(1).unwrap_or(FIRST_EPOCH)
+}
+
+/// For a change of the group's pause: members confirm the new epoch, and the retention starts again.
+pub(super) fn next_epoch(state: &State, id: &str) -> Option<Record> {
+    let group = state.shares.group(id)?;
+    let restarted = expiry::restarted(group.record(id));
+    Some(record(Kind::ShareGroup(ShareGroupRecord { epoch: epoch_after(group), ..restarted })))
 }
 
 /// 0 at levels that store no such time.
@@ -215,9 +225,12 @@ fn reset(
     let (id, empty) = (&command.group_id, ShareGroup::default());
     check_id(state, id)?;
     let group = state.shares.group(id).unwrap_or(&empty);
-    check_empty(id, group)?;
-    let mut seen = BTreeSet::new();
+    let is_paused = |one: &ShareOffset| state.pauses.covers(id, &one.topic, one.partition);
+    if command.offsets.is_empty() || !command.offsets.iter().all(is_paused) {
+        check_empty(id, group)?;
+    }
     if command.offsets.is_empty() {
+        let mut seen = BTreeSet::new();
         find(state, id)?;
         let delete = |name: &String| {
             let topic = state.topic(name).filter(|topic| group.partitions_of(topic.id).next().is_some());
@@ -231,28 +244,9 @@ fn reset(
         };
         return Ok(command.deleted_topics.iter().map(delete).collect());
     }
-    let mut results = Vec::new();
-    for ShareOffset { topic, partition, start_offset } in &command.offsets {
-        let topic = state.topic(topic).map(|topic| topic.id).filter(|id| state.partition(*id, *partition).is_some());
-        let changed = match topic {
-            None => Err(error(ErrorCode::UnknownTopicOrPartition, "")),
-            Some(_) if *start_offset < -1 => Err(error(ErrorCode::InvalidRequest, "the start offset is below -1")),
-            Some(topic) => {
-                if seen.insert(topic) {
-                    add_partitions(state, id, group, topic, out);
-                }
-                Ok(SharePartitionRecord {
-                    key: Some(ShareKey { group_id: id.clone(), topic_id: id_bytes(topic), partition: *partition }),
-                    writer: group.partitions.get(&(topic, *partition)).and_then(|stored| stored.writer),
-                    state: starting_at(*start_offset),
-                    ..Default::default()
-                })
-            }
-        };
-        results.push(store(changed, out));
-    }
+    let results = set_offsets(state, id, group, &command.offsets, out);
     let empty_since_ms = retention_start(state, context);
-    if !out.is_empty() && (empty_since_ms != 0 || !state.has_share_group(id)) {
+    if !out.is_empty() && group.members.is_empty() && (empty_since_ms != 0 || !state.has_share_group(id)) {
         let epoch = group.epoch.max(FIRST_EPOCH);
         out.push(Kind::ShareGroup(ShareGroupRecord {
             group_id: id.clone(),
@@ -264,6 +258,47 @@ fn reset(
     Ok(results)
 }
 
+/// The start offsets that are stored with a pause.
+pub(super) fn first_offsets(state: &State, id: &str, offsets: impl Iterator<Item = CommitOffset>) -> Vec<Record> {
+    let offsets =
+        offsets.map(|one| ShareOffset { topic: one.topic, partition: one.partition, start_offset: one.offset });
+    let mut out = Vec::new();
+    if let Some(group) = state.shares.group(id) {
+        set_offsets(state, id, group, &Vec::from_iter(offsets), &mut out);
+    }
+    out.into_iter().map(record).collect()
+}
+
+fn set_offsets(
+    state: &State,
+    id: &str,
+    group: &ShareGroup,
+    offsets: &[ShareOffset],
+    out: &mut Vec<Kind>,
+) -> Vec<ShareResult> {
+    let (mut seen, mut results) = (BTreeSet::new(), Vec::new());
+    for ShareOffset { topic, partition, start_offset } in offsets {
+        let topic = state.topic(topic).map(|topic| topic.id).filter(|id| state.partition(*id, *partition).is_some());
+        let changed = match topic {
+            None => Err(error(ErrorCode::UnknownTopicOrPartition, "")),
+            Some(_) if *start_offset < -1 => Err(error(ErrorCode::InvalidRequest, "the start offset is below -1")),
+            Some(topic) => {
+                if seen.insert(topic) {
+                    add_partitions(state, id, group, topic, out);
+                }
+                Ok(SharePartitionRecord {
+                    key: Some(ShareKey { group_id: id.to_owned(), topic_id: id_bytes(topic), partition: *partition }),
+                    writer: group.partitions.get(&(topic, *partition)).and_then(|stored| stored.writer),
+                    state: starting_at(*start_offset),
+                    ..Default::default()
+                })
+            }
+        };
+        results.push(store(changed, out));
+    }
+    results
+}
+
 fn check_empty(id: &str, group: &ShareGroup) -> Result<(), KafkaError> {
     if group.members.is_empty() {
         return Ok(());
@@ -272,7 +307,7 @@ fn check_empty(id: &str, group: &ShareGroup) -> Result<(), KafkaError> {
 }
 
 /// The first unfinished offset.
-pub(super) fn start_offset(stored: &SharePartitionRecord) -> Option<i64> {
+pub(crate) fn start_offset(stored: &SharePartitionRecord) -> Option<i64> {
     stored.state.as_ref().map(ShareState::start_offset)
 }
 

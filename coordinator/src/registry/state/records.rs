@@ -31,6 +31,7 @@ impl State {
             groups,
             consumers,
             streams,
+            pauses,
             offsets,
             next_producer_id,
             coordinators,
@@ -48,6 +49,7 @@ impl State {
             links,
             schemas,
             configs: _,
+            subscribers: _,
             usage: _,
         } = self;
         let cluster = cluster_id.iter().map(|id| Kind::Cluster(ClusterRecord { cluster_id: id.clone() }));
@@ -60,6 +62,7 @@ impl State {
             .chain(groups.values().cloned().map(Kind::Group))
             .chain(consumers.records())
             .chain(streams.records())
+            .chain(pauses.records())
             .chain(offsets.records())
             .chain(coordinators.values().cloned().map(Kind::Coordinator));
         let after_plan = (tokens.values().cloned().map(Kind::Token))
@@ -155,6 +158,7 @@ pub fn is_for_brokers(record: &Record) -> bool {
             | Kind::StagedOffset(_)
             | Kind::Recovery(_)
             | Kind::Streams(_)
+            | Kind::GroupPause(_)
             | Kind::LinkedGroup(_)
             | Kind::SchemaEntry(_)
             | Kind::SchemaHead(_)

@@ -182,6 +182,7 @@ fn stage(
     if names_member(commit) || state.has_share_group(&commit.group_id) {
         offsets::check_committer(state, commit)?;
     }
+    super::pauses::check_staging(state, commit)?;
     let texts = commit.offsets.iter().map(|offset| commit.group_id.len() + offset.topic.len() + offset.metadata.len());
     check_room_for_items(state.transactions(), commit.offsets.len(), texts.sum())?;
     let (result, records) = offsets::commit_records(state, context, commit);

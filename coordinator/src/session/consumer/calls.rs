@@ -77,17 +77,12 @@ impl Session {
         self.groups.load(now, state, id);
         if let Some(classic) = self.groups.get(id) {
             let members = classic.settled_members().ok_or_else(|| busy(id))?;
-            let refuse = |why: &str| {
-                error(
-                    ErrorCode::GroupIdNotFound,
-                    format!("classic group '{id}' cannot be converted while it has members: {why}"),
-                )
-            };
+            let refuse = |why: &str| not_convertible(id, why);
             if classic.has_members() && classic.protocol_type() != Some(PROTOCOL_TYPE) {
                 return Err(refuse("they are not consumers"));
             }
             if classic.has_members() && !request.settings.is_some_and(|settings| settings.allows_upgrade) {
-                return Err(refuse("group.consumer.migration.policy forbids it"));
+                return Err(refuse(FORBIDDEN));
             }
             group.adopt(&cx, members).ok_or_else(|| refuse("their assignor uses a custom format"))?;
             group.disconnects = classic.disconnects.converted(|id| group.members.contains_key(id));
@@ -98,7 +93,7 @@ impl Session {
         Ok(result)
     }
 
-    /// Returns the call unless it is for a live consumer group.
+    /// Returns the call unless it is for a live consumer group, or makes its group one.
     pub(in crate::session) fn offer_to_consumers(
         &mut self,
         now: MonoTime,
@@ -109,14 +104,29 @@ impl Session {
         out: &mut Vec<Effect>,
     ) -> Option<GroupCall> {
         self.refresh_consumers(now, machine.state(), id);
-        let Some((group, cx)) = self.consumers.open(now, machine, id) else { return Some(call) };
-        if group.is_downgrading || group.members.is_empty() {
-            group.deferred.push((ticket, call));
-        } else {
-            let refusal = refusal_of(&call);
-            let reply = Box::new(group.classic_call(&cx, call));
-            self.consumers.respond(id, Held::Reply { ticket, reply, refusal }, out);
-        }
+        let (refusal, size_max) = (refusal_of(&call), self.settings.group_max_size);
+        let reply = match self.consumers.open(now, machine, id) {
+            Some((group, _)) if group.is_downgrading || group.members.is_empty() => {
+                group.deferred.push((ticket, call));
+                return None;
+            }
+            Some((group, cx)) => group.classic_call(&cx, call, size_max),
+            None => {
+                let GroupCall::Join { request, .. } = &call else { return Some(call) };
+                match self.adopted_for(now, machine, request) {
+                    Ok(None) => return Some(call),
+                    Ok(Some(mut group)) => {
+                        let reply = group.classic_call(&Cx::new(now, machine, &self.consumers.loads), call, size_max);
+                        if !group.members.is_empty() {
+                            self.install(id, group, out);
+                        }
+                        reply
+                    }
+                    Err(refused) => refused_join(&request.member_id, refused),
+                }
+            }
+        };
+        self.consumers.reply_when_stored(id, ticket, reply, refusal, out);
         None
     }
 
@@ -126,8 +136,9 @@ impl Session {
         now: MonoTime,
         machine: &Machine,
         request: &MemberHeartbeat,
+        out: &mut Vec<Effect>,
     ) -> KafkaError {
-        self.refresh_consumers(now, machine.state(), &request.group_id);
+        self.reassign(now, machine, &request.group_id, request.settings, out);
         match self.consumers.open(now, machine, &request.group_id) {
             Some((group, _)) => group.classic_heartbeat(now, request).err().unwrap_or_default(),
             None => self.groups.heartbeat(now, request),
@@ -162,8 +173,8 @@ impl Session {
             None if exists => Err(error(ErrorCode::InvalidRequest, format!("group '{id}' has no members"))),
             None => Err(not_found(state, id)),
         };
-        let reply = Box::new(result.map_or_else(refused_rebalance, Reply::RebalanceConsumers));
-        self.consumers.respond(id, Held::Reply { ticket, reply, refusal: refused_rebalance }, out);
+        let reply = result.map_or_else(refused_rebalance, Reply::RebalanceConsumers);
+        self.consumers.reply_when_stored(id, ticket, reply, refused_rebalance, out);
     }
 
     pub(in crate::session) fn report_load(&mut self, now: MonoTime, report: &LoadReport) -> Reply {
@@ -193,6 +204,12 @@ fn not_found(state: &State, id: &str) -> KafkaError {
     error(ErrorCode::GroupIdNotFound, message)
 }
 
+pub(super) fn not_convertible(id: &str, why: &str) -> KafkaError {
+    error(ErrorCode::GroupIdNotFound, format!("classic group '{id}' cannot be converted while it has members: {why}"))
+}
+
 fn busy(id: &str) -> KafkaError {
     error(ErrorCode::CoordinatorLoadInProgress, format!("a change of group '{id}' is being stored; retry"))
 }
+
+pub(super) const FORBIDDEN: &str = "group.consumer.migration.policy forbids it";

@@ -9,11 +9,12 @@ use bytes::Bytes;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, MonoTime, mutant};
 use thalweg_proto::v1::{
-    ClassicProfile, ClassicProtocol, ConsumerProfile, ConsumerSubscription, GroupMember, GroupProtocol, GroupRecord,
-    JoinRequest, JoinResponse, KafkaError, LeaveRequest, LeaveResponse, LeftMember, MemberHeartbeat, SyncRequest,
-    SyncResponse,
+    ClassicProfile, ClassicProtocol, ConsumerProfile, ConsumerSubscription, DescribedGroup, DescribedMember,
+    GroupMember, GroupProtocol, GroupRecord, JoinRequest, JoinResponse, KafkaError, LeaveRequest, LeaveResponse,
+    LeftMember, MemberHeartbeat, SyncRequest, SyncResponse,
 };
 
+use super::adoption::is_known;
 use super::group::{Cx, Group};
 use super::member::{Member, Tp, exists, to_sets};
 use crate::registry::consumers::{PROTOCOL_TYPE, unknown_member};
@@ -60,12 +61,15 @@ impl Group {
 
     /// The classic group to become, once only classic members are left and all have synced the same generation.
     pub fn to_classic(&self, state: &State) -> Option<GroupRecord> {
-        let is_ready = |member: &Member| !self.must_rejoin(member) && member.ownership.rebalance_deadline.is_none();
+        let is_ready = |member: &Member| {
+            // A broker with another value of the key would make its member's next heartbeat undo the conversion.
+            let is_agreed = self.unknown_assignor_count > 0 || member.settings.is_none_or(|own| !own.assigns_classic);
+            is_agreed && !self.must_rejoin(member) && member.ownership.rebalance_deadline.is_none()
+        };
         if !self.wants_downgrade() || !self.is_stable() || !self.members.values().all(|member| is_ready(member)) {
             return None;
         }
-        let first = self.members.values().next()?.profile.classic.as_ref()?;
-        let protocol = first.protocols.iter().find(|protocol| self.all_offer(&protocol.name))?;
+        let protocol_name = self.common_protocol()?.to_owned();
         let members = self.members.iter().map(|(id, member)| {
             let profile = member.profile.clone();
             let classic = profile.classic.unwrap_or_default();
@@ -81,19 +85,52 @@ impl Group {
                 assignment: encoded_assignment(state, member),
             }
         });
-        Some(GroupRecord {
-            protocol_name: Some(protocol.name.clone()),
-            members: members.collect(),
-            ..Default::default()
-        })
+        Some(GroupRecord { protocol_name: Some(protocol_name), members: members.collect(), ..Default::default() })
     }
 
-    pub fn classic_call(&mut self, cx: &Cx<'_>, call: GroupCall) -> Reply {
+    /// Whether the group has this form on behalf of its classic members, and not only because it has others too.
+    pub fn serves_classic(&self) -> bool {
+        self.header.is_classic || (self.classic_count > 0 && self.settings().assigns_classic)
+    }
+
+    /// Unlike a classic group, it shows assignments during a rebalance, because its members keep reading.
+    pub fn describe_as_classic(&self, state: &State) -> DescribedGroup {
+        let protocol_name = self.common_protocol().unwrap_or_default();
+        let members = self.members.iter().map(|(id, member)| {
+            let mut protocols = member.profile.classic.iter().flat_map(|classic| &classic.protocols);
+            DescribedMember {
+                member_id: id.clone(),
+                instance_id: member.profile.instance_id.clone(),
+                client_id: member.profile.client_id.clone(),
+                client_host: member.profile.client_host.clone(),
+                metadata: protocols
+                    .find(|own| own.name == protocol_name)
+                    .map(|own| own.metadata.clone())
+                    .unwrap_or_default(),
+                assignment: encoded_assignment(state, member),
+            }
+        });
+        let is_settled = self.members.is_empty() || self.is_stable();
+        DescribedGroup {
+            group_id: self.id().to_owned(),
+            error: Some(ok()),
+            state: if is_settled { self.state_name() } else { "PreparingRebalance" }.to_owned(),
+            protocol_type: PROTOCOL_TYPE.to_owned(),
+            protocol_name: protocol_name.to_owned(),
+            members: members.collect(),
+            generation_id: self.epoch,
+            leader: String::new(),
+        }
+    }
+
+    /// `size_max` is the limit on the members of a classic group.
+    pub fn classic_call(&mut self, cx: &Cx<'_>, call: GroupCall, size_max: usize) -> Reply {
         match call {
             GroupCall::Join { request, fresh_id } => {
                 let id = request.member_id.clone();
                 self.disconnects.unwatch(&id);
-                self.join(cx, request, &fresh_id).unwrap_or_else(|refused| refused_join(&id, refused))
+                let joined = self.check_size(&request, size_max).and_then(|()| self.join(cx, request, &fresh_id));
+                joined.unwrap_or_else(|refused| refused_join(&id, refused))
             }
             GroupCall::Sync(request) => self.sync(cx, request).map_or_else(refused_sync, Reply::Sync),
             GroupCall::Leave(request) => Reply::Leave(self.remove_members(request)),
@@ -103,13 +140,32 @@ impl Group {
     pub fn classic_heartbeat(&mut self, now: MonoTime, request: &MemberHeartbeat) -> Result<(), KafkaError> {
         let id = &request.member_id;
         self.note_connection(now, id, Signal::Heartbeat, request.connection);
-        let must_rejoin =
-            self.must_rejoin(self.classic_member(id, request.instance_id.as_deref(), request.generation_id)?);
-        if let Some(member) = self.members.get_mut(id).filter(|_| must_rejoin) {
-            member.start_rebalance_timer(now);
+        self.classic_member(id, request.instance_id.as_deref(), request.generation_id)?;
+        if !self.is_downgrading {
+            self.take_settings(id, request.settings);
+        }
+        let must_rejoin = self.members.get(id).is_some_and(|member| self.must_rejoin(member));
+        if let Some(member) = self.members.get_mut(id) {
+            member.settings = request.settings;
+            if must_rejoin {
+                member.start_rebalance_timer(now);
+            } else if !member.must_sync {
+                // It may have missed a request to join again that no longer holds, as after a short pause.
+                member.ownership.rebalance_deadline = None;
+            }
         }
         self.renew(now, id);
         if must_rejoin { Err(self.rebalancing()) } else { Ok(()) }
+    }
+
+    fn check_size(&self, request: &JoinRequest, max: usize) -> Result<(), KafkaError> {
+        let has_place = self.members.contains_key(&request.member_id)
+            || request.instance_id.as_ref().is_some_and(|instance| self.instances.contains_key(instance));
+        if has_place || !self.header.is_classic || self.members.len() < max {
+            return Ok(());
+        }
+        let message = format!("group '{}' is full with {max} members (group.max.size)", self.id());
+        Err(error(ErrorCode::GroupMaxSizeReached, message))
     }
 
     fn join(&mut self, cx: &Cx<'_>, request: JoinRequest, fresh_id: &str) -> Result<Reply, KafkaError> {
@@ -140,6 +196,7 @@ impl Group {
         } else if (instance.is_some() || !self.pending.remove(&id)) && !self.member(&id, instance)?.is_classic() {
             return Err(unknown_member(self.id(), &id));
         }
+        self.take_settings(&id, request.settings);
         self.upsert(cx, &id, joiner.profile, Some(joiner.subscription))?;
         self.assign_if_due(cx);
         self.drop_deleted_from_target(cx.state, &id);
@@ -149,6 +206,7 @@ impl Group {
             member.ownership.rebalance_deadline = None;
         }
         member.start_rebalance_timer(cx.now);
+        (member.settings, member.must_sync) = (request.settings, true);
         let generation_id = member.ownership.epoch;
         self.mark_changed(&id);
         self.renew(cx.now, &id);
@@ -176,7 +234,7 @@ impl Group {
         }
         let assignment = encoded_assignment(cx.state, member);
         if let Some(member) = self.members.get_mut(&member_id) {
-            member.ownership.rebalance_deadline = None;
+            (member.ownership.rebalance_deadline, member.must_sync) = (None, false);
         }
         self.renew(cx.now, &member_id);
         Ok(SyncResponse { error: Some(ok()), protocol_type, protocol_name, assignment })
@@ -207,7 +265,15 @@ impl Group {
     }
 
     fn wants_downgrade(&self) -> bool {
-        self.classic_count == self.members.len() && self.settings().allows_downgrade
+        let settings = self.settings();
+        let stays = (self.pause_version.is_some() && !mutant!("pause-keeps-form"))
+            || (settings.assigns_classic && self.unknown_assignor_count == 0);
+        self.classic_count == self.members.len() && !stays && (settings.allows_downgrade || self.header.is_classic)
+    }
+
+    fn common_protocol(&self) -> Option<&str> {
+        let first = self.members.values().find_map(|member| member.profile.classic.as_ref())?;
+        first.protocols.iter().map(|protocol| protocol.name.as_str()).find(|name| self.all_offer(name))
     }
 
     fn classic_member(&self, id: &str, instance: Option<&str>, generation: i32) -> Result<&Member, KafkaError> {
@@ -270,9 +336,7 @@ impl Joiner {
 fn convertible_assignment(member: &GroupMember) -> Option<Vec<(&str, i32)>> {
     match member.protocols.first()?.name.as_str() {
         // librdkafka copies a sticky subscription's user data into the assignment, and does not need it there.
-        "range" | "roundrobin" | "sticky" | "cooperative-sticky" if !member.assignment.is_empty() => {
-            subscription::partitions(&member.assignment)
-        }
+        name if is_known(name) && !member.assignment.is_empty() => subscription::partitions(&member.assignment),
         // Kafka Streams needs its data, but has no stored assignment during a rebalance.
         "stream" => None,
         _ => subscription::plain_assignment(&member.assignment),

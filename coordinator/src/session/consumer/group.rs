@@ -67,6 +67,10 @@ pub(super) struct Group {
     /// Classic requests that wait until the group's type is settled.
     pub deferred: Vec<(Ticket, GroupCall)>,
     pub classic_count: usize,
+    /// The classic members that prefer an assignor which the coordinator does not know.
+    pub unknown_assignor_count: usize,
+    /// Of the pause that the next assignment follows.
+    pub pause_version: Option<u64>,
     changed_members: BTreeSet<String>,
     /// As of the last proposed change.
     stored_epoch: i32,
@@ -82,6 +86,7 @@ impl WorkingCopy for Group {
         let epoch = stored_epoch.max(1);
         let header = ConsumerGroupRecord { group_id: id.to_owned(), assignment_epoch: epoch, ..Default::default() };
         let mut group = Group { header, epoch, stored_epoch, load_checked_at: now, ..Group::default() };
+        group.pause_version = state.pauses.version(id);
         let Some(stored) = state.consumers.get(id) else { return group };
         group.header = stored.header.clone();
         group.subscriptions = Subscriptions::restore(stored);
@@ -178,7 +183,8 @@ impl Group {
         if commit.generation_id < 0 && self.members.is_empty() {
             return Ok(());
         }
-        let member = self.member(&commit.member_id, None)?;
+        // A replaced static member must stop. After UNKNOWN_MEMBER_ID it would join, and replace its successor.
+        let member = self.member(&commit.member_id, commit.instance_id.as_deref().filter(|_| self.serves_classic()))?;
         if member.ownership.epoch > 0 && member.ownership.epoch == commit.generation_id {
             Ok(())
         } else if member.settings.is_none() && !member.is_classic() {
@@ -229,10 +235,11 @@ impl Group {
             Some(_) => None,
         };
         let mut member = old.unwrap_or_default();
-        if member.profile.assignor != profile.assignor {
+        let vote = self.vote_of(&member);
+        member.profile = profile;
+        if self.vote_of(&member) != vote {
             self.checked_feed_index = None;
         }
-        member.profile = profile;
         if let Some(subscription) = subscription {
             self.subscribe(cx.state, &mut member, subscription);
         }
@@ -241,6 +248,17 @@ impl Group {
         }
         self.attach(id, member);
         Ok(())
+    }
+
+    /// Takes over a member's settings if they have changed. Only a change counts, so that brokers with different files do not
+    /// overwrite each other at every heartbeat.
+    pub fn take_settings(&mut self, id: &str, settings: Option<ConsumerSettings>) {
+        let is_new = self.members.get(id).is_none_or(|member| member.settings != settings);
+        if is_new && settings.is_some() && self.header.settings != settings {
+            self.header.settings = settings;
+            self.is_dirty = true;
+            self.checked_feed_index = None;
+        }
     }
 
     /// `old` is the static member that the newcomer replaces.
@@ -313,6 +331,7 @@ impl Group {
         self.instances.extend(member.profile.instance_id.clone().map(|instance| (instance, id.to_owned())));
         self.profile_bytes += profile_bytes(id, &member.profile);
         self.classic_count += usize::from(member.is_classic());
+        self.unknown_assignor_count += usize::from(member.has_unknown_assignor());
         self.members.insert(id.to_owned(), member);
         self.mark_changed(id);
     }
@@ -324,6 +343,7 @@ impl Group {
         }
         self.profile_bytes -= profile_bytes(id, &member.profile);
         self.classic_count -= usize::from(member.is_classic());
+        self.unknown_assignor_count -= usize::from(member.has_unknown_assignor());
         self.mark_changed(id);
         Some(member)
     }

@@ -7,6 +7,7 @@ use thalweg_proto::v1::{
     Assignor, ConsumerHeartbeat, ConsumerHeartbeatResult, ConsumerProfile, KafkaError, PartitionSets,
 };
 
+use super::calls::{FORBIDDEN, not_convertible};
 use super::group::{Cx, Group};
 use super::member::{Member, Tp, partitions, to_sets};
 use crate::registry::consumers::unknown_member;
@@ -42,6 +43,9 @@ impl Group {
         let (epoch, settings) = (request.member_epoch, request.settings);
         let reported: Option<BTreeSet<Tp>> = request.owned.as_ref().map(|owned| partitions(&owned.topics).collect());
         if epoch == 0 {
+            if self.header.is_classic && !self.members.is_empty() && !settings.is_some_and(|own| own.allows_upgrade) {
+                return Err(not_convertible(self.id(), FORBIDDEN));
+            }
             self.check_instance_is_free(cx.now, id, request.instance_id.as_deref())?;
         } else {
             let member = self.member(id, request.instance_id.as_deref())?;
@@ -202,6 +206,7 @@ impl Group {
         }
         if let Some(member) = self.members.get_mut(id).filter(|_| request.member_epoch == 0) {
             member.ownership.rebalance_deadline = None;
+            self.is_dirty |= std::mem::take(&mut self.header.is_classic);
         }
         Ok(())
     }

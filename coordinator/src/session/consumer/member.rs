@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_model::{MonoTime, TopicId, mutant};
 use thalweg_proto::v1::{ConsumerMember, ConsumerProfile, ConsumerSettings, PartitionSet};
 
+use super::adoption::is_known;
 use crate::registry::state::State;
 use crate::session::journal::Who;
 use crate::session::outages::Extension;
@@ -20,7 +21,7 @@ pub(super) struct Member {
     pub session_deadline: MonoTime,
     pub session_extension: Extension,
     pub rebalance_extension: Extension,
-    /// From its last heartbeat to this leader. Before the first, its epoch is only a lower bound.
+    /// From its last heartbeat to this leader. Before the first, the epoch of a member of the consumer protocol is only a lower bound.
     pub settings: Option<ConsumerSettings>,
     /// The broker's version of topics and ACLs that its pattern was last resolved with.
     pub catalog_version: Option<u64>,
@@ -28,6 +29,8 @@ pub(super) struct Member {
     pub will_report: bool,
     /// It has reported exactly its present assignment to this leader.
     pub has_confirmed: bool,
+    /// A classic member that has joined, and has not asked for its assignment since.
+    pub must_sync: bool,
 }
 
 impl Member {
@@ -89,6 +92,15 @@ impl Member {
 
     pub fn is_classic(&self) -> bool {
         self.profile.classic.is_some()
+    }
+
+    /// The assignor that a classic member prefers.
+    pub fn classic_assignor(&self) -> Option<&str> {
+        Some(&self.profile.classic.as_ref()?.protocols.first()?.name)
+    }
+
+    pub fn has_unknown_assignor(&self) -> bool {
+        self.classic_assignor().is_some_and(|name| !is_known(name))
     }
 
     pub fn deadline(&self) -> MonoTime {

@@ -2,6 +2,7 @@
 //!
 //! They share `reconciliation` and `working_copies` with streams groups.
 
+mod adoption;
 mod calls;
 mod classic;
 mod group;
@@ -17,9 +18,11 @@ use std::ops::Bound;
 use thalweg_model::{MonoTime, TopicId};
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{
-    Assignor, ChangeConsumerGroup, ClosedConnection, ConsumerHeartbeatResult, GroupCommit, KafkaError,
+    Assignor, ChangeConsumerGroup, ClosedConnection, ConsumerHeartbeatResult, DescribedGroup, GroupCommit, KafkaError,
+    PauseHolder,
 };
 
+pub(super) use self::adoption::check_joiner;
 use self::group::{Cx, Group};
 use self::loads::Loads;
 use super::diagnosis::{MemberFacts, Membership};
@@ -31,6 +34,7 @@ use super::working_copies::{WorkingCopies, not_stored};
 use super::{Purpose, Session, Ticket};
 use crate::registry::Machine;
 use crate::registry::outcome::Outcome;
+use crate::registry::pauses::table::listed;
 use crate::registry::state::State;
 
 /// The consumer groups that have members or unstored changes.
@@ -47,7 +51,7 @@ enum Held {
 }
 
 /// Makes the reply that is sent instead if the group's change is not stored.
-type Refusal = fn(KafkaError) -> Reply;
+pub(super) type Refusal = fn(KafkaError) -> Reply;
 
 impl Consumers {
     pub fn restore(state: &State, now: MonoTime) -> Consumers {
@@ -137,6 +141,32 @@ impl Consumers {
             }
         });
         Some(Membership { members: members.collect(), is_rebalancing: !group.is_stable(), is_streams: false })
+    }
+
+    /// For DescribeGroups. `None` unless the group has this form on behalf of its classic members.
+    pub fn describe_as_classic(&self, state: &State, id: &str) -> Option<DescribedGroup> {
+        Some(self.copies.get(id).filter(|group| group.serves_classic())?.describe_as_classic(state))
+    }
+
+    /// The members that own paused partitions.
+    pub fn holders(&self, state: &State, id: &str) -> Option<Vec<PauseHolder>> {
+        let holders = self.copies.get(id)?.members.iter().filter_map(|(member_id, member)| {
+            let owned = member.ownership.owned().filter_map(|(topic, index)| Some((state.topic_name(*topic)?, *index)));
+            let topics = listed(owned.filter(|(topic, index)| state.pauses.covers(id, topic, *index)));
+            (!topics.is_empty()).then(|| PauseHolder { member: Some(member.who(member_id).abridged()), topics })
+        });
+        Some(holders.collect())
+    }
+
+    pub fn reply_when_stored(
+        &mut self,
+        id: &str,
+        ticket: Ticket,
+        reply: Reply,
+        refusal: Refusal,
+        out: &mut Vec<Effect>,
+    ) {
+        self.respond(id, Held::Reply { ticket, reply: Box::new(reply), refusal }, out);
     }
 
     /// A live group to change. [`Session::tick_consumers`] proposes the changes at the end of the step.

@@ -7,9 +7,9 @@ use thalweg_model::{ErrorCode, MonoTime, NodeId, TopicId, mutant};
 use thalweg_proto::v1::{Assignor, ConsumerLoad, ConsumerMove, KafkaError, MovedPartition, RebalanceConsumersResponse};
 
 use super::group::{Cx, Group};
-use super::member::Tp;
+use super::member::{Member, Tp};
 use super::subscriptions::topics_of;
-use crate::assignor::{self, Problem, Racks, load, range, uniform};
+use crate::assignor::{self, Owners, Problem, Racks, load, range, uniform};
 use crate::registry::hash::StateHash;
 use crate::registry::state::State;
 use crate::registry::{error, ok};
@@ -19,6 +19,16 @@ use crate::session::journal::{MOVED_MAX, Note, Who};
 struct Input {
     problem: Problem,
     topics: Vec<TopicId>,
+    /// The positions of the paused partitions.
+    paused: Vec<usize>,
+}
+
+impl Input {
+    /// Paused partitions take part in the assignment and are withheld afterwards. Left out, they would make others move.
+    fn withhold(&self, mut owners: Owners) -> Owners {
+        self.paused.iter().filter(|_| !mutant!("pause-withholds")).for_each(|at| owners[*at] = None);
+        owners
+    }
 }
 
 impl Group {
@@ -26,7 +36,7 @@ impl Group {
     pub fn elected_assignor(&self) -> Assignor {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
         for member in self.members.values() {
-            *votes.entry(member.profile.assignor()).or_default() += 1;
+            *votes.entry(self.vote_of(member)).or_default() += 1;
         }
         votes.remove(&Assignor::Unset);
         let elected = votes.into_iter().max_by_key(|(assignor, count)| (*count, *assignor == self.header.assignor()));
@@ -34,6 +44,12 @@ impl Group {
             Assignor::Unset => elected.map_or(self.settings().default_assignor(), |(assignor, _)| assignor),
             required => required,
         }
+    }
+
+    /// A classic member that prefers `range` may join topics by partition, so it keeps the co-partitioning.
+    pub fn vote_of(&self, member: &Member) -> Assignor {
+        let is_heard = self.header.is_classic || self.settings().assigns_classic;
+        if is_heard && member.classic_assignor() == Some("range") { Assignor::Range } else { member.profile.assignor() }
     }
 
     /// Changes within the assignment interval share one run of the assignor (KIP-1263).
@@ -51,6 +67,7 @@ impl Group {
     }
 
     pub fn assign_if_due(&mut self, cx: &Cx<'_>) {
+        self.notice_pause(cx.state);
         self.notice_changes(cx);
         if self.next_assignment().is_none_or(|due| due > cx.now) {
             return;
@@ -66,12 +83,12 @@ impl Group {
                 Assignor::Range => range::assign(&input.problem),
                 Assignor::Load => load::assign(&input.problem),
             };
-            self.set_targets(cx, &input, &owners);
+            self.set_targets(cx, &input, &input.withhold(owners));
         } else if self.is_stable() {
             let input = self.input(cx, true);
             if let Some(owners) = load::improve(&input.problem, self.settings().load_threshold_percent) {
                 self.raise_epoch(Note::Changed("the load was uneven", Who::default()));
-                self.set_targets(cx, &input, &owners);
+                self.set_targets(cx, &input, &input.withhold(owners));
             }
         }
     }
@@ -94,7 +111,8 @@ impl Group {
 
         let input = self.input(cx, true);
         let before = input.problem.owners();
-        let after = load::improve(&input.problem, load::TOLERANCE_PERCENT).unwrap_or_else(|| before.clone());
+        let after = load::improve(&input.problem, load::TOLERANCE_PERCENT);
+        let after = after.map_or_else(|| before.clone(), |owners| input.withhold(owners));
         let totals = input.problem.totals(&before).into_iter().zip(input.problem.totals(&after));
         let members = self.members.iter().zip(totals).map(|((id, member), (before, after))| ConsumerLoad {
             member_id: id.clone(),
@@ -117,6 +135,17 @@ impl Group {
         Ok(response)
     }
 
+    /// The assignment does not wait for its interval, because a member could take a paused partition of its target meanwhile.
+    fn notice_pause(&mut self, state: &State) {
+        let version = state.pauses.version(self.id());
+        if std::mem::replace(&mut self.pause_version, version) != version && !self.members.is_empty() {
+            let cause = if version.is_some() { "the paused partitions changed" } else { "the pause ended" };
+            self.raise_epoch(Note::Changed(cause, Who::default()));
+            self.assigned_at = None;
+            self.unresolved.clear();
+        }
+    }
+
     fn notice_changes(&mut self, cx: &Cx<'_>) {
         if self.is_assigning() || self.members.is_empty() || self.checked_feed_index == Some(cx.feed_index) {
             return;
@@ -132,6 +161,10 @@ impl Group {
     fn topics_hash(&self, state: &State) -> u64 {
         let racks = RackBits::new(self, state);
         let mut hash = StateHash::default();
+        // A new leader thus sees whether the stored targets follow the pause.
+        if let Some(version) = self.pause_version {
+            hash.feed(&version.to_be_bytes());
+        }
         for topic in self.subscriptions.topics().into_iter().filter_map(|name| state.topic(name)) {
             hash.feed(&topic.id.0);
             for (_, partition) in state.partitions_of(topic.id) {
@@ -151,7 +184,7 @@ impl Group {
                 subscribers.entry(name).or_default().push(position);
             }
         }
-        let (mut problem, mut topics) = (Problem::default(), Vec::new());
+        let (mut problem, mut topics, mut paused) = (Problem::default(), Vec::new(), Vec::new());
         let mut owners: BTreeMap<Tp, usize> = BTreeMap::new();
         for (position, member) in self.members.values().enumerate() {
             owners.extend(member.ownership.target.iter().map(|tp| (*tp, position)));
@@ -170,7 +203,9 @@ impl Group {
                 let tp = (topic.id, index);
                 let owner =
                     owners.get(&tp).copied().filter(|owner| problem.subscribes(problem.members[*owner], audience));
-                let load = if with_loads { cx.loads.of(cx.now, tp) } else { 0 };
+                let is_paused = self.pause_version.is_some() && cx.state.pauses.covers(self.id(), name, index);
+                paused.extend(is_paused.then_some(problem.partitions.len()));
+                let load = if with_loads && !is_paused { cx.loads.of(cx.now, tp) } else { 0 };
                 let racks = racks.of(&partition.replicas);
                 problem.partitions.push(assignor::Partition {
                     topic: topics.len(),
@@ -183,7 +218,7 @@ impl Group {
             }
             topics.push(topic.id);
         }
-        Input { problem, topics }
+        Input { problem, topics, paused }
     }
 
     fn set_targets(&mut self, cx: &Cx<'_>, input: &Input, owners: &[Option<usize>]) {

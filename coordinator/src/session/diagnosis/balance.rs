@@ -47,7 +47,10 @@ impl Session {
             Some(Assignor::Load) => return None,
             Some(assignor) => assignor.name(),
             // Another assignor, such as that of Kafka Streams, has rules that the coordinator does not know.
-            None => state.group(&found.group_id).filter(|one| PLAIN.contains(&one.protocol_name())).map(|_| "")?,
+            None => state
+                .group(&found.group_id)
+                .filter(|one| found.can_assign || PLAIN.contains(&one.protocol_name()))
+                .map(|_| "")?,
         };
 
         let problem = self.problem(now, state, &found.group_id, group);

@@ -27,6 +27,10 @@ pub(super) struct Facts<'a> {
     pub has_topic_in_use: bool,
     /// A link copies its offsets, and its consumers run in another cluster.
     pub is_linked: bool,
+    /// The age of its pause, if it has one.
+    pub paused_ms: Option<i64>,
+    /// Since partitions were last resumed; `i64::MAX` if the timeline has no such event.
+    pub resumed_ms: i64,
 }
 
 #[derive(Default)]
@@ -45,6 +49,7 @@ pub(super) struct PartitionFacts<'a> {
     pub topic_committed_ms: Option<i64>,
     /// One of its partitions has an owner or a recent commit.
     pub is_topic_in_use: bool,
+    pub is_paused: bool,
 }
 
 impl Facts<'_> {

@@ -7,11 +7,13 @@ mod balance;
 pub(super) mod cycle;
 mod facts;
 mod overdue;
+mod pause;
 mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_model::{MonoTime, NodeId, Offset};
+use thalweg_model::{MonoTime, NodeId, Offset, Timestamp};
+use thalweg_proto::LEVEL_OF_PAUSES;
 use thalweg_proto::v1::{DiagnoseGroupsRequest, DiagnoseGroupsResponse, GroupDiagnosis, GroupEvent, GroupRecord};
 
 use self::cycle::Cycle;
@@ -19,14 +21,18 @@ use self::facts::{Facts, PartitionFacts};
 use super::Session;
 use super::journal::Who;
 use super::progress::ms_between;
-use super::timeline::DELETED;
+use super::timeline::{DELETED, RESUMED};
 use super::walk::Walk;
 use crate::registry::retention_groups::keeps_offsets;
 use crate::registry::state::{GroupOffsets, State};
+use crate::registry::topics::readers::are_first_offsets;
+use crate::registry::{features, shares};
 
 /// A response that is filled in between the session's steps.
 pub(crate) struct Diagnoses {
     request: DiagnoseGroupsRequest,
+    /// Only for the age of pauses.
+    time: Timestamp,
     walk: Walk,
     /// The groups that the walk has examined.
     pub group_count: usize,
@@ -58,16 +64,18 @@ pub(super) struct MemberFacts<'a> {
 }
 
 impl Diagnoses {
-    pub fn new(request: DiagnoseGroupsRequest) -> Diagnoses {
-        Diagnoses { request, walk: Walk::Start, group_count: 0, response: DiagnoseGroupsResponse::default() }
+    pub fn new(request: DiagnoseGroupsRequest, time: Timestamp) -> Diagnoses {
+        Diagnoses { request, time, walk: Walk::Start, group_count: 0, response: DiagnoseGroupsResponse::default() }
     }
 
     /// Adds the next groups in order of id. Returns whether they were the last.
     pub fn read_slice(&mut self, now: MonoTime, session: &Session, state: &State) -> bool {
+        let (time, is_paused_queue) =
+            (self.time, |id: &str| state.has_share_group(id) && state.pauses.get(id).is_some());
         if let Some(id) = &self.request.group_id {
             let stored = Stored { record: state.group(id), offsets: state.offsets_of(id) };
-            let exists = stored.record.is_some() || session.groups.get(id).is_some();
-            self.response.groups.extend(exists.then(|| session.diagnose(now, state, id, stored, |_| true)));
+            let exists = stored.record.is_some() || session.groups.get(id).is_some() || is_paused_queue(id);
+            self.response.groups.extend(exists.then(|| session.diagnose(now, time, state, id, stored, |_| true)));
             self.response.loads = session.member_loads(now, state, &session.membership(state, id));
             self.response.events.extend(session.groups.journals().events.timeline.of_group(now, id));
             return true;
@@ -82,19 +90,25 @@ impl Diagnoses {
             let all = state.groups_with_offsets_from(from);
             all.map(|(id, record, offsets)| (id, Stored { record: Some(record), offsets }))
         };
-        let slice = self.walk.slice(groups, |_, stored| {
+        let mut slice = self.walk.slice(groups, |_, stored| {
             GROUP_ROWS + stored.offsets.into_iter().flat_map(|topics| topics.values()).map(BTreeMap::len).sum::<usize>()
         });
+        if self.walk == Walk::Done {
+            let queues = state.pauses.iter().filter(|(id, _)| is_paused_queue(id));
+            slice.extend(queues.map(|(id, _)| (id, Stored { record: None, offsets: None })));
+        }
         self.group_count += slice.len();
         let shows_remedy = |found: &GroupDiagnosis| found.is_problem && exporter.is_none();
-        let found = slice.into_iter().map(|(id, stored)| session.diagnose(now, state, id, stored, shows_remedy));
+        let found = slice.into_iter().map(|(id, stored)| session.diagnose(now, time, state, id, stored, shows_remedy));
         self.response.groups.extend(found.filter(|one| exporter.is_none() || has_metrics(one)));
         self.walk == Walk::Done
     }
 }
 
 fn has_metrics(diagnosis: &GroupDiagnosis) -> bool {
-    diagnosis.is_problem || diagnosis.topics.iter().any(|one| one.deleted_count > 0 || one.without_offset_count > 0)
+    diagnosis.is_problem
+        || diagnosis.pause.is_some()
+        || diagnosis.topics.iter().any(|one| one.deleted_count > 0 || one.without_offset_count > 0)
 }
 
 impl Session {
@@ -102,6 +116,7 @@ impl Session {
     fn diagnose(
         &self,
         now: MonoTime,
+        time: Timestamp,
         state: &State,
         id: &str,
         stored: Stored<'_>,
@@ -111,8 +126,13 @@ impl Session {
         let events = journals.events.timeline.of_group(now, id).take_while(|event| event.kind != DELETED);
         let events: Vec<GroupEvent> = events.collect();
         let mut partitions = self.partition_facts(now, state, id, stored.offsets, &membership);
-        if let Some(topics) = self.topics_during_rebalance(id, &membership) {
-            partitions.retain(|one| one.owner.is_some() || topics.contains(one.topic));
+        let pause = state.pauses.get(id);
+        // Here the assignment does not show which offsets the group still uses.
+        if membership.is_rebalancing || pause.is_some() {
+            let topics = self.topics_of_members(id).filter(|_| !membership.members.is_empty());
+            let is_used = |one: &PartitionFacts<'_>| topics.as_ref().is_none_or(|topics| topics.contains(one.topic));
+            partitions.retain(|one| one.owner.is_some() || is_used(one));
+            partitions.iter_mut().for_each(|one| one.is_paused = state.pauses.covers(id, one.topic, one.index));
         }
 
         let cycle = journals.progress.cycle(id);
@@ -128,13 +148,21 @@ impl Session {
             expects_members: stored.record.is_some_and(|group| !group.protocol_type.is_empty()),
             has_outside_consumer: cycle.is_some_and(Cycle::has_outside_consumer),
             is_linked: state.is_linked_group(id),
+            paused_ms: pause.map(|pause| time.0.saturating_sub(pause.paused_at_ms)),
+            resumed_ms: events.iter().find(|event| event.kind == RESUMED).map_or(i64::MAX, |event| event.age_ms),
         };
 
-        let mut found = facts.diagnose(|topic| keeps_offsets(state, topic, id));
-        id.clone_into(&mut found.group_id);
-        if shows_remedy(&found)
-            && let Some((assignor, percent)) = self.load_relief(now, state, &membership, &found)
-        {
+        let is_held = |topic: &str| keeps_offsets(state, topic, id);
+        let mut found = if state.has_share_group(id) { facts.diagnose_queue(is_held) } else { facts.diagnose(is_held) };
+        (found.group_id, found.pause) = (id.to_owned(), pause.cloned());
+        if !shows_remedy(&found) {
+            return found;
+        }
+
+        let has_pauses = state.feature_level(features::VERSION) >= LEVEL_OF_PAUSES;
+        found.can_pause = has_pauses && self.obstacle(state, id).is_none();
+        found.can_assign = found.can_pause && !membership.members.is_empty() && self.consumers.assignor(id).is_none();
+        if let Some((assignor, percent)) = self.load_relief(now, state, &membership, &found) {
             (found.assignor, found.load_relief_percent) = (assignor.to_owned(), percent);
         }
         found
@@ -147,11 +175,8 @@ impl Session {
             .unwrap_or_default()
     }
 
-    /// The subscribed topics, because the assignment of a rebalancing group does not show which offsets it still uses.
-    fn topics_during_rebalance(&self, id: &str, membership: &Membership<'_>) -> Option<BTreeSet<&str>> {
-        if !membership.is_rebalancing || membership.members.is_empty() {
-            return None;
-        }
+    /// `None` if a subscription cannot be read.
+    fn topics_of_members(&self, id: &str) -> Option<BTreeSet<&str>> {
         (self.consumers.subscribed_topics(id))
             .or_else(|| Some(self.streams.subscription(id)?.1))
             .or_else(|| self.groups.get(id)?.subscribed_topics())
@@ -169,9 +194,20 @@ impl Session {
         let blank = |topic: &'a str, index: i32| PartitionFacts { topic, index, ..PartitionFacts::default() };
         let mut all = Vec::new();
         for (topic, offsets) in offsets.into_iter().flatten() {
+            // Added partitions must not turn a reader that never commits into one that has stopped committing.
+            if are_first_offsets(offsets) && self.groups.journals().progress.windows(id, topic).is_none() {
+                continue;
+            }
             for (index, one) in offsets.iter().filter(|(_, one)| one.offset >= 0) {
                 all.push(PartitionFacts { offset: Some(Offset(one.offset)), ..blank(topic.as_str(), *index) });
             }
+        }
+        if let Some(queue) = state.shares.group(id) {
+            all.extend(queue.partitions.iter().filter_map(|((topic, index), stored)| {
+                let offset = Some(Offset(shares::start_offset(stored)?));
+                Some(PartitionFacts { offset, ..blank(state.topic_name(*topic)?, *index) })
+            }));
+            all.sort_by_key(|one| (one.topic, one.index));
         }
 
         let stored_count = all.len();

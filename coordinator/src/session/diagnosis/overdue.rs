@@ -46,6 +46,7 @@ impl<'a> Facts<'a> {
         let is_absent = self.membership.members.is_empty() && !is_restarting;
         let is_busy =
             !is_restarting && if one.owner.is_some() { busy.contains(&one.reader()) } else { !busy.is_empty() };
+        let counted_ms = counted_ms.min(self.resumed_ms);
         let allowed_ms = match (self.cycle_patience_ms, is_absent) {
             _ if is_busy && (!is_absent || self.has_outside_consumer) => self.patience_ms().max(UNKNOWN_CYCLE_MS),
             (None, false) => UNKNOWN_CYCLE_MS,
@@ -82,7 +83,8 @@ impl<'a> Facts<'a> {
     pub fn is_losing_ground(&self, commits: &Window) -> bool {
         let (patience_ms, rise) = (self.patience_ms(), commits.rise());
         let goes_on = ms_between(rise.at, self.now) / 2 <= patience_ms.max(rise.gap_ms);
-        rise.exceeds(patience_ms) && rise.over_ms >= BURST_MS && goes_on
+        let since_resume_ms = self.resumed_ms - ms_between(rise.at, self.now);
+        rise.exceeds(patience_ms) && rise.over_ms.min(since_resume_ms) >= BURST_MS && goes_on
     }
 
     /// For how long records have waited since the offset last changed, beyond the delay at which the group reads.
@@ -129,7 +131,7 @@ impl<'a> Facts<'a> {
     /// A partition has no owner during a rebalance or a restart. Those of an earlier subscription never get one.
     fn should_read(&self, one: &PartitionFacts<'_>) -> bool {
         let may_be_assigned = self.membership.members.is_empty() || self.membership.is_rebalancing;
-        one.owner.is_some() || may_be_assigned && (one.is_topic_in_use || !self.has_topic_in_use)
+        !one.is_paused && (one.owner.is_some() || may_be_assigned && (one.is_topic_in_use || !self.has_topic_in_use))
     }
 
     /// A job that has come back from an absence before this wait, such as a nightly one, may stay away half as long again.

@@ -20,13 +20,18 @@ impl<'a> Facts<'a> {
             None
         } else if self.is_running() {
             (self.outside_log())
+                .or_else(|| self.paused_too_long(&is_held))
                 .or_else(|| self.waiting_for_leader(&is_held))
                 .or_else(|| self.stalled())
                 .or_else(|| self.too_slow(&is_held))
                 .or_else(|| self.past_loss())
                 .or_else(|| Some(self.without_problem(&is_held)))
         } else {
-            self.outside_log().or_else(|| self.stalled()).or_else(|| self.past_loss())
+            (self.outside_log())
+                .or_else(|| self.paused_too_long(&is_held))
+                .or_else(|| self.stalled())
+                .or_else(|| self.past_loss())
+                .or_else(|| self.paused())
         };
 
         let mut found = found.unwrap_or_else(|| plain(Condition::NoMembers));
@@ -34,6 +39,15 @@ impl<'a> Facts<'a> {
             "not retention by age".clone_into(&mut found.cause);
         }
         self.with_counts(found)
+    }
+
+    /// A paused share group. Its other problems are found by its partitions' leaders.
+    pub fn diagnose_queue(&self, is_held: impl Fn(&str) -> bool) -> GroupDiagnosis {
+        self.with_counts(self.paused_too_long(is_held).unwrap_or_else(|| plain(Condition::Paused)))
+    }
+
+    fn paused(&self) -> Option<GroupDiagnosis> {
+        self.paused_ms.map(|_| plain(Condition::Paused))
     }
 
     fn is_running(&self) -> bool {
@@ -47,7 +61,8 @@ impl<'a> Facts<'a> {
     }
 
     fn outside_log(&self) -> Option<GroupDiagnosis> {
-        let beyond = self.worst(Condition::BeyondEnd, |one, log| {
+        let needed = || self.read().chain(self.partitions.iter().filter(|one| one.is_paused));
+        let beyond = worst(needed(), Condition::BeyondEnd, |one, log| {
             // The report must be newer than the commit, which may be of records that arrived in between.
             let is_confirmed = one.commits.map_or(self.are_commits_tracked, |commits| {
                 ms_between(commits.moved_at, one.confirmed_at) >= REPORT_DELAY_MS
@@ -57,8 +72,8 @@ impl<'a> Facts<'a> {
         });
         beyond.or_else(|| {
             let found =
-                self.worst(Condition::LostRecords, |one, _| Some((one.deleted(), 0)).filter(|(n, _)| *n > 0))?;
-            let in_topic = self.read().filter(|one| one.topic == found.topic);
+                worst(needed(), Condition::LostRecords, |one, _| Some((one.deleted(), 0)).filter(|(n, _)| *n > 0))?;
+            let in_topic = needed().filter(|one| one.topic == found.topic);
             Some(GroupDiagnosis { count: sum(in_topic.map(PartitionFacts::deleted)), ..found })
         })
     }
@@ -202,6 +217,7 @@ impl<'a> Facts<'a> {
         let uncommitted = |one: &PartitionFacts<'_>, _: &Log| Some((one.lag()?, 0)).filter(|_| one.lacks_offset());
 
         let found = (unknown.or_else(|| self.waiting_for_member()))
+            .or_else(|| self.paused())
             .or_else(|| self.membership.is_rebalancing.then(|| plain(Condition::Rebalancing)))
             .or_else(|| self.rewound())
             .or_else(|| self.worst(Condition::WaitingForTransaction, behind_transaction))
@@ -239,6 +255,7 @@ impl<'a> Facts<'a> {
                 lag: partitions.iter().try_fold(0_i64, |total, one| Some(total.saturating_add(one.lag()?))),
                 deleted_count: sum(partitions.iter().map(PartitionFacts::deleted).chain(passed)),
                 without_offset_count: partitions.iter().filter(|one| one.lacks_offset()).count() as u32,
+                paused_count: partitions.iter().filter(|one| one.is_paused).count() as u32,
             }
         });
         topics.collect()
@@ -256,9 +273,10 @@ impl<'a> Facts<'a> {
         self.read().find(|one| one.topic == topic && one.index == index)
     }
 
-    /// Without the offsets that a group with members has kept from an earlier subscription.
+    /// Without paused partitions, and the offsets that a group with members has kept from an earlier subscription.
     fn read(&self) -> impl Iterator<Item = &PartitionFacts<'a>> {
-        self.partitions.iter().filter(|one| one.owner.is_some() || self.membership.members.is_empty())
+        let unpaused = self.partitions.iter().filter(|one| !one.is_paused);
+        unpaused.filter(|one| one.owner.is_some() || self.membership.members.is_empty())
     }
 
     fn losses(&self) -> impl Iterator<Item = &(i64, &'a GroupEvent)> {
@@ -267,7 +285,7 @@ impl<'a> Facts<'a> {
 }
 
 impl PartitionFacts<'_> {
-    fn found(&self, condition: Condition) -> GroupDiagnosis {
+    pub(super) fn found(&self, condition: Condition) -> GroupDiagnosis {
         GroupDiagnosis {
             member: self.owner.map(|owner| owner.who.abridged()),
             topic: self.topic.to_owned(),

@@ -1,9 +1,9 @@
 //! Hands a classic group over to a consumer group (KIP-848).
 
-use thalweg_proto::v1::GroupMember;
+use thalweg_proto::v1::{GroupMember, GroupProtocol};
 
 use super::member::Waiter;
-use super::{Group, refused_join, refused_sync};
+use super::{Group, PendingIds, refused_join, refused_sync};
 use crate::session::Ticket;
 use crate::session::events::Reply;
 
@@ -12,6 +12,19 @@ impl Group {
     pub fn settled_members(&self) -> Option<Vec<GroupMember>> {
         let members = self.members.iter().filter(|(_, member)| !member.is_new);
         self.in_flight.is_none().then(|| members.map(|(id, member)| member.to_record(id)).collect())
+    }
+
+    pub fn is_storing(&self) -> bool {
+        self.in_flight.is_some()
+    }
+
+    pub fn pending_ids(&self) -> &PendingIds {
+        &self.pending
+    }
+
+    /// Each member's first protocol, and its assignment.
+    pub fn preferred_protocols(&self) -> impl Iterator<Item = (&GroupProtocol, &[u8])> {
+        self.members.values().filter_map(|member| Some((member.protocols.first()?, &member.assignment[..])))
     }
 
     /// The responses to all waiting requests.

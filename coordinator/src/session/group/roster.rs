@@ -126,7 +126,7 @@ impl Index {
 }
 
 /// Member ids that were issued and have not joined yet, each with its deadline (KIP-394).
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(in crate::session) struct PendingIds {
     by_id: BTreeMap<String, MonoTime>,
     by_deadline: BTreeSet<(MonoTime, String)>,

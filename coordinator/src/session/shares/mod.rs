@@ -13,10 +13,11 @@ use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::{
     DescribedShareGroup, DescribedShareMember, KafkaError, ShareCommand, ShareGroupUpdate, ShareHeartbeatRequest,
-    ShareHeartbeatResponse, TopicPartitions,
+    ShareHeartbeatResponse, ShareMemberRecord, TopicPartitions,
 };
 
 use super::events::{Effect, Reply};
+use super::journal::Who;
 use super::outages::{Extension, Outage};
 use super::{Purpose, Session, Ticket};
 use crate::registry::outcome::Outcome;
@@ -37,6 +38,8 @@ struct Group {
     assigned_at: Option<(i32, u64)>,
     /// Subscribed topics with partitions that have no record yet.
     incomplete_topics: BTreeSet<String>,
+    /// The version of the pause, and the first epoch whose assignments are known to follow it.
+    pause: Option<(u64, i32)>,
 }
 
 #[derive(Default)]
@@ -100,7 +103,7 @@ impl ShareSessions {
             Err(refused) => return DescribedShareGroup { error: Some(refused), ..Default::default() },
         };
         if let Some(group) = self.groups.get_mut(id) {
-            group.assign(machine, stored);
+            group.assign(machine, id, stored);
         }
         let members = stored.members.iter().map(|(member_id, record)| {
             let member = self.groups.get(id).and_then(|group| group.members.get(member_id));
@@ -112,6 +115,26 @@ impl ShareSessions {
         });
         let state = stored.state_name().to_owned();
         DescribedShareGroup { error: None, state, epoch: stored.epoch, members: members.collect() }
+    }
+
+    /// The members of a paused group that have not confirmed an assignment without the paused partitions.
+    pub fn holders(&mut self, machine: &Machine, id: &str) -> Vec<Who> {
+        let Some(stored) = machine.state().shares.group(id) else { return Vec::new() };
+        if let Some(group) = self.groups.get_mut(id) {
+            group.assign(machine, id, stored);
+        }
+        let confirmed = |member_id: &String| {
+            let group = self.groups.get(id)?;
+            Some(group.members.get(member_id)?.epochs?.0 >= group.pause?.1)
+        };
+        let holders = stored.members.iter().filter(|(member_id, _)| confirmed(member_id) != Some(true));
+        let who = |(member_id, record): (&String, &ShareMemberRecord)| Who {
+            member_id: member_id.clone(),
+            instance_id: None,
+            client_id: record.client_id.clone(),
+            client_host: record.client_host.clone(),
+        };
+        holders.map(who).collect()
     }
 
     /// Checks a heartbeat. Returns the change that must be stored before the response, if any.
@@ -148,7 +171,7 @@ impl ShareSessions {
             record.topics.clone_from(&known.topics);
         }
         record.rack = record.rack.or_else(|| known.rack.clone());
-        group.assign(machine, stored);
+        group.assign(machine, &record.group_id, stored);
         let is_changed = record != *known || record.topics.iter().any(|name| group.incomplete_topics.contains(name));
         Ok(is_changed.then_some(ShareGroupUpdate { member: Some(record), ..update }))
     }
@@ -171,12 +194,12 @@ impl ShareSessions {
         }
         let stored = machine.state().shares.group(&group_id)?;
         let record = stored.members.get(&member_id)?;
-        let group = self.groups.entry(group_id).or_default();
+        let group = self.groups.entry(group_id.clone()).or_default();
         if member_epoch == JOIN_EPOCH || !group.members.contains_key(&member_id) {
             group.members.entry(member_id.clone()).or_default();
             group.assigned_at = None;
         }
-        group.assign(machine, stored);
+        group.assign(machine, &group_id, stored);
         let member = group.members.get_mut(&member_id)?;
         let missed_response = member.epochs.is_none_or(|(_, sent)| sent != member_epoch);
         let has_assignment = has_topics || missed_response || !member.knows_assignment;
@@ -189,12 +212,15 @@ impl ShareSessions {
 }
 
 impl Group {
-    /// Brings the assignments up to date with the stored members and partitions.
-    fn assign(&mut self, machine: &Machine, stored: &ShareGroup) {
+    /// Brings the assignments up to date with the stored members, partitions and pause.
+    fn assign(&mut self, machine: &Machine, id: &str, stored: &ShareGroup) {
         let basis = (stored.epoch, machine.feed_index());
         if self.assigned_at.replace(basis) == Some(basis) {
             return;
         }
+        let pauses = &machine.state().pauses;
+        let known = |version| self.pause.filter(|(known, _)| *known == version).unwrap_or((version, stored.epoch));
+        self.pause = pauses.version(id).map(known);
         self.members.retain(|id, _| stored.members.contains_key(id));
         let mut subscribers: BTreeMap<&String, Vec<usize>> = BTreeMap::new();
         for (index, id) in self.members.keys().enumerate() {
@@ -213,6 +239,9 @@ impl Group {
             let current = |index: &usize| members[*index].assignment.get(&topic.id).cloned().unwrap_or_default();
             let mut lists: Vec<Vec<i32>> = indexes.iter().map(current).collect();
             assignor::assign(partition_count, sharing_min, &mut lists);
+            for list in &mut lists {
+                list.retain(|index| !pauses.covers(id, name, *index));
+            }
             for (index, partitions) in indexes.into_iter().zip(lists).filter(|(_, list)| !list.is_empty()) {
                 targets[index].insert(topic.id, partitions);
             }

@@ -6,7 +6,7 @@ const EARLIER: Levels = Levels { min: 1, max: 3 };
 
 impl Leader {
     /// A cluster at an earlier level, as one that was founded by an earlier version.
-    fn at_level(level: u32) -> Leader {
+    pub(super) fn at_level(level: u32) -> Leader {
         let mut leader = Leader::new();
         leader.machine = Machine::default();
         leader.apply(&command(features::founding_at([9; 16], level)));

@@ -1,5 +1,6 @@
 //! Scripted histories: calls and time go in, answers and proposals come out.
 
+mod adoption;
 mod brokers;
 mod certificates;
 mod classic;
@@ -13,6 +14,7 @@ mod growth;
 mod large;
 mod levels;
 mod outages;
+mod pauses;
 mod plans;
 mod reach;
 mod rebalance;

@@ -19,6 +19,7 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Reachability", &["ProbeVoters"], COORDINATOR),
     ("Group", &["Commit", "Heartbeat", "Join", "Sync", "Leave", "FetchOffsets", "Describe", "List", "Explain", "Delete", "DeleteOffsets"], BROKER),
     ("GroupDiagnoses", &["Report", "Diagnose"], BROKER),
+    ("GroupPauses", &["Change", "Describe"], BROKER),
     ("Lags", &["FetchPositions"], BROKER),
     ("RetentionGroups", &["FetchReadOffsets"], BROKER),
     ("GroupChanges", &["Follow"], BROKER),

@@ -10,6 +10,7 @@ use thalweg_proto::v1::clocks_server::ClocksServer;
 use thalweg_proto::v1::consumer_groups_server::ConsumerGroupsServer;
 use thalweg_proto::v1::group_changes_server::GroupChangesServer;
 use thalweg_proto::v1::group_diagnoses_server::GroupDiagnosesServer;
+use thalweg_proto::v1::group_pauses_server::GroupPausesServer;
 use thalweg_proto::v1::group_server::GroupServer;
 use thalweg_proto::v1::lags_server::LagsServer;
 use thalweg_proto::v1::links_server::LinksServer;
@@ -80,6 +81,7 @@ pub async fn serve(
         .add_service(ConsumerGroupsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(StreamsGroupsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(GroupPausesServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupChangesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(RetentionGroupsServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(

@@ -70,6 +70,7 @@ impl EntryTime {
             | Kind::RevokeCertificates(_)
             | Kind::StartAutomaticPlan(_)
             | Kind::ChangeStreamsGroup(_)
+            | Kind::ChangePause(_)
             | Kind::ReportDrained(_)
             | Kind::CommitHeads(_)
             | Kind::ClaimBucket(_)

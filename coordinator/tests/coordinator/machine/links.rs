@@ -189,6 +189,26 @@ fn topics_follow_the_source_and_one_that_cannot_does_not_stop_the_others() {
 }
 
 #[test]
+fn a_growing_copy_gives_offsets_only_to_the_groups_that_are_used_here() {
+    let mut cluster = Cluster::linked();
+    cluster.copy_offset("held", false, 5);
+    cluster.subscribe("local", &["t"]);
+    cluster.follow(vec![source("t", 3, &[])]);
+    let offsets = ["held", "local"].map(|group| cluster.state().offset(group, "t", 2).map(|stored| stored.offset));
+    assert_eq!(offsets, [None, Some(0)]);
+}
+
+#[test]
+fn a_group_that_has_not_moved_yet_gets_offsets_in_a_promoted_topic_and_stays_with_the_link() {
+    let mut cluster = Cluster::linked();
+    cluster.copy_offset("held", false, 5);
+    cluster.force_promotion();
+    let before = cluster.link_records();
+    assert_eq!(cluster.grow(3), ["held:2"]);
+    assert_eq!(cluster.link_records(), before);
+}
+
+#[test]
 fn a_promotion_raises_the_epochs_and_ends_with_the_last_cleared_partition() {
     let mut cluster = Cluster::linked();
     let epoch = cluster.partition("t", 0).leader_epoch;

@@ -1,5 +1,6 @@
 //! The replicated machine: commands in, outcome and records out.
 
+mod added_partitions;
 mod links;
 mod racks;
 mod recreation;

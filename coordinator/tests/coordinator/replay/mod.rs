@@ -2,6 +2,7 @@
 
 mod handovers;
 mod links;
+mod pauses;
 mod racks;
 mod recreation;
 mod released;
@@ -480,6 +481,7 @@ fn kind() -> impl Strategy<Value = Kind> {
         4 => topics(),
         4 => groups(),
         3 => consumer_groups(),
+        3 => pauses::commands(),
         2 => streams::commands(),
         8 => links::commands(),
         3 => isr(),

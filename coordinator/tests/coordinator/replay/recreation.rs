@@ -1,16 +1,16 @@
-//! Commands that create a topic again after elections, while its broker restarts and changes its address.
+//! Commands that create a topic again after elections, while its broker restarts and changes its address. A group reads it.
 
 use super::*;
 
-pub const STEP_COUNT: u64 = 24;
+pub const STEP_COUNT: u64 = 27;
 
 /// The command at `step`, from 0 on.
 pub fn command_at(state: &State, step: u64) -> Kind {
-    let (broker_id, round) = (201, step / 8);
+    let (broker_id, round) = (201, step / 9);
     let broker_epoch = state.broker(thalweg_model::NodeId(broker_id)).map_or(0, |broker| broker.epoch);
     let (name, assignment) =
         (String::from("again"), |partition| ReplicaAssignment { partition, replicas: vec![broker_id] });
-    match step % 8 {
+    match step % 9 {
         0 | 3 => {
             let request = RegisterBrokerRequest {
                 broker_id,
@@ -30,10 +30,22 @@ pub fn command_at(state: &State, step: u64) -> Kind {
             Kind::CreateTopics(CreateTopics { topics, partitions_max: 2 })
         }
         5 => {
+            let metadata = [&[0, 0, 0, 0, 0, 1, 0, 5], name.as_bytes()].concat().into();
+            let protocols = vec![GroupProtocol { name: "range".into(), metadata }];
+            let group = GroupRecord {
+                group_id: "reads-again".into(),
+                protocol_type: "consumer".into(),
+                generation_id: round as i32 + 1,
+                members: vec![GroupMember { protocols, ..GroupMember::default() }],
+                ..GroupRecord::default()
+            };
+            Kind::SaveGeneration(SaveGeneration { group: Some(group) })
+        }
+        6 => {
             let topics = vec![GrowTopic { name, partitions: 2, assignments: vec![assignment(1)] }];
             Kind::CreatePartitions(CreatePartitions { topics, partitions_max: 2 })
         }
-        6 => Kind::FenceBroker(FenceBroker { broker_id, broker_epoch }),
+        7 => Kind::FenceBroker(FenceBroker { broker_id, broker_epoch }),
         _ => Kind::DeleteTopics(DeleteTopics { topics: vec![TopicRef { name, ..TopicRef::default() }] }),
     }
 }
@@ -45,7 +57,12 @@ fn the_level_16_recording_has_joins_and_continued_epochs() {
     for (index, batch) in (1..).zip(entries(include_bytes!("../../golden/level-16.bin"))) {
         text += &format!("{:?}", apply(&mut machine, index, &batch).0);
     }
-    for wanted in ["joined_epoch: Some(0)", "next_leader_epoch: 4,", "next_leader_epoch: 12,"] {
+    for wanted in [
+        "joined_epoch: Some(0)",
+        "next_leader_epoch: 4,",
+        "next_leader_epoch: 12,",
+        "\"reads-again\", topic: \"again\"",
+    ] {
         assert!(text.contains(wanted), "{wanted}");
     }
 }

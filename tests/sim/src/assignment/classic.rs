@@ -1,4 +1,4 @@
-//! A cooperative classic consumer (KIP-429), which keeps consuming while it joins again.
+//! A classic consumer. A cooperative one (KIP-429) keeps consuming while it joins again.
 
 use std::collections::BTreeSet;
 
@@ -15,12 +15,22 @@ use crate::rng::Rng;
 #[derive(Default)]
 pub struct Classic {
     pub next: Next,
+    pub assignor: Assignor,
     /// The partitions in its last JoinGroup.
     claimed: BTreeSet<Tp>,
     /// The topics at its last JoinGroup. It knows only their names, so it cannot tell when one is created again.
     topics: [usize; TOPICS.len()],
     /// As the leader, it assigned this many partitions of each topic.
     partition_counts: Option<[usize; TOPICS.len()]>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+pub enum Assignor {
+    /// Cooperative, and unknown to the coordinator.
+    #[default]
+    Own,
+    Cooperative,
+    Eager,
 }
 
 #[derive(Default)]
@@ -43,11 +53,13 @@ impl Client {
         let classic = self.classic.as_mut().expect("it is a classic client");
         let (group_id, member_id, generation_id) = (GROUP.to_owned(), self.id.clone(), self.epoch);
         let counts = std::array::from_fn(|topic| coordinator.partitions().filter(|tp| slot(tp) == topic).count());
+        let settings = coordinator.has_operator.then_some(coordinator.settings);
         // After a lost JoinGroup or SyncGroup response it joins again.
         match std::mem::take(&mut classic.next) {
             Next::Heartbeat if classic.partition_counts.is_none_or(|assigned| assigned == counts) => {
                 classic.next = Next::Heartbeat;
-                let members = vec![v1::MemberHeartbeat { group_id, member_id, generation_id, ..Default::default() }];
+                let members =
+                    vec![v1::MemberHeartbeat { group_id, member_id, generation_id, settings, ..Default::default() }];
                 Call::Heartbeat(v1::HeartbeatRequest { members, ..Default::default() })
             }
             Next::Sync(members) => {
@@ -56,15 +68,24 @@ impl Client {
                 Call::Sync(v1::SyncRequest { group_id, member_id, generation_id, assignments, ..Default::default() })
             }
             Next::Join | Next::Heartbeat => {
+                let preferred = match classic.assignor {
+                    Assignor::Own => None,
+                    Assignor::Cooperative => Some("cooperative-sticky"),
+                    Assignor::Eager => Some("range"),
+                };
+                self.assigned.retain(|_| classic.assignor != Assignor::Eager);
                 self.consuming.clone_from(&self.assigned);
                 classic.topics = coordinator.topics;
                 classic.claimed = self.assigned.iter().map(|tp| (classic.topics[slot(tp)], tp.1)).collect();
                 let metadata = encode(SUBSCRIPTION_START, &self.consuming);
+                let names = preferred.into_iter().chain(["cooperative"]);
+                let protocols = names.map(|name| v1::JoinProtocol { name: name.into(), metadata: metadata.clone() });
                 let request = v1::JoinRequest {
                     group_id,
                     member_id,
                     protocol_type: "consumer".into(),
-                    protocols: vec![v1::JoinProtocol { name: "cooperative".into(), metadata }],
+                    protocols: protocols.collect(),
+                    settings,
                     session_timeout_ms: SESSION_MS as i32,
                     rebalance_timeout_ms: REBALANCE_TIMEOUT_MS.into(),
                     client_id: "classic".into(),
@@ -83,7 +104,9 @@ impl Client {
             Reply::Heartbeat(response) => response.errors.first(),
             other => panic!("{other:?}"),
         };
+        self.is_refused = code(error) == ErrorCode::InconsistentGroupProtocol && self.has_own_assignor();
         let next = match (reply, code(error)) {
+            _ if self.is_refused => return self.start_again(),
             (Reply::Join(joined), ErrorCode::MemberIdRequired) => return self.id.clone_from(&joined.member_id),
             (Reply::Join(joined), ErrorCode::None) => {
                 self.epoch = joined.generation_id;

@@ -9,7 +9,7 @@ use thalweg_coordinator::session::events::{Call, Event, Reply};
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::{self, ConsumerHeartbeat, ConsumerHeartbeatResult, KafkaError, PartitionSet};
 
-use super::classic::{Classic, Next};
+use super::classic::{Assignor, Classic, Next};
 use super::coordinator::Coordinator;
 use super::{GROUP, REBALANCE_TIMEOUT_MS, SESSION_MS, TOPICS, Tp};
 use crate::rng::Rng;
@@ -23,8 +23,8 @@ pub struct Client {
     pub consuming: BTreeSet<Tp>,
     pub classic: Option<Classic>,
     pub paused_until_ms: u64,
-    /// Another member has its instance id.
-    pub is_duplicate: bool,
+    /// Another member has its instance id, or a pause excludes its assignor.
+    pub is_refused: bool,
     /// From then on its session may have expired. It no longer counts as an owner, and only its commits are checked.
     pub lease_end_ms: Option<u64>,
     /// No fault justifies this while its session lasts.
@@ -46,6 +46,10 @@ impl Client {
             client.rack = rng.chance(500).then(|| format!("rack{}", rng.between(1, 2)));
         }
         client
+    }
+
+    pub fn has_own_assignor(&self) -> bool {
+        self.classic.as_ref().is_some_and(|classic| classic.assignor == Assignor::Own)
     }
 
     pub fn resubscribe(&mut self, rng: &mut Rng) {
@@ -145,8 +149,8 @@ impl Client {
 
     fn handle(&mut self, coordinator: &Coordinator, result: &ConsumerHeartbeatResult, lease_end_ms: u64) {
         let code = code(result.error.as_ref());
-        self.is_duplicate = code == ErrorCode::UnreleasedInstanceId;
-        if self.is_duplicate || is_retriable(code) {
+        self.is_refused = code == ErrorCode::UnreleasedInstanceId;
+        if self.is_refused || is_retriable(code) {
             self.reported = None;
             return;
         }

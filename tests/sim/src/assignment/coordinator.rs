@@ -20,6 +20,8 @@ use crate::rng::Rng;
 pub struct Coordinator {
     pub now_ms: u64,
     pub settings: ConsumerSettings,
+    /// Without one, classic members send no settings, as below level 16.
+    pub has_operator: bool,
     pub replies: BTreeMap<Ticket, Reply>,
     /// Earlier calls were made to an earlier session.
     pub first_ticket: Ticket,
@@ -52,7 +54,9 @@ impl Coordinator {
                 load_interval_ms: 300,
                 allows_upgrade: true,
                 allows_downgrade: true,
+                assigns_classic: false,
             },
+            has_operator: false,
             replies: BTreeMap::new(),
             first_ticket: Ticket(0),
             proposed_at_ms: 0,
@@ -189,7 +193,7 @@ impl Coordinator {
         }
     }
 
-    /// Applies the next command, or tells the session the outcome of the last. Returns the offsets that were stored.
+    /// Applies the next command, or tells the session the outcome of the last. Returns the offsets that a commit stored.
     pub fn advance(&mut self) -> Vec<OffsetRecord> {
         if let Some(event) = self.applied.take() {
             self.tell(event);
@@ -199,7 +203,8 @@ impl Coordinator {
         let (outcome, records) = self.apply(&command);
         self.applied = id.map(|proposal| Event::Settled { proposal, outcome, feed_index: self.machine.feed_index() });
         let offset = |record: Record| if let record::Kind::Offset(offset) = record.kind? { Some(offset) } else { None };
-        records.into_iter().filter_map(offset).collect()
+        let is_commit = matches!(command.kind, Some(Kind::CommitOffsets(_)));
+        records.into_iter().filter(|_| is_commit).filter_map(offset).collect()
     }
 
     fn apply(&mut self, command: &Command) -> (Outcome, Vec<Record>) {

@@ -1,10 +1,11 @@
-//! Simulates one consumer group (KIP-848) on the production registry, session and assignors (invariants 24 and 25).
+//! Simulates one consumer group (KIP-848) on the production registry, session and assignors (invariants 24, 25 and 59).
 //!
 //! The checks look at what the clients consume, not at the coordinator's tables.
 
 mod classic;
 mod client;
 mod coordinator;
+mod operator;
 pub mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,8 +15,10 @@ use thalweg_proto::v1::{self, CommitOffset, GroupCommit};
 
 use crate::checker::Violation;
 use crate::rng::Rng;
+use classic::Assignor;
 use client::Client;
 use coordinator::Coordinator;
+use operator::{Operator, SEEK};
 
 /// A topic's number and a partition. A topic that is created again gets a new number with the same [`slot`].
 type Tp = (usize, i32);
@@ -25,28 +28,28 @@ type Tp = (usize, i32);
 /// # Errors
 /// The first invariant that was violated.
 pub fn run(seed: u64, trace: Option<&mut Vec<String>>) -> Result<i64, Violation> {
-    let mut rng = Rng::new(seed).fork();
-    let mut scenario = Scenario {
-        coordinator: Coordinator::new(&mut rng),
-        classic_per_mille: [0, 0, 400, 750][rng.index(4)],
-        loss_per_mille: [10, 50, 200][rng.index(3)],
-        deletes_topics: seed.is_multiple_of(4),
-        clients: Vec::new(),
-        owners: BTreeMap::new(),
-        old_commits: Vec::new(),
-        trace,
-        rng,
-    };
-    while scenario.coordinator.now_ms < END_MS && !scenario.is_quiet() {
-        scenario.step()?;
-    }
-    scenario.check_settled()?;
-    Ok(scenario.owners.values().map(|(_, count)| count).sum())
+    Scenario { deletes_topics: seed.is_multiple_of(4), ..Scenario::new(seed, trace) }.run()
+}
+
+/// As [`run`], with mostly classic members, and an operator who changes who assigns their partitions, and pauses them.
+///
+/// # Errors
+/// The first invariant that was violated.
+pub fn run_with_operator(seed: u64, trace: Option<&mut Vec<String>>) -> Result<i64, Violation> {
+    let mut scenario = Scenario::new(seed, trace);
+    scenario.classic_per_mille = [300, 900, 1_000, 1_000][scenario.rng.index(4)];
+    scenario.own_assignor_per_mille = [0, 0, 200][scenario.rng.index(3)];
+    scenario.coordinator.settings.assigns_classic = scenario.rng.chance(500);
+    scenario.coordinator.has_operator = true;
+    scenario.run()
 }
 
 struct Scenario<'a> {
     rng: Rng,
     classic_per_mille: u32,
+    /// Of the classic members, if there is an operator.
+    own_assignor_per_mille: u32,
+    operator: Operator,
     loss_per_mille: u32,
     deletes_topics: bool,
     coordinator: Coordinator,
@@ -58,7 +61,32 @@ struct Scenario<'a> {
     trace: Option<&'a mut Vec<String>>,
 }
 
-impl Scenario<'_> {
+impl<'a> Scenario<'a> {
+    fn new(seed: u64, trace: Option<&'a mut Vec<String>>) -> Scenario<'a> {
+        let mut rng = Rng::new(seed).fork();
+        Scenario {
+            coordinator: Coordinator::new(&mut rng),
+            classic_per_mille: [0, 0, 400, 750][rng.index(4)],
+            loss_per_mille: [10, 50, 200][rng.index(3)],
+            own_assignor_per_mille: 0,
+            operator: Operator::default(),
+            deletes_topics: false,
+            clients: Vec::new(),
+            owners: BTreeMap::new(),
+            old_commits: Vec::new(),
+            trace,
+            rng,
+        }
+    }
+
+    fn run(mut self) -> Result<i64, Violation> {
+        while self.coordinator.now_ms < END_MS && !self.is_quiet() {
+            self.step()?;
+        }
+        self.check_settled()?;
+        Ok(self.owners.values().map(|(_, count)| count).sum())
+    }
+
     fn step(&mut self) -> Result<(), Violation> {
         self.coordinator.now_ms += STEP_MS;
         self.coordinator.tell(Event::Tick);
@@ -76,11 +104,14 @@ impl Scenario<'_> {
         while self.rng.chance(if is_faulty { 450 } else { 700 }) {
             for stored in self.coordinator.advance() {
                 let tp = (self.coordinator.topics[position(&stored.topic)], stored.partition);
+                if stored.metadata == SEEK {
+                    self.note_seek(tp)?;
+                }
                 // The coordinator gets commits by topic name, so it cannot fence those for a deleted topic.
                 if stored.metadata == tp.0.to_string() && stored.offset != self.owners[&tp].1 {
                     return Err(violation(
                         25,
-                        format!("a commit for {tp:?} was stored after another member consumed it"),
+                        format!("a commit for {tp:?} was stored after {} took it over", self.owners[&tp].0),
                     ));
                 }
             }
@@ -95,7 +126,25 @@ impl Scenario<'_> {
                 ));
             }
         }
+        if self.coordinator.has_operator
+            && let Some(event) = self.operator.step(&mut self.coordinator, &self.clients, &mut self.rng)
+            && let Some(trace) = &mut self.trace
+        {
+            trace.push(format!("{} {event}", self.coordinator.now_ms));
+        }
         self.check_owners()
+    }
+
+    /// The operator counts as the partition's next consumer, so that no earlier commit may follow.
+    fn note_seek(&mut self, tp: Tp) -> Result<(), Violation> {
+        let has_lease = |client: &&Client| client.lease_end_ms.is_some_and(|end_ms| end_ms > self.coordinator.now_ms);
+        if let Some(client) = self.clients.iter().filter(has_lease).find(|client| client.consuming.contains(&tp)) {
+            return Err(violation(59, format!("the offset of {tp:?} was set while {} consumed it", client.id)));
+        }
+        let (owner, count) = self.owners.entry(tp).or_default();
+        (*owner, *count) = ("the operator".to_owned(), *count + 1);
+        self.operator.moved.extend(self.operator.released.get(&tp));
+        Ok(())
     }
 
     fn fault(&mut self) {
@@ -103,7 +152,13 @@ impl Scenario<'_> {
         let at = rng.index(self.clients.len());
         let name = match rng.below(14) {
             0..4 if self.clients.len() < CLIENTS_MAX => {
-                self.clients.push(Client::new(rng.chance(self.classic_per_mille), rng));
+                let mut client = Client::new(rng.chance(self.classic_per_mille), rng);
+                if let Some(classic) = client.classic.as_mut().filter(|_| coordinator.has_operator)
+                    && !rng.chance(self.own_assignor_per_mille)
+                {
+                    classic.assignor = [Assignor::Cooperative, Assignor::Eager][rng.index(2)];
+                }
+                self.clients.push(client);
                 "start"
             }
             4..7 if at < self.clients.len() => {
@@ -164,11 +219,14 @@ impl Scenario<'_> {
                 if let Some(other) = consumers.insert(tp, &client.id) {
                     return Err(violation(24, format!("{other} and {} both consume {tp:?}", client.id)));
                 }
+                if self.operator.released.contains(tp) {
+                    return Err(violation(59, format!("{} consumes {tp:?}, which is paused and released", client.id)));
+                }
                 let (owner, count) = self.owners.entry(*tp).or_default();
                 if *owner != client.id {
                     (*owner, *count) = (client.id.clone(), *count + 1);
                 }
-                if client.classic.is_none() && self.rng.chance(10) {
+                if (client.classic.is_none() || self.coordinator.has_operator) && self.rng.chance(10) {
                     let offset = CommitOffset {
                         topic: TOPICS[slot(tp)].to_owned(),
                         metadata: tp.0.to_string(),
@@ -194,9 +252,10 @@ impl Scenario<'_> {
     }
 
     fn check_settled(&mut self) -> Result<(), Violation> {
-        let members = || self.clients.iter().filter(|client| !client.is_duplicate);
+        let members = || self.clients.iter().filter(|client| !client.is_refused);
         let subscribed =
             self.coordinator.partitions().filter(|tp| members().any(|client| client.topics.contains(&slot(tp))));
+        let subscribed = subscribed.filter(|tp| !self.operator.is_paused(tp));
         let consumed = members().flat_map(|client| {
             let by_name = |tp: &Tp| (self.coordinator.topics[slot(tp)], tp.1);
             let subscribed = client.consuming.iter().filter(|tp| client.topics.contains(&slot(tp)));
@@ -209,7 +268,13 @@ impl Scenario<'_> {
         if !self.is_quiet() {
             return Err(violation(21, "the group still writes Raft entries".to_owned()));
         }
-        let group_type = if members().all(|client| client.classic.is_some()) { "classic" } else { "consumer" };
+        if self.operator.has_holders {
+            return Err(violation(21, "members still hold paused partitions".to_owned()));
+        }
+        let is_kept = self.operator.pause.is_some()
+            || (self.coordinator.settings.assigns_classic && !members().any(Client::has_own_assignor));
+        let group_type =
+            if !is_kept && members().all(|client| client.classic.is_some()) { "classic" } else { "consumer" };
         if members().count() > 0 && !self.coordinator.is_stable(group_type) {
             return Err(violation(21, format!("the group is not a stable {group_type} group")));
         }

@@ -36,6 +36,10 @@ pub async fn examine(admin: &Admin, commands: &Commands) -> Vec<Finding> {
     } else if found.is_empty() {
         found.push(Finding::good(ABOUT, format!("none of {} group(s) has a problem", all.len())));
     }
+    let paused_count = all.iter().filter(|one| one.pause.is_some()).count();
+    found.extend(
+        (paused_count > 0).then(|| Finding::good(ABOUT, format!("{paused_count} group(s) are paused; {}", list()))),
+    );
     found
 }
 

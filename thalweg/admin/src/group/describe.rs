@@ -9,9 +9,11 @@ use thalweg_client::admin::{
 use thalweg_client::consumer::{CommittedOffset, topic_partition};
 use thalweg_client::{Client, ClientError};
 use thalweg_model::TopicPartition;
+use thalweg_wire::pause::{Holder, Pause, PauseStatus};
 
 use super::diagnosis::{self, DiagnosisView};
 use super::lag::{self, Commits, Lag};
+use super::pause;
 use super::progress::Progress;
 use super::queues::{CountsView, QueueView, Queues};
 use crate::commands::Commands;
@@ -31,8 +33,10 @@ pub struct GroupStatus {
     pub lags: BTreeMap<TopicPartition, Lag>,
     /// Index into the members.
     pub readers: BTreeMap<TopicPartition, usize>,
-    /// `None` for a share group, and if the cluster has no diagnoses.
+    /// `None` for a share group without a pause, and if the cluster has no diagnoses.
     pub diagnosis: Option<DiagnosisView>,
+    /// `None` if the cluster has no pauses.
+    pub pause_status: Option<PauseStatus>,
     /// Bytes per second, by member id. `None` if the cluster does not report them.
     loads: Option<BTreeMap<String, u64>>,
     /// `None` if the coordinator has seen too few lately.
@@ -49,7 +53,11 @@ impl GroupStatus {
         let admin = client.admin();
         let described = admin.group_details(group_id).await?;
         let type_name = described.type_name();
-        let GroupDetails { description: group, kind, group_epoch, members: details, streams, .. } = described;
+        let GroupDetails { description: mut group, kind, group_epoch, members: details, streams, .. } = described;
+        let pause_status = pause::status(&admin, group_id).await?;
+        if let Some(assignor) = pause_status.as_ref().and_then(|status| status.assignor.clone()) {
+            group.protocol = assignor;
+        }
         let mut readers = BTreeMap::new();
         for (i, member) in group.members.iter().enumerate().filter(|_| kind != GroupKind::Share) {
             for (topic, partitions) in member.assignment.iter().flatten() {
@@ -61,9 +69,10 @@ impl GroupStatus {
         let Progress { committed, lags, queues } =
             Progress::measure(client, group_id, kind, readers.keys().cloned().collect(), gaps).await?;
         let commits = if kind == GroupKind::Share { None } else { commits(&admin, group_id).await? };
-        let found = if kind == GroupKind::Share { None } else { diagnosis::fetch(&admin, Some(group_id)).await? };
+        let has_diagnosis = kind != GroupKind::Share || pause_status.as_ref().is_some_and(|one| one.pause.is_some());
+        let found = if has_diagnosis { diagnosis::fetch(&admin, Some(group_id)).await? } else { None };
         let diagnosis = found.iter().flat_map(|found| &found.groups).find(|one| one.group == group_id);
-        let has_loads = diagnosis.is_some_and(|one| one.member_count.is_some());
+        let has_loads = kind != GroupKind::Share && diagnosis.is_some_and(|one| one.member_count.is_some());
         let diagnosis = diagnosis.map(|one| DiagnosisView::of(one, commands));
         let loads = found.map(|found| found.loads).filter(|_| has_loads);
         Ok(GroupStatus {
@@ -78,9 +87,35 @@ impl GroupStatus {
             lags,
             readers,
             diagnosis,
+            pause_status,
             loads,
             commits,
         })
+    }
+
+    pub fn pause(&self) -> Option<&Pause> {
+        self.pause_status.as_ref()?.pause.as_ref()
+    }
+
+    pub fn is_paused(&self, tp: &TopicPartition) -> bool {
+        self.pause().is_some_and(|pause| pause.covers(tp.topic.as_str(), tp.partition.0))
+    }
+
+    /// `client` or `coordinator`, and for a classic group why.
+    pub fn assigned_by(&self) -> (&'static str, Option<String>) {
+        let Some(status) = self.pause_status.as_ref().filter(|status| status.is_classic) else {
+            return (if self.kind == GroupKind::Classic { "client" } else { "coordinator" }, None);
+        };
+        let PauseStatus { is_assigned_by_coordinator, wants_coordinator, pause, obstacle, .. } = status;
+        let reason = match (is_assigned_by_coordinator, wants_coordinator) {
+            (false, _) if !obstacle.is_empty() => obstacle,
+            (true, true) => "classic.assignment is coordinator",
+            (true, false) if pause.is_some() => "the group is paused",
+            (true, false) => "the change back to the client is under way",
+            (false, false) if pause.is_none() => "classic.assignment is client",
+            (false, _) => "the change to the coordinator is under way",
+        };
+        (if *is_assigned_by_coordinator { "coordinator" } else { "client" }, Some(reason.to_owned()))
     }
 
     /// Records per second that come in over all partitions, of the last minute.
@@ -154,7 +189,12 @@ impl GroupStatus {
     }
 
     pub fn view(&self) -> GroupView<'_> {
+        let (assigned_by, assigned_by_reason) = self.assigned_by();
         GroupView {
+            assigned_by,
+            assigned_by_reason,
+            pause: self.pause(),
+            unreleased: self.pause_status.as_ref().map_or(&[], |status| &status.holders),
             group: &self.group.group_id,
             kind: self.type_name,
             group_epoch: self.group_epoch,
@@ -193,6 +233,7 @@ impl GroupStatus {
             deleted_unread: lag.deleted_count,
             time_lag_ms: lag.ms,
             member: self.readers.get(tp).and_then(|i| self.group.members.get(*i)).map(|m| m.member_id.as_str()),
+            paused: self.is_paused(tp),
             queue: self.queues.get(tp).map(QueueView::of),
         }
     }
@@ -231,6 +272,10 @@ pub struct GroupView<'a> {
     pub state: &'a str,
     pub protocol_type: &'a str,
     pub assignor: &'a str,
+    pub assigned_by: &'static str,
+    pub assigned_by_reason: Option<String>,
+    pub pause: Option<&'a Pause>,
+    pub unreleased: &'a [Holder],
     pub coordinator: i32,
     pub diagnosis: Option<&'a DiagnosisView>,
     pub total_lag: i64,
@@ -266,6 +311,7 @@ pub struct PartitionView<'a> {
     pub deleted_unread: i64,
     pub time_lag_ms: Option<i64>,
     pub member: Option<&'a str>,
+    pub paused: bool,
     #[serde(flatten)]
     pub queue: Option<QueueView<'a>>,
 }
@@ -337,6 +383,7 @@ mod tests {
             lags: [(tp.clone(), Lag::default())].into(),
             readers: BTreeMap::new(),
             diagnosis: None,
+            pause_status: None,
             loads: None,
             commits: None,
         };

@@ -12,8 +12,10 @@ use thalweg_common::text::printable;
 use thalweg_common::time;
 use thalweg_model::group::Condition;
 use thalweg_wire::diagnosis::{Diagnoses, Diagnosis, EventMember, TimelineEvent};
+use thalweg_wire::pause::Pause;
 
 use self::remedy::Remedies;
+use super::pause::pause_text;
 use crate::commands::Commands;
 use crate::failure::Failure;
 
@@ -28,6 +30,7 @@ pub struct DiagnosisView {
     pub lag: Option<i64>,
     /// Records that were deleted before the group committed them.
     pub deleted_unread: i64,
+    pub pause: Option<Pause>,
 }
 
 #[derive(Serialize)]
@@ -56,8 +59,21 @@ impl DiagnosisView {
             Some(condition) => (summary(condition, found), Remedies { found, commands }.of(condition)),
             None => (name(), None),
         };
-        let (condition, is_problem) = (found.condition.clone(), found.is_problem);
-        DiagnosisView { condition, is_problem, summary, remedy, lag: found.lag, deleted_unread: found.deleted_count }
+        let summary = match &found.pause {
+            Some(pause) if summary == Condition::Paused.name() => pause_text(pause),
+            Some(pause) => format!("{summary}; {}", pause_text(pause)),
+            None => summary,
+        };
+        let (condition, is_problem, pause) = (found.condition.clone(), found.is_problem, found.pause.clone());
+        DiagnosisView {
+            condition,
+            is_problem,
+            summary,
+            remedy,
+            lag: found.lag,
+            deleted_unread: found.deleted_count,
+            pause,
+        }
     }
 
     /// Whether it leaves open that the group keeps up.
@@ -73,6 +89,7 @@ impl DiagnosisView {
                 Condition::WaitingForMember
                     | Condition::RebalancingRepeatedly
                     | Condition::NoMembers
+                    | Condition::Paused
                     | Condition::Stuck
                     | Condition::NotCommitting
                     | Condition::HotPartition
@@ -141,6 +158,10 @@ fn summary(condition: Condition, found: &Diagnosis) -> String {
         }
         Condition::FallingBehind => format!("falling behind: {count} record(s) in {partition}{more}{overtaken}"),
         Condition::Unknown => format!("unknown: no leader has reported on {partition}"),
+        Condition::Paused if found.is_problem => {
+            format!("{count} paused record(s) in {partition}{more} are close to the topic's retention limit{overtaken}")
+        }
+        Condition::Paused => Condition::Paused.name().to_owned(),
         Condition::Rebalancing => "rebalancing".to_owned(),
         Condition::WaitingForTransaction => {
             format!("waiting for a transaction at offset {offset} of {partition}, for {duration}{more}")
@@ -160,13 +181,16 @@ impl EventView {
                 (change.deleted_count > 0).then(|| format!("{} lost", grouped(change.deleted_count.unsigned_abs()))),
             );
         }
+        if matches!(event.kind.as_str(), "paused" | "resumed") {
+            return EventView { summary: printable(&format!("{} by {}", event.kind, event.reason)), event };
+        }
         parts.extend((!event.reason.is_empty()).then(|| format!("saying \"{}\"", event.reason)));
         let separator = if parts.is_empty() { "" } else { ": " };
         EventView { summary: printable(&format!("{}{separator}{}", event.kind, parts.join(", "))), event }
     }
 }
 
-fn named(member: &EventMember) -> String {
+pub(super) fn named(member: &EventMember) -> String {
     let instance = member.instance_id.as_ref().map(|id| format!(" as {id}")).unwrap_or_default();
     // A backtick would let a client's name pass for a command.
     let name = format!("{}{instance} from {}", member.client_id, member.client_host.trim_start_matches('/'));

@@ -25,7 +25,10 @@ impl Intent {
             let mut own = entries.iter().filter(|entry| entry.source == ConfigSource::Group).map(|entry| &entry.name);
             own.find(|key| prefixes.iter().any(|prefix| key.starts_with(prefix))).cloned()
         };
-        Ok(Intent { share_key: first(&["share.", "errors.deadletterqueue."]), consumer_key: first(&["consumer."]) })
+        Ok(Intent {
+            share_key: first(&["share.", "errors.deadletterqueue."]),
+            consumer_key: first(&["consumer.", "classic."]),
+        })
     }
 }
 

@@ -7,6 +7,7 @@ pub mod explain;
 pub mod history;
 pub mod intent;
 pub mod lag;
+pub mod pause;
 pub mod problems;
 pub mod progress;
 pub mod queues;
@@ -49,7 +50,7 @@ impl ListingView<'_> {
     }
 }
 
-/// A group of the list, with its diagnosis unless it is a share group.
+/// A group of the list, with its diagnosis unless it is a share group without a pause.
 pub struct Listed {
     pub group: GroupListing,
     pub diagnosis: Option<DiagnosisView>,

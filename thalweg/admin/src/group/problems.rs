@@ -9,6 +9,7 @@ use thalweg_client::admin::{Admin, GroupKind, GroupListing, QueueReport};
 use thalweg_common::format::grouped;
 use thalweg_common::text::{last_argument, printable, shell_word};
 use thalweg_common::time;
+use thalweg_wire::pause::Pause;
 use tokio::time::timeout;
 
 use crate::commands::Commands;
@@ -40,13 +41,17 @@ pub async fn queue_problems(admin: &Admin, only: Option<&str>, commands: &Comman
     groups.retain(|group| group.kind == GroupKind::Share.name() && only.is_none_or(|id| id == group.group_id));
     let examine = |group: GroupListing| async move {
         let reports = in_time(admin.share_queues(&group.group_id)).await;
-        (group, reports)
+        let pause = match group.state.as_str() {
+            "Empty" if reports.is_ok() => timeout(CALL_TIMEOUT, admin.group_pause(&group.group_id)).await.ok(),
+            _ => None,
+        };
+        (group, reports, pause.and_then(|status| status.ok()??.pause))
     };
     let (mut examined, mut problems) = (stream::iter(groups).map(examine).buffered(CALLS_MAX), Vec::new());
     problems.extend(gaps.notes(NOT_READ).into_iter().map(|gap| unknown("", gap)));
-    while let Some((group, reports)) = examined.next().await {
+    while let Some((group, reports, pause)) = examined.next().await {
         match reports {
-            Ok(reports) => problems.extend(of_group(&group, &reports, commands)),
+            Ok(reports) => problems.extend(of_group(&group, &reports, pause.as_ref(), commands)),
             // Each further group would wait as long.
             Err(cause) => {
                 let id = &group.group_id;
@@ -71,7 +76,12 @@ async fn in_time<T>(call: impl Future<Output = thalweg_client::Result<Vec<T>>>) 
     }
 }
 
-fn of_group(group: &GroupListing, reports: &[QueueReport], commands: &Commands) -> Vec<QueueProblem> {
+fn of_group(
+    group: &GroupListing,
+    reports: &[QueueReport],
+    pause: Option<&Pause>,
+    commands: &Commands,
+) -> Vec<QueueProblem> {
     let (id, mut problems) = (&group.group_id, Vec::new());
     let mut add = |is_stopped, problem: String, remedy| {
         let problem = format!("share group {} {problem}", shell_word(id));
@@ -139,7 +149,8 @@ fn of_group(group: &GroupListing, reports: &[QueueReport], commands: &Commands) 
         );
     }
 
-    let waiting = select(|one| one.waiting_count.is_some_and(|count| count > 0));
+    let mut waiting = select(|one| one.waiting_count.is_some_and(|count| count > 0));
+    waiting.retain(|one| !pause.is_some_and(|pause| pause.covers(&one.topic, one.partition)));
     if group.state == "Empty" && !waiting.is_empty() {
         let count = grouped(waiting.iter().filter_map(|one| one.waiting_count).sum());
         add(
@@ -172,7 +183,7 @@ mod tests {
     fn problems(state: &str, report: Value) -> Vec<(bool, String)> {
         let (group_id, protocol_type, state, kind) = ("g".into(), String::new(), state.into(), String::new());
         let group = GroupListing { group_id, protocol_type, state, kind, coordinator: NodeId(1) };
-        let found = of_group(&group, &[serde_json::from_value(report).unwrap()], &Commands::default());
+        let found = of_group(&group, &[serde_json::from_value(report).unwrap()], None, &Commands::default());
         found.into_iter().map(|one| (one.is_stopped, one.problem)).collect()
     }
 

@@ -10,9 +10,11 @@ use thalweg_common::text::{last_argument, printable, shell_word};
 use thalweg_common::time;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
+use thalweg_wire::pause::{Holder, PauseStatus, Topics};
 
 use super::history::GroupHistory;
 use super::intent::Intent;
+use super::pause;
 use super::progress::Progress;
 use crate::Notes;
 use crate::commands::Commands;
@@ -26,7 +28,7 @@ pub struct Seek {
     /// Empty for every partition with a committed offset.
     pub topics: Vec<Selection>,
     pub dry_run: bool,
-    /// Fences the members instead of refusing a group that has some.
+    /// Fences the members instead of refusing a group that has some. Paused partitions need neither.
     pub live: bool,
     /// A new group is a share group.
     pub share: bool,
@@ -75,25 +77,36 @@ impl Seek {
         }
         let group = group.map(|group| group.description);
         let member_count = group.as_ref().map_or(0, |group| group.members.len());
-        if !can_fence && member_count > 0 && !self.dry_run {
-            return Err(Failure::failed(format!(
-                "{type_name} group {} has {member_count} member(s); stop them first (--live does not apply to {type_name} groups)",
-                shell_word(&self.group)
-            )));
-        }
-        if let Some(group) = group.as_ref().filter(|_| member_count > 0 && !self.live && !self.dry_run) {
-            return Err(refuse(group));
+        // This comes before the offsets, so that those of released partitions are final.
+        let status = if member_count > 0 && !self.dry_run { pause::status(&admin, &self.group).await? } else { None };
+        let status = status.filter(|status| status.pause.is_some());
+        let refusal = group.as_ref().filter(|_| member_count > 0 && !self.dry_run && !(can_fence && self.live));
+        let mut refusal = refusal.map(|group| refuse(group, type_name, can_fence));
+        if let Some(refusal) = refusal.take_if(|_| status.is_none()) {
+            return Err(refusal);
         }
         let committed = match group {
             Some(_) => Progress::stored(&admin, &self.group, kind).await?.committed,
             None => BTreeMap::new(),
         };
         let moves = self.plan(client, &admin, &committed, origins, notes).await?;
+        let (is_withheld, holders) = status.map_or((false, Vec::new()), |status| withheld(status, &moves));
+        match refusal {
+            Some(refusal) if !is_withheld => return Err(refusal),
+            Some(_) if !holders.is_empty() => {
+                return Err(Failure::failed(format!(
+                    "{} may still be reading; wait until the pause has taken effect{}",
+                    pause::holders_text(&holders),
+                    if can_fence { ", or use --live" } else { "" }
+                )));
+            }
+            Some(_) | None => {}
+        }
         if !self.dry_run {
             let offsets = moves.iter().map(|(tp, step)| (tp.clone(), step.to)).collect();
             if kind == GroupKind::Share {
                 admin.set_share_offsets(&self.group, &offsets).await?;
-            } else if member_count > 0 {
+            } else if member_count > 0 && !(is_withheld && holders.is_empty()) {
                 let fenced = admin.commit_group_offsets_live(&self.group, &offsets).await?;
                 notes.push(format!("fenced {fenced} member(s); they rejoin and resume from the new offsets"));
             } else {
@@ -158,11 +171,31 @@ impl Seek {
     }
 }
 
-fn refuse(group: &GroupDescription) -> Failure {
+/// Whether all partitions of `moves` are paused, and the members that have not released one.
+fn withheld(mut status: PauseStatus, moves: &Moves) -> (bool, Vec<Holder>) {
+    let mut topics = Topics::new();
+    for tp in moves.keys() {
+        topics.entry(tp.topic.to_string()).or_default().insert(tp.partition.0);
+    }
+    status.holders.retain(|holder| pause::may_hold(holder, &topics));
+    let is_paused =
+        |tp: &TopicPartition| status.pause.as_ref().is_some_and(|one| one.covers(tp.topic.as_str(), tp.partition.0));
+    (moves.keys().all(is_paused), status.holders)
+}
+
+fn refuse(group: &GroupDescription, type_name: &str, can_fence: bool) -> Failure {
+    if !can_fence {
+        let pause = if type_name == GroupKind::Share.name() { ", or pause the partitions" } else { "" };
+        return Failure::failed(format!(
+            "{type_name} group {} has {} member(s); stop them first{pause} (--live does not apply to {type_name} groups)",
+            shell_word(&group.group_id),
+            group.members.len()
+        ));
+    }
     let clients: BTreeSet<&str> = group.members.iter().map(|member| member.client_id.as_str()).collect_tree();
     let clients: Vec<&str> = clients.into_iter().take(5).collect();
     Failure::failed(format!(
-        "group {} has {} member(s) ({}) that would overwrite the new offsets; stop them, or use --live",
+        "group {} has {} member(s) ({}) that would overwrite the new offsets; stop them, or use --live, or pause the partitions",
         shell_word(&group.group_id),
         group.members.len(),
         printable(&clients.join(", "))

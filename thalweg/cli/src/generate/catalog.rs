@@ -253,7 +253,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "ThalwegGroupBehind",
-        expression: "max by (group, topic) (thalweg_group_lag_seconds) > 300",
+        expression: "max by (group, topic) (thalweg_group_lag_seconds) > 300 unless on (group, topic) thalweg_group_partitions_paused",
         lasting: "10m",
         severity: "warning",
         summary: "{{ $labels.group }} is {{ $value }} s behind in {{ $labels.topic }}",
@@ -261,11 +261,19 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "ThalwegGroupProblem",
-        expression: "max by (group) (thalweg_group_problem{condition!~\"no_members|lost_records\"}) > 0",
+        expression: "max by (group) (thalweg_group_problem{condition!~\"no_members|lost_records|paused\"}) > 0",
         lasting: "10m",
         severity: "warning",
         summary: "{{ $labels.group }} is stuck, falls behind or cannot finish a rebalance",
         remedy: "thalweg group describe GROUP names the cause and the remedy",
+    },
+    Alert {
+        name: "ThalwegGroupPausedTooLong",
+        expression: "max by (group) (thalweg_group_problem{condition=\"paused\"}) > 0",
+        lasting: "1m",
+        severity: "warning",
+        summary: "retention will soon delete records that the paused group {{ $labels.group }} has not read",
+        remedy: "thalweg group describe GROUP; resume the group, or raise the topic's retention",
     },
     Alert {
         name: "ThalwegGroupLostRecords",

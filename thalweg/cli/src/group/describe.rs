@@ -8,6 +8,7 @@ use thalweg_admin::gaps::{Gaps, NOT_COUNTED};
 use thalweg_admin::group::describe::GroupStatus;
 use thalweg_admin::group::diagnosis::UNSUPPORTED;
 use thalweg_admin::group::lag::Lag;
+use thalweg_admin::group::pause::{holders_text, selection_text};
 use thalweg_admin::group::queues::{CountsView, Queues};
 use thalweg_client::admin::{GroupKind, GroupMember};
 use thalweg_common::format::{bytes, grouped, list};
@@ -96,10 +97,21 @@ fn print(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
     } else if status.kind != GroupKind::Share {
         summary.row(vec!["diagnosis".into(), format!("- ({UNSUPPORTED})")]);
     }
+    if let Some(pause) = &status.pause_status {
+        if !pause.holders.is_empty() {
+            summary.row(vec!["not released by".into(), holders_text(&pause.holders)]);
+        }
+        if !pause.without_offset.is_empty() {
+            summary.row(vec!["paused without offset".into(), selection_text(&pause.without_offset)]);
+        }
+    }
     if let Some(problem) = status.streams.as_ref().and_then(|streams| streams.problem.clone()) {
         summary.row(vec!["problem".into(), problem]);
     }
     summary.row(vec!["assignor".into(), list(Some(&group.protocol).filter(|name| !name.is_empty()))]);
+    if let (assigned_by, Some(reason)) = status.assigned_by() {
+        summary.row(vec!["assigned by".into(), format!("the {assigned_by}, because {reason}")]);
+    }
     summary.row(vec!["coordinator".into(), format!("broker {}", group.coordinator)]);
     summary.row(vec!["members".into(), group.members.len().to_string()]);
     summary.row(vec!["total lag".into(), total_lag_text(status)]);
@@ -148,7 +160,11 @@ fn print_partitions(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> 
             text(lag.end.map(|end| end.to_string())),
             text(lag.records.map(|records| records.to_string())),
             text(lag.ms.map(time::span)),
-            text(reader.map(|member| member.client_id.clone())),
+            text(
+                reader
+                    .map(|member| member.client_id.clone())
+                    .or_else(|| status.is_paused(tp).then(|| "(paused)".into())),
+            ),
             text(reader.map(|member| member.client_host.clone())),
         ];
         if shows_member {

@@ -10,6 +10,7 @@ mod given_offsets;
 mod list;
 mod offset_delete;
 mod offsets_file;
+mod pause;
 mod rebalance;
 mod remove_member;
 mod seek;
@@ -30,6 +31,10 @@ pub enum GroupCommand {
     Explain(explain::Explain),
     /// Reset a group's committed offsets
     Seek(Seek),
+    /// Withhold partitions from a group's members, which stay in the group
+    Pause(pause::Pause),
+    /// Give paused partitions back to a group's members
+    Resume(pause::Change),
     /// Move partitions between a group's members to even out their load
     Rebalance(rebalance::Rebalance),
     /// Remove members from a group, such as dead ones that still hold partitions
@@ -50,6 +55,8 @@ pub async fn run(command: GroupCommand) -> Result<(), Failure> {
         GroupCommand::Describe(verb) => verb.run().await,
         GroupCommand::Explain(verb) => verb.run().await,
         GroupCommand::Seek(verb) => verb.run().await,
+        GroupCommand::Pause(verb) => verb.run().await,
+        GroupCommand::Resume(verb) => verb.resume().await,
         GroupCommand::Rebalance(verb) => verb.run().await,
         GroupCommand::RemoveMember(verb) => verb.run().await,
         GroupCommand::Config(verb) => verb.run().await,

@@ -3,18 +3,19 @@
 use clap::Args;
 use serde_json::json;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::group::pause;
 use thalweg_client::admin::GroupKind;
 use thalweg_client::admin::group_rebalance::GroupPlan;
 use thalweg_common::format::{bytes, list};
-use thalweg_common::text::{last_argument, shell_word};
+use thalweg_common::text::{last_argument, printable, shell_word};
 
 use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_line, print_value};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Load is the bytes per second that producers write to a member's partitions. Only the\n\
-                        partitions that move are paused. The members must use the consumer protocol\n\
-                        (group.protocol=consumer).")]
+                        partitions that move are interrupted. A classic group needs\n\
+                        classic.assignment=coordinator.")]
 pub struct Rebalance {
     /// The group id
     group: String,
@@ -31,17 +32,26 @@ impl Rebalance {
     pub async fn run(self) -> Result<(), Failure> {
         let (admin, group) = (self.connection.open().await?.admin(), &self.group);
         let refuse = |reason: &str| Err(Failure::failed(format!("group {} is {reason}", shell_word(group))));
-        let details = admin.group_details(group).await?;
+        let (details, status) = (admin.group_details(group).await?, pause::status(&admin, group).await?);
         let plan = match details.kind {
             _ if details.streams.is_some() => return refuse("a streams group, whose tasks are balanced by count"),
-            GroupKind::Classic => {
-                return refuse(
-                    "a classic group, whose members assign its partitions; set group.protocol=consumer in them",
-                );
+            GroupKind::Classic if !status.as_ref().is_some_and(|status| status.is_assigned_by_coordinator) => {
+                let alter = format!("group alter --set classic.assignment=coordinator {}", last_argument(group));
+                let remedy = match status {
+                    Some(status) if status.obstacle.is_empty() => {
+                        format!(
+                            "; run {}, or set group.protocol=consumer in them",
+                            self.connection.commands().line(&alter)
+                        )
+                    }
+                    Some(status) => format!(", because {}", printable(&status.obstacle)),
+                    None => "; set group.protocol=consumer in them".to_owned(),
+                };
+                return refuse(&format!("a classic group, whose members assign its partitions{remedy}"));
             }
             GroupKind::Share => return refuse("a share group, whose members do not own partitions"),
-            GroupKind::Consumer if self.dry_run => admin.plan_group_rebalance(group).await?,
-            GroupKind::Consumer => admin.rebalance_group(group).await?,
+            GroupKind::Classic | GroupKind::Consumer if self.dry_run => admin.plan_group_rebalance(group).await?,
+            GroupKind::Classic | GroupKind::Consumer => admin.rebalance_group(group).await?,
         };
         if self.output.format.is_data() {
             print_value(self.output.format, &json!(plan))?;

@@ -35,7 +35,8 @@ pub struct Seek {
     /// Show what would change, and change nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
-    /// Reset a group that has members; they are fenced and rejoin at the new offsets
+    /// Reset a group that has members; they are fenced and rejoin at the new offsets. Paused partitions do not
+    /// need it
     #[arg(long)]
     live: bool,
     /// A new group is a share group [default: if only share group keys are configured for it]

@@ -49,10 +49,12 @@ type Member = {
 type Queue = { waiting?: Int64 | null; delayed?: Int64; in_flight?: Int64; dead_lettered?: Int64; deleted?: Int64 };
 type GroupPartition = Queue & {
   topic: string; partition: number; committed_offset: Int64 | null; log_end_offset: Int64 | null;
-  lag: Int64 | null; time_lag_ms: number | null; member: string | null;
+  lag: Int64 | null; time_lag_ms: number | null; member: string | null; paused: boolean;
 };
 type Diagnosis = { condition: string; is_problem: boolean; summary: string; remedy: string | null; lag: Int64 | null };
+type PauseChange = { stored_offsets: { topic: string; partition: number; offset: Int64 }[] };
 type Group = Queue & {
+  assigned_by: string; assigned_by_reason: string | null; pause: { is_whole_group: boolean } | null; unreleased: { client_id: string }[];
   diagnosis: Diagnosis | null; lag_from_log_start: boolean; lag_incomplete?: true; deleted_unread: Int64;
   type?: string; state: string; assignor: string; total_lag: Int64; time_lag_ms: number | null; drained_in_ms: number | null;
   keeping_up: boolean; read_rate: number | null; problem?: string | null; partitions: GroupPartition[]; members: Member[];
@@ -116,6 +118,8 @@ interface Routes {
   "schema/register": { subject: string; version: number | null; id: number | null };
   "group/list": { group: string; state: string; type: string; diagnosis?: Diagnosis | null; members?: number; lag?: Int64 | null; time_lag_ms?: number | null }[];
   "group/delete": null;
+  "group/pause": PauseChange;
+  "group/resume": PauseChange;
   "group/remove-member": Member[];
   "group/problems": { total: number; groups: { group: string; diagnosis: Diagnosis }[] };
   "group/lags": Record<string, Lag>;

@@ -7,6 +7,7 @@ use thalweg_admin::gaps::{Gaps, NOT_COUNTED};
 use thalweg_admin::group::consumers::{self, TopicConsumer};
 use thalweg_admin::group::describe::GroupStatus;
 use thalweg_admin::group::explain::{DEFAULT_COUNT, rebalances};
+use thalweg_admin::group::pause::{PauseChange, UnreadFrom};
 use thalweg_admin::group::removal::Removal;
 use thalweg_admin::group::seek::{self, Seek};
 use thalweg_admin::group::{self, Listed, problems};
@@ -16,6 +17,7 @@ use thalweg_admin::{Notes, figures};
 
 use super::{flags, live_brokers};
 use crate::call::{Call, Reply};
+use crate::command_line::CommandLine;
 use crate::error::Result;
 
 pub async fn list(call: &mut Call) -> Result<Reply> {
@@ -99,6 +101,31 @@ pub async fn seek(call: &mut Call) -> Result<Reply> {
     Ok(line.reply_list(seek::views(&moves), notes))
 }
 
+pub async fn pause(call: &mut Call) -> Result<Reply> {
+    let ((change, line), mut notes) = (read_pause(call, "group/pause")?, Notes::new());
+    let outcome = change.pause(&call.link.client, RELEASE_WAIT, &mut notes).await?;
+    Ok(line.reply(json!(outcome), outcome.unreleased_text(&call.commands()).map_or(notes, |text| vec![text])))
+}
+
+pub async fn resume(call: &mut Call) -> Result<Reply> {
+    let ((change, line), mut notes) = (read_pause(call, "group/resume")?, Notes::new());
+    let outcome = change.resume(&call.link.client, &mut notes).await?;
+    Ok(line.reply(json!(outcome), notes))
+}
+
+fn read_pause(call: &mut Call, verb: &'static str) -> Result<(PauseChange, CommandLine)> {
+    let parameters = &mut call.parameters;
+    let (group, selections, position) =
+        (parameters.required("group")?, parameters.list("topic")?, parameters.list("unread_from")?);
+    let dry_run = parameters.finish_with_dry_run()?;
+    let topics = flags::values("--topic <TOPIC>", &selections, str::parse::<Selection>)?;
+    let unread_from = flags::optional("--unread-from <POSITION>", &position, str::parse::<UnreadFrom>)?;
+    let mut line = call.command(verb, Some(&group));
+    line.option("--topic", selections);
+    line.option("--unread-from", position);
+    Ok((PauseChange { group, topics, unread_from, dry_run }, line))
+}
+
 pub async fn remove_member(call: &mut Call) -> Result<Reply> {
     let (group, members) = (call.parameters.required("group")?, call.parameters.list("member")?);
     let dry_run = call.parameters.finish_with_dry_run()?;
@@ -120,5 +147,7 @@ pub async fn delete(call: &mut Call) -> Result<Reply> {
     Ok(line.reply(Value::Null, group::delete(&call.admin(), &name, false).await?))
 }
 
+/// Well within the time that a call has.
+const RELEASE_WAIT: Duration = Duration::from_secs(15);
 const PROBLEMS_MAX: usize = 5;
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(20);

@@ -58,7 +58,7 @@ async fn live_brokers(call: &Call) -> Result<Metadata> {
     Ok(call.link.client.fetch_brokers().await?)
 }
 
-static ROUTES: [Route; 54] = [
+static ROUTES: [Route; 56] = [
     route(Method::GET, "cluster/health", |call| Box::pin(cluster::health(call))),
     route(Method::GET, "cluster/brokers", |call| Box::pin(cluster::brokers(call))),
     route(Method::GET, "cluster/coordinators", |call| Box::pin(cluster::coordinators(call))),
@@ -91,6 +91,8 @@ static ROUTES: [Route; 54] = [
     route(Method::GET, "group/describe", |call| Box::pin(group::describe(call))),
     route(Method::GET, "group/explain", |call| Box::pin(group::explain(call))),
     route(Method::POST, "group/seek", |call| Box::pin(group::seek(call))),
+    route(Method::POST, "group/pause", |call| Box::pin(group::pause(call))),
+    route(Method::POST, "group/resume", |call| Box::pin(group::resume(call))),
     route(Method::POST, "group/remove-member", |call| Box::pin(group::remove_member(call))),
     route(Method::POST, "group/delete", |call| Box::pin(group::delete(call))),
     route(Method::GET, "rebalance/plan", |call| Box::pin(rebalance::plan(call))),

@@ -163,6 +163,24 @@ fn a_reader_that_never_commits_is_healthy() {
 }
 
 #[test]
+fn a_reader_that_never_commits_stays_healthy_when_its_topic_grows() {
+    let mut scene = Scene::new(&[10]);
+    scene.join("a");
+    scene.pass(10);
+    let topics = vec![GrowTopic { name: "u".into(), partitions: 2, assignments: Vec::new() }];
+    scene.leader.apply(&command(Kind::CreatePartitions(CreatePartitions { topics, partitions_max: 99 })));
+    assert!(scene.leader.machine.state().offset(GROUP, "u", 1).is_some());
+    scene.rates.push(10);
+    scene.ends.iter_mut().for_each(|ends| ends.push(0));
+    scene.reported_count = 2;
+
+    scene.pass(1_800);
+    scene.leave("a");
+    scene.pass(1_800);
+    scene.assert_never_a_problem();
+}
+
+#[test]
 fn a_linked_group_is_healthy_without_members() {
     let mut scene = Scene::running(&[10]);
     scene.leave("a");

@@ -2,6 +2,7 @@
 
 mod faulty;
 mod healthy;
+mod paused;
 mod remedies;
 
 use thalweg_proto::metadata::command::Kind;
@@ -187,7 +188,8 @@ impl Scene {
     }
 
     fn response(&self) -> DiagnoseGroupsResponse {
-        let mut found = Diagnoses::new(DiagnoseGroupsRequest { group_id: Some(GROUP.into()), metrics_broker_id: None });
+        let request = DiagnoseGroupsRequest { group_id: Some(GROUP.into()), metrics_broker_id: None };
+        let mut found = Diagnoses::new(request, Timestamp((self.leader.now.0 / 1_000_000).cast_signed()));
         found.read_slice(self.leader.now, &self.leader.session, self.leader.machine.state());
         found.response
     }

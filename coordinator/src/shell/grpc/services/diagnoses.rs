@@ -64,7 +64,7 @@ impl GroupDiagnoses for DiagnosisService {
         }
 
         let _slot = services.shared.queries.slot().await;
-        let (mut found, mut is_complete) = (Diagnoses::new(request.clone()), false);
+        let (mut found, mut is_complete) = (Diagnoses::new(request.clone(), services.clock.wall()), false);
         while !is_complete {
             let now = services.clock.mono();
             let slice = services

@@ -13,6 +13,7 @@ mod lags;
 mod links;
 mod nodes;
 mod operations;
+mod pauses;
 mod producer_ids;
 mod queries;
 pub mod raft;

@@ -27,8 +27,16 @@ impl Remedies<'_> {
                 )
             }
             Condition::WaitingForMember => {
-                "restart that client, or wait until its max.poll.interval.ms ends; its uncommitted records are read again"
-                    .to_owned()
+                let others = found.can_assign.then(|| {
+                    format!(
+                        ". After {}, the other members no longer wait for a busy one",
+                        self.of_group(&format!("alter {ASSIGN}"))
+                    )
+                });
+                format!(
+                    "restart that client, or wait until its max.poll.interval.ms ends; its uncommitted records are read again{}",
+                    others.unwrap_or_default()
+                )
             }
             Condition::RebalancingRepeatedly => {
                 let polling = "if it polls too late, lower max.poll.records or raise max.poll.interval.ms";
@@ -62,6 +70,12 @@ impl Remedies<'_> {
                 let condition = if found.is_problem { "" } else { "if this is no burst: " };
                 format!("{condition}{}", self.balance().unwrap_or_else(|| self.capacity()))
             }
+            Condition::Paused if found.is_problem => format!(
+                "run {}, or raise the topic's retention.ms and retention.bytes; see {}",
+                self.of_group("resume"),
+                commands.line(&format!("topic why-kept {}", shell_word(&found.topic)))
+            ),
+            Condition::Paused => format!("to continue, run {}", self.of_group("resume")),
             Condition::Unknown => format!("if this lasts, run {}", commands.line("cluster health")),
             Condition::WaitingForTransaction => format!(
                 "this ends when its producer commits, or at its transaction.timeout.ms; find it with {}. Only if that \
@@ -75,10 +89,17 @@ impl Remedies<'_> {
 
     fn bad_record(&self) -> String {
         let Diagnosis { topic, partition, offset, .. } = self.found;
+        let pause = self.found.can_pause.then(|| {
+            let pause = self.of_group(&format!("pause -t {}:{partition}", shell_word(topic)));
+            format!(
+                "To let the other partitions continue until the client is fixed, run {pause}, which skips nothing. "
+            )
+        });
         format!(
-            "If it fails on a record, that is this or a later one: {}. To skip this one, so that the group never processes \
+            "If it fails on a record, that is this or a later one: {}. {}To skip this one, so that the group never processes \
              it, run {}. If the record shows a later offset, as after a transaction marker, seek to that offset plus one",
             self.commands.line(&format!("topic consume {} -p {partition} -o {offset} -c 1 --json", shell_word(topic))),
+            pause.unwrap_or_default(),
             self.seek(&format!("{} --live", offset.saturating_add(1)))
         )
     }
@@ -95,6 +116,8 @@ impl Remedies<'_> {
             )
         } else if !found.cause.is_empty() {
             format!("; retention.groups does not stop retention.bytes, a trim or a full disk; see {why_kept}")
+        } else if found.pause.is_some() && found.duration_ms == 0 {
+            format!("; raise the topic's retention, or run {}, before more are lost", self.of_group("resume"))
         } else if found.member_count == Some(0) && found.duration_ms == 0 {
             // A hold for an abandoned group would stop the topic's retention by age for ever.
             format!("; start its consumers before more are lost; {}", self.deletion())
@@ -112,11 +135,15 @@ impl Remedies<'_> {
     fn balance(&self) -> Option<String> {
         let Diagnosis { load_relief_percent: percent @ 1.., assignor, member, .. } = self.found else { return None };
         let member = if member.is_some() { "that member" } else { "the busiest member" };
-        let first = if assignor.is_empty() { "set group.protocol=consumer in the clients, and " } else { "" };
+        let (first, keys) = match assignor.is_empty() {
+            true if self.found.can_assign => ("", format!("{ASSIGN} ")),
+            true => ("set group.protocol=consumer in the clients, and ", String::new()),
+            false => ("", String::new()),
+        };
         let caveat = if assignor == "uniform" { "" } else { "; it does not co-partition topics for joins" };
         Some(format!(
             "the load assignor would take {percent}% of the load from {member}; {first}run {}{caveat}",
-            self.of_group("alter --set consumer.assignor=load")
+            self.of_group(&format!("alter {keys}--set consumer.assignor=load"))
         ))
     }
 
@@ -163,6 +190,8 @@ impl Remedies<'_> {
     }
 }
 
+const ASSIGN: &str = "--set classic.assignment=coordinator";
+
 #[cfg(test)]
 mod tests {
     use thalweg_wire::diagnosis::EventMember;
@@ -199,6 +228,20 @@ mod tests {
         assert_remedy(Condition::Stuck, &silent, &["`thalweg group remove-member g m`"], &record);
         let rare_heartbeats = Diagnosis { is_problem: false, ..silent };
         assert_remedy(Condition::NotCommitting, &rare_heartbeats, &["normal"], &["remove-member"]);
+    }
+
+    #[test]
+    fn the_pause_and_the_coordinator_are_offered_only_to_a_group_that_can_take_them() {
+        let plain = Diagnosis { can_pause: true, can_assign: true, load_relief_percent: 40, ..of_member() };
+        for (condition, words) in [
+            (Condition::RebalancingRepeatedly, "`thalweg group pause -t t:0 g`, which skips nothing. To skip"),
+            (Condition::WaitingForMember, "`thalweg group alter --set classic.assignment=coordinator g`"),
+            (Condition::FallingBehind, "=coordinator --set consumer.assignor=load g`"),
+        ] {
+            assert_remedy(condition, &plain, &[words], &["group.protocol"]);
+            let other = Diagnosis { can_pause: false, can_assign: false, ..plain.clone() };
+            assert_remedy(condition, &other, &[], &["pause", "classic.assignment"]);
+        }
     }
 
     #[test]

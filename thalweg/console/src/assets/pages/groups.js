@@ -1,7 +1,7 @@
 // The list of groups, and one group's diagnosis, lag, members, rebalances and timeline.
 
 import { act } from "../action.js";
-import { address, badge, button, checkbox, empty, fault, field, fill, h, heading, input, link, muted, notices, prose, stats, toast } from "../dom.js";
+import { address, badge, button, checkbox, empty, fault, field, fill, h, heading, input, link, muted, notices, prose, select, stats, toast } from "../dom.js";
 import { NONE, compact, count, plural, rate, sentence, span } from "../format.js";
 import { Feed, card, panel } from "../panel.js";
 import { plot, timeCeiling } from "../plot.js";
@@ -11,7 +11,14 @@ import { Table, controls, figure, offset, text } from "../table.js";
 export function groups(group) {
   if (group === undefined) return list();
   const feed = new Feed("group/describe", { group });
-  const actions = [button("Delete group", () => remove(group)), button("Reset offsets", () => seek(group, feed.reply?.data[0]))];
+  const [pause, resume] = [button("Pause", () => changePause(group, false)), button("Resume", () => changePause(group, true))];
+  resume.hidden = true;
+  feed.listeners.push(() => {
+    const data = feed.reply?.data[0];
+    pause.hidden = data?.type === "streams" || Boolean(data?.pause?.is_whole_group);
+    resume.hidden = !data?.pause;
+  });
+  const actions = [button("Delete group", () => remove(group)), button("Reset offsets", () => seek(group, feed.reply?.data[0])), pause, resume];
   const history = new Feed("group/explain", { group, count: "20" });
   const columns = h("div", "columns", members(group, feed), rebalances(feed, history));
   return [heading(group, actions, "groups"), queueProblems(group), diagnosis(feed), lag(group, feed, history), partitions(feed), columns, timeline(history)];
@@ -116,10 +123,12 @@ function lag(group, feed, history) {
     const samples = [...inGaps, ...live].sort((a, b) => a.time_ms - b.time_ms);
     return [
       notices(data.problem ? [data.problem] : []),
+      notices(data.unreleased.length ? [`${plural(data.unreleased.length, "member")} may still be reading paused partitions`] : []),
       stats({
-        State: state(data),
+        State: data.pause ? badge("warn", data.pause.is_whole_group ? "Paused" : "Partly paused") : state(data),
         Type: sentence(data.type ?? "classic"),
         Assignor: data.assignor || NONE,
+        ...(data.assigned_by_reason ? { "Assigned by": h("span", { title: `Because ${data.assigned_by_reason}` }, sentence(data.assigned_by)) } : {}),
         "Lag in records": data.partitions.every((one) => one.lag === null) ? NONE : `${data.lag_from_log_start ? "Up to " : ""}${count(data.total_lag)}${data.lag_incomplete ? " (incomplete)" : ""}`,
         ...(data.type !== "share" && data.deleted_unread ? { "Deleted unread": count(data.deleted_unread) } : {}),
         ...(data.type === "share"
@@ -160,7 +169,7 @@ function partitions(feed) {
       : [text("Client", client, (row) => clipped(client(row)))];
     return table.show(data.partitions, [
       text("Topic", (row) => row.topic, (row) => link("topics", row.topic)),
-      text("Partition", (row) => row.partition),
+      text("Partition", (row) => row.partition, (row) => [String(row.partition), row.paused && [" ", badge("warn", "Paused")]]),
       ...ofType,
       offset(data.type === "share" ? "Start offset" : "Committed", (row) => row.committed_offset),
       offset("End offset", (row) => row.log_end_offset),
@@ -242,6 +251,22 @@ function seek(group, described) {
         figure("Effect", (row) => row.delta, (delta) => (!delta ? NONE : delta > 0 ? `skips ${count(delta)}` : `rereads ${count(-delta)}`)),
       ]),
     done: (moves) => toast(`Reset the offsets of ${plural(moves.length, "partition")}`),
+  });
+}
+
+/** @param {string} group @param {boolean} isResume */
+function changePause(group, isResume) {
+  const [table, verb, none] = [new Table({ pageSize: 8 }), isResume ? "Resume" : "Pause", "not set"];
+  act(isResume ? "group/resume" : "group/pause", {
+    title: `${verb} ${group}?`,
+    verb,
+    content: h("div", "row", [
+      field("Topic", input("topic", { placeholder: "All" }), "orders, or orders:0,3 for some partitions"),
+      field("Unread from", select("unread_from", [none, "earliest", "latest"], none), "Where partitions without an offset start"),
+    ]),
+    parameters: (form) => ({ ...form, group, unread_from: form.unread_from === none ? undefined : form.unread_from }),
+    preview: ({ stored_offsets: stored }) =>
+      stored.length > 0 && table.show(stored, [text("Partition", (row) => `${row.topic}-${row.partition}`), offset("First offset", (row) => row.offset)]),
   });
 }
 
