@@ -19,6 +19,5 @@ fn check(run: impl Fn(u64) -> Result<i64, Violation>) {
     let seed_count = seed_count(50);
     let moves = (0..seed_count).map(|seed| run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")));
     let move_count: i64 = moves.sum();
-    println!("{seed_count} seeds, {move_count} changes of owner");
-    assert!(move_count.unsigned_abs() > 20 * seed_count);
+    assert!(move_count.unsigned_abs() > 20 * seed_count, "{move_count} changes of owner in {seed_count} seeds");
 }
