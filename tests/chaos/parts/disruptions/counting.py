@@ -28,7 +28,8 @@ class History:
 
 
 class Impact(NamedTuple):
-    producer_pause_s: float
+    # None in a row that measures only consumers.
+    producer_pause_s: float | None
     consumer_pause_s: float
     lost: int
     doubled: int

@@ -55,7 +55,9 @@ class Results:
 
 
 def cell(impact: Impact, cut_off_s: float | None) -> str:
-    def pause(seconds: float) -> str:
+    def pause(seconds: float | None) -> str:
+        if seconds is None:
+            return "-"
         return f"over {cut_off_s}" if cut_off_s and seconds > cut_off_s else f"{seconds:.{2 if seconds < 10 else 1}f}"
 
     harms = [f"{number} {kind}" for kind in HARMS if (number := getattr(impact, kind))]

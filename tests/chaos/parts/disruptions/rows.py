@@ -8,12 +8,13 @@ from typing import NamedTuple
 from cluster import NODES
 from parts.accidents.link import delayed
 
+from . import groups
 from .applications import Client
 from .counting import Impact
 from .disks import SYNC_DELAY_MS
-from .trial import Trial
+from .trial import PATIENCE_S, Outcome, Trial
 
-Act = Callable[[Trial], None]
+Act = Callable[[Trial], Outcome | None]
 ELECTION_COUNT, REASSIGNMENT_COUNT = 6, 3
 ROUND_TRIP_MS = 400
 
@@ -117,6 +118,19 @@ def kill_member(trial: Trial) -> None:
     for application in trial.applications:
         application.restart_consumer()
     trial.endure()
+
+
+# These rows come last, because they end the applications of the others.
+@row("busy-member", f"a join beside a member that is busy for over {groups.BUSY_S} s", is_planned=False)
+def join_beside_busy_member(trial: Trial) -> Outcome:
+    trial.end_applications()
+    return Outcome(groups.join_beside_busy_member(trial.cluster), moved_count=0, cut_off_s=None)
+
+
+@row("added-partition", "an added partition", is_planned=True)
+def add_partition(trial: Trial) -> Outcome:
+    trial.end_applications()
+    return Outcome(groups.add_partition(trial.cluster), moved_count=0, cut_off_s=PATIENCE_S)
 
 
 def lose(trial: Trial, node: int, fault: Callable[[int], None]) -> None:

@@ -64,7 +64,8 @@ class Trial:
             for one in self.applications:
                 one.replace_producer(one.client.short_timeouts() if is_wanted else [])
 
-    def measure(self, act: Callable[["Trial"], None]) -> Outcome:
+    def measure(self, act: Callable[["Trial"], Outcome | None]) -> Outcome:
+        """A row with consumers of its own returns its outcome."""
         self.leaders.restore()
         self.settle()
 
@@ -75,7 +76,8 @@ class Trial:
 
         self.began, self.cut_off_s, self.leaders.moved_count = time.monotonic(), None, 0
         self.samples.clear()
-        act(self)
+        if own := act(self):
+            return own
         self.cluster.heal()
         self.leaders.until_in_sync()
         ends = self.next_numbers()
@@ -133,7 +135,10 @@ class Trial:
     def following_coordinator(self) -> int:
         return min(set(NODES) - {self.leading_coordinator()})
 
+    def end_applications(self) -> None:
+        while self.applications:
+            self.applications.pop().close()
+
     def close(self) -> None:
-        for application in self.applications:
-            application.close()
+        self.end_applications()
         self.cluster.close()
