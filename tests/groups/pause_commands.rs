@@ -123,6 +123,22 @@ fn a_resume_refuses_a_topic_without_offsets_that_members_have_subscribed_to_sinc
     assert_eq!(describe(&cli)["partitions"][1]["committed_offset"], 0);
 }
 
+/// Goal: a member that resets to `latest` still reads the records that retention has left.
+#[test]
+fn a_resume_moves_an_offset_past_deleted_records_and_takes_a_deleted_topic() {
+    let (_node, cli) = start();
+    cli.ok("topic create gone");
+    cli.ok("group seek g -t t -t gone --to earliest");
+    assert!(cli.ok("group pause g -t t -t gone").err.contains("assign() keep reading"));
+    write(&cli, 0, "a\nb\nc\n");
+    cli.ok("topic delete gone --yes");
+    assert!(cli.ok("group resume g -t gone").err.contains("now paused: t"));
+
+    cli.ok("topic trim t:0 --to 2 --yes");
+    assert!(cli.ok("group resume g").err.contains("2 unread record(s) in 1 partition(s) have been deleted"));
+    assert_eq!(describe(&cli)["partitions"][0]["committed_offset"], 2);
+}
+
 #[test]
 fn describe_says_who_assigns_a_classic_group_and_why() {
     let (node, cli) = start();

@@ -35,7 +35,7 @@ use table::Probe;
 use thalweg_model::acl::Operation::{AlterConfigs, Create, Describe, Read, Write};
 use thalweg_model::acl::ResourceType::{Group, Topic};
 use thalweg_tests::calls::{self, Fetch, text, topic_name};
-use thalweg_tests::{Batch, Cluster};
+use thalweg_tests::{Batch, Cli, Cluster};
 
 #[test]
 fn a_denied_topic_is_not_listed_changed_or_distinguishable_from_a_missing_one() {
@@ -111,6 +111,20 @@ fn a_denied_topic_is_not_listed_changed_or_distinguishable_from_a_missing_one() 
     let created = calls::create_topic(alice, "new", 1, &[]);
     assert_eq!((created.error_code, created.topic_config_error_code, created.configs), (0, 29, Some(Vec::new())));
     assert!(server.log().contains("Topic mine: retention.ms") && !server.log().contains("987654321"));
+}
+
+#[test]
+fn a_pause_needs_no_describe_on_the_group_and_names_its_user() {
+    let server = Server::start(&[]);
+    server.cli.ok("topic create t");
+    server.cli.ok("group seek g -t t --to 0");
+    server.grant(&[(AlterConfigs, Group, "g")]);
+    let password = vec![("THALWEG_SASL_PASSWORD".into(), "hunter2".into())];
+    let alice = Cli::at(&server.external).with_variables(password);
+    let run = |verb: &str| alice.ok(&format!("group {verb} g --sasl-user alice --sasl-mechanism PLAIN"));
+    run("pause");
+    assert_eq!(server.cli.json("group describe g")[0]["pause"]["user"], "User:alice");
+    assert!(run("resume").err.contains("resumed group g"));
 }
 
 #[test]

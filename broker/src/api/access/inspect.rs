@@ -29,6 +29,11 @@ impl Guarded for InspectRequest {
                 return Break(refuse(ErrorCode::InvalidRequest.code(), Some(message)));
             }
         };
+        // A pause waits for the members' release, and AlterConfigs does not imply Describe.
+        if self.kind == Question::Pause.code() && access.to(Action::Inspect("group-pause")).allows(resource_type, &name)
+        {
+            return Continue(InspectResponse::default());
+        }
         let access = access.to(Action::Inspect(row));
         if access.operation(ResourceType::Cluster).is_some() {
             whole(access.cluster_denial(), |code| refuse(code, access.message(ResourceType::Cluster)))?;

@@ -126,16 +126,18 @@ impl Session {
         let events = journals.events.timeline.of_group(now, id).take_while(|event| event.kind != DELETED);
         let events: Vec<GroupEvent> = events.collect();
         let mut partitions = self.partition_facts(now, state, id, stored.offsets, &membership);
-        let pause = state.pauses.get(id);
+        let (pause, cycle) = (state.pauses.get(id), journals.progress.cycle(id));
+        let expects_members = stored.record.is_some_and(|group| !group.protocol_type.is_empty());
+        // A pause does not reach consumers that assign partitions themselves, so it must not hide their problems.
+        let is_out_of_reach = !expects_members && cycle.is_some_and(Cycle::has_outside_consumer);
         // Here the assignment does not show which offsets the group still uses.
-        if membership.is_rebalancing || pause.is_some() {
+        if membership.is_rebalancing || pause.is_some() && !is_out_of_reach {
             let topics = self.topics_of_members(id).filter(|_| !membership.members.is_empty());
             let is_used = |one: &PartitionFacts<'_>| topics.as_ref().is_none_or(|topics| topics.contains(one.topic));
             partitions.retain(|one| one.owner.is_some() || is_used(one));
             partitions.iter_mut().for_each(|one| one.is_paused = state.pauses.covers(id, one.topic, one.index));
         }
 
-        let cycle = journals.progress.cycle(id);
         let facts = Facts {
             now,
             has_topic_in_use: partitions.iter().any(|one| one.is_topic_in_use),
@@ -145,7 +147,7 @@ impl Session {
             settled_ms: ms_between(journals.changed_at(id), now),
             cycle_patience_ms: cycle.and_then(|cycle| cycle.patience_ms(now)),
             are_commits_tracked: !journals.progress.is_full(),
-            expects_members: stored.record.is_some_and(|group| !group.protocol_type.is_empty()),
+            expects_members,
             has_outside_consumer: cycle.is_some_and(Cycle::has_outside_consumer),
             is_linked: state.is_linked_group(id),
             paused_ms: pause.map(|pause| time.0.saturating_sub(pause.paused_at_ms)),

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use serde::Serialize;
-use thalweg_client::admin::Admin;
+use thalweg_client::admin::{Admin, GroupKind};
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Client, ClientError, ErrorCode, Isolation, OffsetSpec};
 use thalweg_common::format::list;
@@ -20,6 +20,7 @@ use super::seek::DRY_RUN_NOTE;
 use crate::Notes;
 use crate::commands::Commands;
 use crate::failure::Failure;
+use crate::gaps::Gaps;
 use crate::selection::{Selection, existing};
 
 pub struct PauseChange {
@@ -60,7 +61,7 @@ impl PauseChange {
     /// # Errors
     /// Nothing is paused if a partition has no offset and `unread_from` is `None`, or if the coordinator refuses.
     pub async fn pause(&self, client: &Client, wait: Duration, notes: &mut Notes) -> Result<PauseChangeView, Failure> {
-        let (admin, mut order) = (client.admin(), self.order(client).await?);
+        let (admin, (mut order, _)) = (client.admin(), self.order(client).await?);
         // Each further round is for partitions that were added, or subscribed to, since the one before.
         for round in 1.. {
             let without_offset = admin.change_group_pause(&order).await?.without_offset;
@@ -84,43 +85,113 @@ impl PauseChange {
         if status.pause.is_none() && !self.dry_run {
             return Err(Failure::failed(format!("group {} was resumed meanwhile", shell_word(&self.group))));
         }
+        if admin.describe_group(&self.group).await.is_ok_and(|group| group.protocol_type.is_empty()) {
+            notes.push("warning: the group has never had members; consumers that use assign() keep reading".to_owned());
+        }
         Ok(self.finish("paused", order, status, notes))
     }
 
     /// # Errors
     /// Nothing is resumed if a partition has no offset and `unread_from` is `None`, as after a change of the subscription.
     pub async fn resume(&self, client: &Client, notes: &mut Notes) -> Result<PauseChangeView, Failure> {
-        let (admin, mut order) = (client.admin(), self.order(client).await?);
-        let mut before = status(&admin, &self.group).await?.unwrap_or_default();
-        let paused = before.pause.as_ref();
-        if !paused.is_some_and(|one| one.is_whole_group || order.topics.is_empty() || meet(&one.topics, &order.topics))
-        {
-            notes.push(format!("nothing was changed: {} is not paused", self.subject(&order.topics)));
-            return Ok(view(order, PauseStatus { holders: Vec::new(), ..before }));
-        }
-
-        before.without_offset.retain(|topic, partitions| {
+        let (admin, (mut order, before)) = (client.admin(), self.order(client).await?);
+        let mut unread = before.without_offset.clone();
+        unread.retain(|topic, partitions| {
             partitions.retain(|index| order.topics.is_empty() || includes(&order.topics, topic, *index));
             !partitions.is_empty()
         });
-        if !before.without_offset.is_empty() {
-            order.first_offsets = self.first_offsets(client, &before.without_offset).await?;
-            admin.change_group_pause(&PauseOrder { topics: before.without_offset, ..order.clone() }).await?;
+        let resume = PauseOrder { is_resume: true, ..order.clone() };
+        if unread.is_empty() {
+            unread = admin.change_group_pause(&PauseOrder { dry_run: true, ..resume.clone() }).await?.without_offset;
         }
-        admin.change_group_pause(&PauseOrder { is_resume: true, first_offsets: Vec::new(), ..order.clone() }).await?;
-        let after = status(&admin, &self.group).await?.unwrap_or_default();
-        Ok(self.finish("resumed", order, PauseStatus { holders: Vec::new(), ..after }, notes))
+        if !unread.is_empty() {
+            order.first_offsets = self.first_offsets(client, &unread).await?;
+            admin.change_group_pause(&PauseOrder { topics: unread, ..order.clone() }).await?;
+        }
+        self.pass_deleted_records(client, &before, &order.topics, notes).await?;
+        if !self.dry_run && !admin.change_group_pause(&resume).await?.without_offset.is_empty() {
+            return Err(Failure::failed("the group's partitions have changed; nothing was resumed, so try again"));
+        }
+
+        let after = PauseStatus { holders: Vec::new(), ..status(&admin, &self.group).await?.unwrap_or_default() };
+        if self.dry_run || after.pause != before.pause {
+            return Ok(self.finish("resumed", order, after, notes));
+        }
+        notes.push(match &after.pause {
+            Some(pause) if pause.is_whole_group => {
+                format!("nothing was changed: the group does not read {}", selection_text(&order.topics))
+            }
+            Some(_) | None => format!("nothing was changed: {} is not paused", self.subject(&order.topics)),
+        });
+        Ok(view(order, after))
     }
 
-    async fn order(&self, client: &Client) -> Result<PauseOrder, Failure> {
+    /// Moves offsets that retention has overtaken to the log's start. A member with `auto.offset.reset=latest` would
+    /// otherwise also skip the records that are left. A queue continues there by itself.
+    async fn pass_deleted_records(
+        &self,
+        client: &Client,
+        status: &PauseStatus,
+        topics: &Topics,
+        notes: &mut Notes,
+    ) -> Result<(), Failure> {
+        let (admin, Some(pause)) = (client.admin(), &status.pause) else { return Ok(()) };
+        let mut committed = match admin.group_details(&self.group).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
+                notes.push(
+                    "warning: without Describe on the group, its offsets are not checked against retention".into(),
+                );
+                return Ok(());
+            }
+            details if details.as_ref().is_ok_and(|details| details.kind == GroupKind::Share) => return Ok(()),
+            _ => admin.group_offsets(&self.group).await?,
+        };
+        committed.retain(|tp, _| {
+            let (topic, index) = (tp.topic.as_str(), tp.partition.0);
+            let is_held = status.holders.iter().any(|one| one.topics.is_empty() || includes(&one.topics, topic, index));
+            pause.covers(topic, index) && (topics.is_empty() || includes(topics, topic, index)) && !is_held
+        });
+        let (partitions, mut gaps) = (committed.keys().cloned().collect(), Gaps::default());
+        let mut starts = gaps.offsets(client, &partitions, OffsetSpec::Earliest, Isolation::ReadUncommitted).await?;
+        notes.extend(gaps.notes("are not checked against retention"));
+        starts.retain(|tp, start| committed.get(tp).is_some_and(|one| one.offset < *start));
+        if starts.is_empty() {
+            return Ok(());
+        }
+
+        let lost_count: i64 = starts.iter().map(|(tp, start)| start.since(committed[tp].offset)).sum();
+        let loss = format!("{lost_count} unread record(s) in {} partition(s) have been deleted", starts.len());
+        if !self.dry_run {
+            let offsets = starts.iter().map(|(tp, start)| (tp, *start, committed[tp].metadata.as_str()));
+            let place = format!("nothing was resumed, because {loss} and the offsets cannot be moved past them");
+            admin
+                .commit_group_offsets_with(&self.group, offsets)
+                .await
+                .map_err(|error| Failure::from(error).at(&place))?;
+        }
+        notes.push(format!("warning: {loss}; the group continues at the first record that is left"));
+        Ok(())
+    }
+
+    /// With the group's present status.
+    async fn order(&self, client: &Client) -> Result<(PauseOrder, PauseStatus), Failure> {
         let mut topics = Topics::new();
         for Selection { topic, partitions } in &self.topics {
             topics.entry(topic.clone()).or_default().extend(partitions);
         }
         let whole = self.topics.iter().filter(|one| one.partitions.is_empty());
         topics.extend(whole.map(|one| (one.topic.clone(), BTreeSet::new())));
-        existing(&client.admin(), &self.topics).await?;
-        Ok(PauseOrder { group: self.group.clone(), topics, dry_run: self.dry_run, ..PauseOrder::default() })
+        let status = status(&client.admin(), &self.group).await?.ok_or_else(|| {
+            Failure::failed(
+                "pauses need Thalweg 0.7 or newer on all nodes, and then `thalweg cluster upgrade finalize`",
+            )
+        })?;
+
+        // A paused topic may have been deleted since.
+        let mut others = self.topics.clone();
+        others.retain(|one| !status.pause.as_ref().is_some_and(|pause| pause.topics.contains_key(&one.topic)));
+        existing(&client.admin(), &others).await?;
+        Ok((PauseOrder { group: self.group.clone(), topics, dry_run: self.dry_run, ..PauseOrder::default() }, status))
     }
 
     async fn first_offsets(&self, client: &Client, topics: &Topics) -> Result<Vec<(String, i32, i64)>, Failure> {

@@ -92,6 +92,18 @@ fn retention_makes_a_pause_a_problem_before_it_deletes_a_record_also_after_a_fai
 }
 
 #[test]
+fn a_pause_hides_no_problem_of_a_consumer_that_it_cannot_reach() {
+    let mut scene = Scene::new(&[10]);
+    for _ in 0..10 {
+        scene.pass(5);
+        scene.commit_from_outside(scene.end(0));
+    }
+    scene.change_pause(false, &[]);
+    scene.pass(200);
+    scene.assert_is("no_members", true);
+}
+
+#[test]
 fn retention_by_age_does_not_threaten_a_group_that_it_waits_for() {
     let hold = ConfigEntry { key: "retention.groups".into(), value: Some(GROUP.into()) };
     let mut scene = Scene::with_configs(&[1], vec![hold]);
