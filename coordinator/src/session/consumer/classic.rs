@@ -16,7 +16,7 @@ use thalweg_proto::v1::{
 
 use super::adoption::is_known;
 use super::group::{Cx, Group};
-use super::member::{Member, Tp, exists, to_sets};
+use super::member::{Gate, Member, Tp, exists, to_sets};
 use crate::registry::consumers::{PROTOCOL_TYPE, unknown_member};
 use crate::registry::state::State;
 use crate::registry::{error, limits, ok};
@@ -200,8 +200,20 @@ impl Group {
         self.upsert(cx, &id, joiner.profile, Some(joiner.subscription))?;
         self.assign_if_due(cx);
         self.drop_deleted_from_target(cx.state, &id);
+        self.name_holders.remove(&id);
+        let goes_by_names = self.serves_classic();
         let member = self.members.get_mut(&id).ok_or_else(|| unknown_member(&self.header.group_id, &id))?;
-        member.ownership.reconcile(self.header.assignment_epoch, true, Some(&joiner.owned), &mut self.taken);
+        if goes_by_names && member.holds_deleted_name(cx.state) {
+            // A cooperative member keeps reading what it reports, which now are partitions of the new topic.
+            let kept = joiner.owned.iter().filter(|tp| self.taken.insert(**tp));
+            let epoch = member.ownership.epoch;
+            member.ownership.assigned.extend(kept.map(|tp| (*tp, epoch)));
+        }
+        let mut gate = Gate { taken: &mut self.taken, is_open: self.name_holders.is_empty() };
+        member.ownership.reconcile(self.header.assignment_epoch, true, Some(&joiner.owned), &mut gate);
+        if goes_by_names && member.holds_deleted_name(cx.state) {
+            self.name_holders.insert(id.clone());
+        }
         if member.ownership.revoking.is_empty() {
             member.ownership.rebalance_deadline = None;
         }
@@ -260,7 +272,7 @@ impl Group {
         is_converted(member)
             || !member.ownership.revoking.is_empty()
             || member.ownership.assigned.keys().any(|tp| !member.ownership.target.contains(tp))
-            || member.ownership.target.iter().any(|tp| !self.taken.contains(tp))
+            || (self.name_holders.is_empty() && member.ownership.target.iter().any(|tp| !self.taken.contains(tp)))
             || (self.wants_downgrade() && member.ownership.epoch < self.header.assignment_epoch)
     }
 

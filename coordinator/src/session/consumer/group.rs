@@ -69,6 +69,8 @@ pub(super) struct Group {
     pub classic_count: usize,
     /// The classic members that prefer an assignor which the coordinator does not know.
     pub unknown_assignor_count: usize,
+    /// The classic members that still own partitions of a deleted topic. No member gets a partition until they have joined again.
+    pub name_holders: BTreeSet<String>,
     /// Of the pause that the next assignment follows.
     pub pause_version: Option<u64>,
     changed_members: BTreeSet<String>,
@@ -96,6 +98,7 @@ impl WorkingCopy for Group {
             group.attach(id, Box::new(member));
             group.renew(now, id);
         }
+        group.find_name_holders(state);
         group.changed_members.clear();
         group.is_dirty = false;
         group
@@ -314,6 +317,12 @@ impl Group {
         }
     }
 
+    pub fn find_name_holders(&mut self, state: &State) {
+        let holders =
+            self.members.iter().filter(|(_, member)| self.serves_classic() && member.holds_deleted_name(state));
+        self.name_holders = holders.map(|(id, _)| id.clone()).collect();
+    }
+
     pub fn remove(&mut self, id: &str, why: Departure) {
         let Some(member) = self.detach(id) else { return };
         self.disconnects.forget(id);
@@ -342,6 +351,7 @@ impl Group {
             self.instances.remove(instance);
         }
         self.profile_bytes -= profile_bytes(id, &member.profile);
+        self.name_holders.remove(id);
         self.classic_count -= usize::from(member.is_classic());
         self.unknown_assignor_count -= usize::from(member.has_unknown_assignor());
         self.mark_changed(id);

@@ -9,7 +9,7 @@ use thalweg_proto::v1::{
 
 use super::calls::{FORBIDDEN, not_convertible};
 use super::group::{Cx, Group};
-use super::member::{Member, Tp, partitions, to_sets};
+use super::member::{Gate, Member, Tp, partitions, to_sets};
 use crate::registry::consumers::unknown_member;
 use crate::registry::error;
 use crate::session::disconnects::{Signal, Succession};
@@ -103,7 +103,8 @@ impl Group {
         member.settings = settings;
         member.catalog_version = Some(catalog_version);
         let report = Report { epoch, owned: reported.as_ref() };
-        let step = member.ownership.heartbeat(self.header.assignment_epoch, report, &mut self.taken);
+        let mut gate = Gate { taken: &mut self.taken, is_open: self.name_holders.is_empty() };
+        let step = member.ownership.heartbeat(self.header.assignment_epoch, report, &mut gate);
         member.note_report(reported.as_ref(), step);
         let result = ConsumerHeartbeatResult {
             member_epoch: member.ownership.epoch,

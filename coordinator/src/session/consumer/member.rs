@@ -99,6 +99,11 @@ impl Member {
         Some(&self.profile.classic.as_ref()?.protocols.first()?.name)
     }
 
+    /// A classic member reads by name, so it would also read a new topic with the name of a deleted one.
+    pub fn holds_deleted_name(&self, state: &State) -> bool {
+        self.is_classic() && self.ownership.owned().any(|tp| !exists(state, tp))
+    }
+
     pub fn has_unknown_assignor(&self) -> bool {
         self.classic_assignor().is_some_and(|name| !is_known(name))
     }
@@ -142,6 +147,22 @@ impl Claims<Tp> for BTreeSet<Tp> {
 
     fn free(&mut self, tp: Tp) {
         self.remove(&tp);
+    }
+}
+
+/// The group's claims, which grant nothing unless `is_open`.
+pub(super) struct Gate<'a> {
+    pub taken: &'a mut BTreeSet<Tp>,
+    pub is_open: bool,
+}
+
+impl Claims<Tp> for Gate<'_> {
+    fn claim(&mut self, tp: Tp) -> bool {
+        self.is_open && self.taken.claim(tp)
+    }
+
+    fn free(&mut self, tp: Tp) {
+        self.taken.free(tp);
     }
 }
 

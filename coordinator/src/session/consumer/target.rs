@@ -245,6 +245,7 @@ impl Group {
         for id in changed {
             self.mark_changed(&id);
         }
+        self.find_name_holders(cx.state);
         self.header.assignment_epoch = self.epoch;
         self.assigned_at = Some(cx.now).filter(|_| !self.members.is_empty());
         (self.is_dirty, self.is_rebalancing) = (true, true);

@@ -273,3 +273,20 @@ fn a_restarted_static_member_keeps_its_partitions_and_its_predecessor_is_fenced(
     assert_eq!((settle(leader, &mut members), &members[0].owned), (0, &old.owned));
     assert_eq!((old.beat(leader), old.commit(leader, &[("t", 0, 1)])), (82, vec![82]));
 }
+
+#[test]
+fn a_topic_that_is_created_again_is_not_handed_out_while_a_member_reads_by_its_name() {
+    for fails_over in [false, true] {
+        let leader = &mut start(2);
+        let mut members = group_of(leader, "roundrobin", 2);
+        leader.delete_u();
+        leader.create_u(2);
+        members[0].beat(leader);
+        if fails_over {
+            leader.fail_over();
+        }
+        assert_eq!((settle(leader, &mut members[..1]), members[0].owned.len()), (1, 1), "only its partition of t");
+        settle(leader, &mut members);
+        assert_eq!(members.iter().map(|member| member.owned.len()).sum::<usize>(), 4);
+    }
+}
