@@ -30,7 +30,7 @@ pub(crate) fn commit_offsets(state: &State, context: &Context, commit: &GroupCom
     }
 
     let (result, mut records) = commit_records(state, context, commit);
-    records.extend(pauses::after_commit(state, commit, &records));
+    records.extend(pauses::after_commit(state, &commit.group_id, !super::transactions::names_member(commit), &records));
     // A transaction that commits later must not replace this offset with one that it staged earlier.
     let named = commit.offsets.iter().filter(|offset| pauses::fence(state, commit, offset).is_none());
     let named = named.map(|offset| (offset.topic.as_str(), offset.partition));

@@ -60,7 +60,7 @@ impl Session {
         out.push(Effect::Reply(ticket, Reply::ChangePause(response)));
     }
 
-    /// Returns the partitions that would be paused without an offset.
+    /// Returns the partitions that would be paused or resumed without an offset.
     fn check_pause(&self, state: &State, change: &ChangePause) -> Result<Vec<SelectedTopic>, KafkaError> {
         if state.feature_level(features::VERSION) < LEVEL_OF_PAUSES {
             let message = "pauses need a newer thalweg.version; run: thalweg cluster upgrade finalize";
@@ -69,13 +69,10 @@ impl Session {
         limits::check(&Kind::ChangePause(change.clone()))?;
         pauses::check(state, change)?;
         let id = &change.group_id;
-        if change.is_resume {
-            return Ok(Vec::new());
-        }
-        if let Some(obstacle) = self.obstacle(state, id) {
+        if let Some(obstacle) = self.obstacle(state, id).filter(|_| !change.is_resume) {
             return Err(pauses::cannot_pause(id, &obstacle));
         }
-        let mut missing = pauses::without_offset(state, id, &change.topics, &change.subscribed_topics);
+        let mut missing = pauses::unread(state, change);
         for given in change.first_offsets.iter().filter(|given| given.offset >= 0) {
             missing.remove(&(given.topic.as_str(), given.partition));
         }

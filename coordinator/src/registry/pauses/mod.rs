@@ -31,7 +31,7 @@ pub(super) fn change(state: &State, context: &Context, command: &ChangePause) ->
     let id = &command.group_id;
     let before = state.pauses.get(id).map(|pause| &pause.topics[..]);
     let after = if command.is_resume { resumed(state, before, command) } else { Some(extended(before, command)) };
-    let mut records = if command.is_resume { Vec::new() } else { first_offsets(state, context, command) };
+    let mut records = first_offsets(state, context, command);
     if after.as_deref() == before {
         return (Outcome::Done, records);
     }
@@ -134,6 +134,16 @@ fn resumed(state: &State, before: Option<&[SelectedTopic]>, command: &ChangePaus
     (!rest.is_empty()).then(|| sorted(rest))
 }
 
+/// The partitions that the command pauses or resumes, and in which the group has no position.
+pub(crate) fn unread<'a>(state: &'a State, command: &ChangePause) -> BTreeSet<(&'a str, i32)> {
+    let id = &command.group_id;
+    let paused = state.pauses.get(id).filter(|_| command.is_resume && command.topics.is_empty());
+    let topics = paused.map_or(&command.topics, |pause| &pause.topics);
+    let mut found = without_offset(state, id, topics, &command.subscribed_topics);
+    found.retain(|(topic, index)| !command.is_resume || state.pauses.covers(id, topic, *index));
+    found
+}
+
 /// The partitions of `topics` in which the group has no position. The whole group reads `subscribed`, or without members the
 /// topics in which it has offsets.
 pub(crate) fn without_offset<'a>(
@@ -171,7 +181,7 @@ fn has_offset(state: &State, id: &str, topic: &str, index: i32) -> bool {
 
 fn first_offsets(state: &State, context: &Context, command: &ChangePause) -> Vec<Record> {
     let id = &command.group_id;
-    let missing = without_offset(state, id, &command.topics, &command.subscribed_topics);
+    let missing = unread(state, command);
     let given = command.first_offsets.iter().filter(|one| one.offset >= 0);
     let given: BTreeMap<_, _> = given.map(|one| ((one.topic.as_str(), one.partition), one.offset)).collect_tree();
     let offsets = given.into_iter().filter(|(tp, _)| missing.contains(tp)).map(|((topic, partition), offset)| {
@@ -250,13 +260,12 @@ fn owns(state: &State, member: &ConsumerMember, offset: &CommitOffset) -> bool {
 }
 
 /// The change of `moved` that follows from the offsets that a commit stores: a seek adds to it, and an owner's commit removes.
-pub(super) fn after_commit(state: &State, commit: &GroupCommit, stored: &[Record]) -> Option<Record> {
-    let id = &commit.group_id;
+pub(super) fn after_commit(state: &State, id: &str, may_be_seek: bool, stored: &[Record]) -> Option<Record> {
     let before = state.pauses.record(id)?;
     let committed = stored.iter().filter_map(|record| {
         let Some(Kind::Offset(one)) = &record.kind else { return None };
         let (topic, index) = (one.topic.as_str(), one.partition);
-        let is_moved = !names_member(commit) && state.pauses.covers(id, topic, index);
+        let is_moved = may_be_seek && state.pauses.covers(id, topic, index);
         (is_moved != names(&before.moved, topic, index)).then_some(((topic, index), is_moved))
     });
     let changes: BTreeMap<(&str, i32), bool> = committed.collect_tree();

@@ -185,7 +185,8 @@ fn stage(
     super::pauses::check_staging(state, commit)?;
     let texts = commit.offsets.iter().map(|offset| commit.group_id.len() + offset.topic.len() + offset.metadata.len());
     check_room_for_items(state.transactions(), commit.offsets.len(), texts.sum())?;
-    let (result, records) = offsets::commit_records(state, context, commit);
+    let (result, mut records) = offsets::commit_records(state, context, commit);
+    records.extend(super::pauses::after_commit(state, &commit.group_id, false, &records));
     // Of a repeated partition only the last offset counts.
     let mut seen = BTreeSet::new();
     for kind in records.into_iter().rev().filter_map(|record| record.kind) {

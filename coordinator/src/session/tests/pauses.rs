@@ -257,9 +257,15 @@ fn no_transaction_replaces_an_offset_that_was_set_during_a_pause() {
     settle(leader, &mut members);
     assert_eq!(operator().commit(leader, &[("t", 0, 21)]), [0]);
     assert_eq!([stage(leader, &members[0]), stage(leader, &operator())], [22, 22]);
+    assert!(!crate::registry::offsets::is_unstable(leader.machine.state(), GROUP, "t", 0));
+
+    leader.resume(&[]);
+    settle(leader, &mut members);
+    assert_eq!(stage(leader, &members[0]), 0);
+    assert_eq!(leader.machine.state().pauses, Default::default(), "its next owner has committed");
     let end = EndTransactionRequest { producer: Some(producer.clone()), commit: true, bumps_epoch: false };
     leader.call(Call::Transaction(Action::End(end)));
-    assert_eq!(leader.offset_of("t", 0), Some(21));
+    assert_eq!(leader.offset_of("t", 0), Some(20));
 }
 
 #[test]
@@ -329,4 +335,16 @@ fn a_queue_is_paused_once_its_workers_confirm_and_a_paused_partition_can_be_move
     assert_eq!(starts(leader), [Some(21), None]);
     leader.resume(&[]);
     assert_eq!(beat(leader, epoch).1, [0, 1]);
+}
+
+#[test]
+fn a_resume_needs_an_offset_in_a_topic_that_members_have_subscribed_to_meanwhile() {
+    let leader = &mut start(2);
+    operator().commit(leader, &[("t", 0, 9)]);
+    leader.pause(&[]);
+    group_of(leader, "range", 1);
+    let refused = leader.change_pause(ChangePause { is_resume: true, ..change(&[]) });
+    assert_eq!((refused.without_offset, leader.paused()), (selected(&[("u", &[0, 1])]), Some(Vec::new())));
+    leader.change_pause(ChangePause { is_resume: true, ..with_first_offsets(&[]) });
+    assert_eq!((leader.offset_of("u", 1), leader.paused()), (Some(3), None));
 }
