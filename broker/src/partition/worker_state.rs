@@ -265,7 +265,10 @@ impl WorkerState {
         if let Some(ticket) = writer.wanted_flush(now) {
             let owner = Arc::clone(handle) as Arc<dyn FlushOwner>;
             let partition = writer.partition();
-            self.env.flushers.submit(&partition.dir, Flush { number, topic_id: partition.topic_id, ticket, owner });
+            self.env.flushers.submit(
+                &partition.dir,
+                Flush { number, topic_id: partition.topic_id, syncs: writer.syncs, ticket, owner },
+            );
         } else if let Some(due) = writer.flush_due() {
             self.due.insert((due, number));
         }

@@ -99,7 +99,7 @@ pub struct PartitionWriter {
     /// As of the last configuration; see [`is_budgeted`].
     is_budgeted: bool,
     /// The budget of `unsynced`.
-    syncs: Syncs,
+    pub(super) syncs: Syncs,
     /// A follower that fetches nothing until its flush ends, because the directory's budget is full.
     is_paused: bool,
     /// The deadline of a postponed flush.

@@ -20,6 +20,8 @@ pub(crate) trait Pending {
     /// Its size if it began now.
     fn bytes(&self) -> usize;
     fn topic(&self) -> TopicId;
+    /// Its topic postpones syncs, so no producer waits for it.
+    fn is_late(&self) -> bool;
 }
 
 /// Invariant: while the backlog is not empty, the journal thread commits, or a sync from the backlog is under way.
@@ -91,8 +93,11 @@ impl<T: Pending> FlushRoute<T> {
 
     /// The route of a flush that the journal can take, while `flush_count` flushes are under way. For [`Route::Backlog`], the caller
     /// passes the flush to [`FlushRoute::join_backlog`].
-    pub fn choose(&mut self, topic: TopicId, bytes: usize, flush_count: usize) -> Route {
-        if !self.is_journal_only() && !self.traffic.count_flush(topic, bytes as u64) {
+    pub fn choose(&mut self, flush: &T, bytes: usize, flush_count: usize) -> Route {
+        if flush.is_late() && bytes >= SYNC_BYTES_MIN {
+            return Route::Segment;
+        }
+        if !self.is_journal_only() && !self.traffic.count_flush(flush.topic(), bytes as u64) {
             return Route::Backlog;
         }
         // While few logs are flushing, their syncs run in parallel and none waits, so only small flushes gain from the journal.

@@ -286,6 +286,18 @@ mod tests {
     }
 
     #[test]
+    fn late_syncs_get_one_to_a_few_seconds_of_the_disk() {
+        for rate in [20 * MB, 125 * MB] {
+            let mut model = Model::new(15);
+            (model.budget.limit_bytes, model.budget.queue_time) = (FIRST_LATE_LIMIT_BYTES, LATE_QUEUE_TIME);
+            model.run(rate, 250);
+            let ([first, second], peak) = model.run(rate, 250);
+            let (percent, queue_ms) = ((first + second) * 100 / rate, peak * 1_000 / rate);
+            assert!(percent >= 80 && (1_000..=3_000).contains(&queue_ms), "{rate}: {percent} %, {queue_ms} ms");
+        }
+    }
+
+    #[test]
     fn a_request_that_has_waited_keeps_time_for_its_sync() {
         let waits_ms = [1, 6, 30].map(|seconds| admission_time(Duration::from_secs(seconds)).as_millis());
         assert_eq!(waits_ms, [250, 2_000, 15_000]);

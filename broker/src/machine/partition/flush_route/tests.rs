@@ -35,10 +35,15 @@ impl Pending for Waiting {
     fn topic(&self) -> TopicId {
         TopicId([u8::from(self.0 == QUIET); 16])
     }
+
+    fn is_late(&self) -> bool {
+        self.0 == LATE
+    }
 }
 
 /// The log of another topic, which gets a record every 20 ms.
 const QUIET: usize = 0;
+const LATE: usize = usize::MAX;
 const STEP: f64 = 0.0005;
 const RECORD_BYTES: usize = 1000;
 
@@ -144,7 +149,7 @@ impl Model {
         }
         let count =
             self.for_journal.len() + self.syncs.len() + self.commit.as_ref().map_or(0, |commit| commit.flushes.len());
-        match if bytes > LARGE_BYTES { Route::Segment } else { self.route.choose(flush.topic(), bytes, count) } {
+        match if bytes > LARGE_BYTES { Route::Segment } else { self.route.choose(&flush, bytes, count) } {
             Route::Journal => self.for_journal.push(flush),
             Route::Segment => self.sync(vec![flush], false),
             Route::Backlog => {
@@ -302,6 +307,15 @@ fn only_slow_commits_that_wait_for_the_disk_are_a_queue() {
     assert!(is_queueing_after(2 << 20, 20, 2, 20));
     assert!(!is_queueing_after(2 << 20, 20, 15, 20), "the processor is the limit");
     assert!(!is_queueing_after(1000, 1, 0, 300), "the disk is idle between commits");
+}
+
+#[test]
+fn a_postponed_flush_uses_the_journal_only_if_it_is_too_small_for_a_sync() {
+    let route = |number, bytes| FlushRoute::new().choose(&Waiting(number, Rc::default()), bytes, 1000);
+    assert_eq!(
+        [route(LATE, 20_000), route(LATE, 2000), route(1, 20_000)],
+        [Route::Segment, Route::Journal, Route::Journal]
+    );
 }
 
 #[test]

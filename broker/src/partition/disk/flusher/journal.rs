@@ -13,6 +13,7 @@ use super::{Done, Job, Pool};
 use crate::machine::partition::flush_route::{Commit, FlushRoute, Pending, QUEUED_COMMIT_BYTES, Route};
 use crate::machine::partition::journal_pace::JournalPace;
 use crate::metrics::observe;
+use crate::partition::disk::budget::Syncs;
 use crate::partition::mailbox::Mailbox;
 use crate::partition::wakeups;
 
@@ -24,6 +25,7 @@ pub(crate) trait FlushOwner: Send + Sync {
 pub(crate) struct Flush {
     pub number: u64,
     pub topic_id: TopicId,
+    pub syncs: Syncs,
     pub ticket: FlushTicket,
     pub owner: Arc<dyn FlushOwner>,
 }
@@ -42,6 +44,10 @@ impl Pending for Flush {
 
     fn topic(&self) -> TopicId {
         self.topic_id
+    }
+
+    fn is_late(&self) -> bool {
+        self.syncs == Syncs::Late
     }
 }
 
@@ -143,7 +149,7 @@ impl Pool {
         self.serve_backlog(|route| {
             for flush in flushes {
                 let bytes = flush.ticket.journal_bytes().unwrap_or(0);
-                match route.choose(flush.topic_id, bytes, flush_count) {
+                match route.choose(&flush, bytes, flush_count) {
                     Route::Journal => small.push(flush),
                     Route::Segment => large.push(flush),
                     Route::Backlog => route.join_backlog(flush, bytes),
