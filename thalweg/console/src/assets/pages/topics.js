@@ -2,7 +2,7 @@
 
 import { act, lines, typedName } from "../action.js";
 import { get } from "../api.js";
-import { address, badge, button, checkbox, empty, field, fill, h, heading, input, link, muted, notices, prose, stats } from "../dom.js";
+import { address, badge, button, checkbox, empty, field, fill, h, heading, input, link, muted, prose, stats } from "../dom.js";
 import { NONE, bytes, count, plural, rate, sentence, span, time } from "../format.js";
 import { Feed, panel } from "../panel.js";
 import { affectsRecords, change, settings } from "../settings.js";
