@@ -48,9 +48,9 @@ use thalweg_proto::v1;
 pub use self::compat::{Call, Effect, Event, Reply, command};
 pub(crate) use self::diagnosis::Diagnoses;
 pub(crate) use self::listing::LiveGroups;
-use crate::registry::subscription;
 use crate::registry::Machine;
 use crate::registry::context::{Context, Seed};
+use crate::registry::subscription;
 use crate::settings::CoordinatorSettings;
 
 /// Names one call that waits for an answer. Chosen by the caller, never twice.

@@ -312,7 +312,7 @@ mod tests {
     use thalweg_wire::records::RecordBatchBuilder;
 
     use super::*;
-    use crate::partition::disk::budget::{DirBudget, UnsyncedBytes};
+    use crate::partition::disk::budget::{DirBudget, Syncs, UnsyncedBytes};
     use crate::partition::writer::testing::writer;
 
     #[test]
@@ -323,7 +323,7 @@ mod tests {
             |writer| *writer = None,
         ];
         for end in ends {
-            let ((_dir, mut writer), budget) = (writer(), Arc::<DirBudget>::default());
+            let ((_dir, mut writer), budget) = (writer(), DirBudget::new(Syncs::Prompt));
             writer.unsynced = UnsyncedBytes::new(Arc::clone(&budget));
             let mut builder = RecordBatchBuilder::new(Compression::None);
             builder.append(Timestamp(1), None, Some(b"v"), &[]);
