@@ -40,6 +40,9 @@ fn pause_seek_and_resume(flag: &str) {
 
     let paused = cli.json("group pause g -t t:0");
     assert_eq!((&paused["pause"]["topics"], &paused["unreleased"]), (&json!({"t": [0]}), &json!([])));
+    // A share fetch that was waiting before the pause still names partition 0. This record ends it.
+    write(&cli, 1, "second\n");
+    assert_eq!(member.line(), "second");
     write(&cli, 0, "bad\nkept\n");
     write(&cli, 1, "other\n");
     assert_eq!(member.line(), "other");
