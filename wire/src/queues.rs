@@ -30,6 +30,12 @@ pub struct QueueReport {
     pub blocking_offset: Option<i64>,
     /// Locked by a member.
     pub in_flight_count: u64,
+    /// The locks that have expired under this leader, since the last ten minutes in which none did.
+    #[doc(hidden)]
+    pub expired_lock_count: u64,
+    /// The time since the last of them expired.
+    #[doc(hidden)]
+    pub expired_lock_age_ms: Option<i64>,
     /// Rejected or out of attempts, and not yet in the dead-letter topic.
     pub dead_letter_pending_count: u64,
     /// Written to the dead-letter topic.

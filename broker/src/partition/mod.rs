@@ -2,6 +2,7 @@
 
 pub mod ack;
 pub(crate) mod cleaner;
+pub(crate) mod deliveries;
 pub(crate) mod disk;
 pub mod error_map;
 pub(crate) mod fetch;

@@ -15,6 +15,7 @@ use thalweg_model::{
 use thalweg_storage::ReadView;
 
 use super::cleaner::state::CompactionState;
+use super::deliveries::Deliveries;
 use super::fetch::delayed::FetchWaiters;
 use super::holds::Holds;
 use super::replication::follower_watch::FollowerWatches;
@@ -44,6 +45,8 @@ pub struct Partition {
     high_watermark: AtomicI64,
     /// -1 while this replica does not lead.
     leader_epoch: AtomicI32,
+    /// The epoch since which this replica has led without a break, and without a cut of its log.
+    leads_since: AtomicI32,
     /// -1 while this replica does not follow.
     follower_epoch: AtomicI32,
     knows_latest: AtomicBool,
@@ -63,6 +66,7 @@ pub struct Partition {
     pub(crate) compaction: CompactionState,
     pub(crate) tier: TierState,
     pub(crate) holds: Holds,
+    pub(crate) deliveries: Deliveries,
     /// Not in the writer, because connections refuse batches too. A batch in sequence never takes the lock.
     batch_order: Mutex<BatchOrder>,
     /// That of the [`Partitions`] that it was added to.
@@ -136,6 +140,7 @@ impl Partition {
             validates_values: AtomicBool::new(false),
             high_watermark: AtomicI64::new(new.high_watermark.0),
             leader_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
+            leads_since: AtomicI32::new(LeaderEpoch::NONE.0),
             follower_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
             knows_latest: AtomicBool::new(false),
             is_stalled: AtomicBool::new(false),
@@ -150,6 +155,7 @@ impl Partition {
             compaction: CompactionState::default(),
             tier: TierState::default(),
             holds: Holds::default(),
+            deliveries: Deliveries::default(),
             batch_order: Mutex::default(),
             integrity: OnceLock::new(),
             connectivity: OnceLock::new(),
@@ -204,6 +210,11 @@ impl Partition {
     pub fn leader_epoch(&self) -> Option<LeaderEpoch> {
         let epoch = self.leader_epoch.load(Ordering::Acquire);
         (epoch >= 0).then_some(LeaderEpoch(epoch))
+    }
+
+    /// The current epoch, if this replica has led ever since `earlier`. A change of the replicas also raises the epoch.
+    pub(crate) fn epoch_led_since(&self, earlier: LeaderEpoch) -> Option<LeaderEpoch> {
+        self.leader_epoch().filter(|_| self.leads_since.load(Ordering::Acquire) <= earlier.0)
     }
 
     pub fn is_offline(&self) -> bool {
@@ -343,7 +354,14 @@ impl Partition {
     pub(super) fn publish_leader(&self, epoch: Option<LeaderEpoch>, has_min_isr: bool, knows_latest: bool) {
         self.has_min_isr.store(has_min_isr, Ordering::Release);
         self.knows_latest.store(knows_latest, Ordering::Release);
+        if let (None, Some(epoch)) = (self.leader_epoch(), epoch) {
+            self.publish_leads_since(epoch);
+        }
         self.leader_epoch.store(epoch.unwrap_or(LeaderEpoch::NONE).0, Ordering::Release);
+    }
+
+    pub(super) fn publish_leads_since(&self, epoch: LeaderEpoch) {
+        self.leads_since.store(epoch.0, Ordering::Release);
     }
 
     pub(super) fn publish_arriving(&self, is_arriving: bool) {

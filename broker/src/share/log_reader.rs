@@ -10,7 +10,6 @@ use thalweg_storage::{AbortedTxn, ReadError};
 use thalweg_wire::batch::{BatchHeader, Batches, verify_crc};
 use thalweg_wire::records::UnpackedBatch;
 use thalweg_world::disk;
-use tracing::error;
 
 use super::queue::Queue;
 use crate::machine::share::partition::Scan;
@@ -81,8 +80,7 @@ pub async fn read(manager: &ReplicaManager, queue: &Queue, request: ReadRequest)
 fn local_error(partition: &Partition, offset: Offset, error: &ReadError) -> ErrorCode {
     let code = error_map::read(error);
     if code == ErrorCode::KafkaStorageError {
-        error!(tp = %partition.tp(), %offset, %error, "a log cannot be read");
-        partition.integrity().suspect(partition.tp(), offset);
+        partition.integrity().read_failed(partition.tp(), offset, error);
     }
     if code == ErrorCode::OffsetOutOfRange { ErrorCode::NotLeaderOrFollower } else { code }
 }

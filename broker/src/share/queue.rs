@@ -13,6 +13,7 @@ use crate::cluster::context::ClusterContext;
 use crate::config::group_keys;
 use crate::machine::api::group_config::GroupConfig;
 use crate::machine::share::partition::{Backoff, Moment, Rules, SharePartition, Version};
+use crate::partition::deliveries::Delivering;
 use crate::partition::fetch::delayed::FetchWaiters;
 use crate::partition::partitions::Partition;
 
@@ -22,6 +23,7 @@ pub struct Queue {
     pub(super) number: u64,
     pub group: Arc<str>,
     pub partition: Arc<Partition>,
+    /// That of its claim. The queue lasts through later epochs of the same leader.
     pub leader_epoch: LeaderEpoch,
     /// Told when records become available other than by an append, and when the queue closes.
     pub waiters: FetchWaiters,
@@ -35,6 +37,8 @@ pub struct Queue {
     pub(super) has_invalid_batch: AtomicBool,
     /// `None` unless active.
     machine: Mutex<Option<SharePartition>>,
+    /// `Some` from the first lock of an ordered queue until the end of the last one is durable. Changes only under `machine`.
+    delivering: Mutex<Option<Delivering>>,
     /// `Err` once closed.
     durable: watch::Sender<Result<Version, ErrorCode>>,
     dead_letter_error: Mutex<Option<String>>,
@@ -70,6 +74,7 @@ impl Queue {
             is_write_scheduled: AtomicBool::new(false),
             has_invalid_batch: AtomicBool::new(false),
             machine: Mutex::new(None),
+            delivering: Mutex::new(None),
             durable: watch::Sender::new(Ok(Version(0))),
             dead_letter_error: Mutex::new(None),
             rules_index: AtomicU64::new(0),
@@ -88,7 +93,11 @@ impl Queue {
         let machine = guard.as_mut()?;
         let next = |machine: &SharePartition| machine.wanted(Offset::ZERO, 1).map_or(i64::MAX, |next| next.start.0);
         let (next_before, durable_before) = (next(machine), machine.durable_version());
+        if let Some(epoch) = self.partition.epoch_led_since(self.leader_epoch) {
+            machine.continue_in(epoch);
+        }
         let result = update(machine);
+        self.publish_delivering(machine);
         if machine.durable_version() > durable_before {
             self.durable.send_modify(|durable| *durable = Ok(machine.durable_version()));
         }
@@ -99,6 +108,15 @@ impl Queue {
             self.waiters.tell();
         }
         Some(result)
+    }
+
+    fn publish_delivering(&self, machine: &SharePartition) {
+        let mut delivering = lock(&self.delivering);
+        if machine.rules.is_ordered && machine.has_locks() {
+            delivering.get_or_insert_with(|| Delivering::extend(&self.partition));
+        } else if !machine.rules.is_ordered || !machine.is_dirty() {
+            *delivering = None;
+        }
     }
 
     pub(super) fn activate(self: &Arc<Self>, machine: SharePartition) {
@@ -112,7 +130,7 @@ impl Queue {
     /// Drops the locks and all changes that are not durable. `FENCED_STATE_EPOCH` makes the next request load the queue again.
     pub(super) fn close(&self, code: ErrorCode) {
         let mut guard = lock(&self.machine);
-        *guard = None;
+        (*guard, *lock(&self.delivering)) = (None, None);
         self.durable.send_modify(|durable| *durable = durable.and(Err(code)));
         self.waiters.tell();
     }

@@ -104,7 +104,7 @@ impl Queues {
         let mut queues = lock(&self.queues);
         if let Some(queue) = queues.get(&key).cloned() {
             match queue.closed() {
-                _ if !is_of(&queue, &partition, epoch) => queue.close(ErrorCode::FencedStateEpoch),
+                _ if !is_of(&queue, &partition) => queue.close(ErrorCode::FencedStateEpoch),
                 Some(ErrorCode::FencedStateEpoch) => {}
                 // It stays until the next sweep, which limits the rate of claims.
                 Some(code) => return Err(code),
@@ -130,7 +130,8 @@ impl Queues {
         }
     }
 
-    /// Ends disconnected sessions, expires locks and delays, and drops closed queues. Returns the queues with dead letters to write.
+    /// Ends disconnected sessions, expires locks and delays, advances the handovers that wait for workers, and drops closed
+    /// queues. Returns the queues with dead letters to write.
     pub fn sweep(&self, manager: &ReplicaManager) -> Vec<Arc<Queue>> {
         let (metrics, now) = (&manager.metrics.shares, manager.clock.mono());
         let mut sessions = lock(&self.sessions);
@@ -143,7 +144,7 @@ impl Queues {
         let (mut in_flight, mut delayed, mut pending, mut queues) = (0, 0, 0, self.all());
         queues.retain(|queue| {
             let led = led_partition(manager, (queue.partition.topic_id, queue.partition.index));
-            if !led.is_ok_and(|(partition, epoch)| is_of(queue, &partition, epoch)) {
+            if !led.is_ok_and(|(partition, _)| is_of(queue, &partition)) {
                 queue.close(ErrorCode::FencedStateEpoch);
             }
             queue.refresh_rules(manager);
@@ -152,6 +153,10 @@ impl Queues {
                 machine.end_delays(now);
                 machine.counts(Offset::ZERO)
             });
+            if queue.partition.deliveries.is_paused() {
+                let clock = manager.clock.clone();
+                manager.workers().tell(&queue.partition, move |writer| writer.consider_handover(clock.mono(), false));
+            }
             let counts = counts.unwrap_or_default();
             in_flight += counts.in_flight;
             delayed += counts.delayed;
@@ -170,7 +175,11 @@ impl Queues {
         for queue in self.all() {
             let is_settled = queue.read(|machine| {
                 let counts = machine.counts(Offset::ZERO);
-                counts.in_flight + counts.delayed + counts.dead_letter_pending == 0 && !machine.is_dirty()
+                // A worker that outlasts its locks sends no request meanwhile, and only this queue knows of them.
+                let has_expiries = machine.expired_locks(self.clock.mono()).is_some();
+                counts.in_flight + counts.delayed + counts.dead_letter_pending == 0
+                    && !machine.is_dirty()
+                    && !has_expiries
             });
             if !queue.is_used.swap(false, Ordering::Relaxed) && is_settled == Some(true) {
                 queue.close(ErrorCode::FencedStateEpoch);
@@ -207,8 +216,8 @@ pub fn led_partition(
     partition.check_leader(LeaderEpoch::NONE).map(|epoch| (partition, epoch))
 }
 
-fn is_of(queue: &Queue, partition: &Partition, epoch: LeaderEpoch) -> bool {
-    (queue.partition.number, queue.leader_epoch) == (partition.number, epoch)
+fn is_of(queue: &Queue, partition: &Partition) -> bool {
+    queue.partition.number == partition.number && partition.epoch_led_since(queue.leader_epoch).is_some()
 }
 
 fn is_closed(connection: &Connection) -> bool {

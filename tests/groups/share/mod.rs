@@ -5,6 +5,7 @@ mod delays;
 mod jobs;
 mod member;
 mod monitoring;
+mod moves;
 mod ordering;
 mod replay;
 

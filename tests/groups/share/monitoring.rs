@@ -66,3 +66,11 @@ fn records_that_are_deleted_unprocessed_are_reported_without_a_worker_and_after_
     });
     assert!(metric(&node, "deleted_timestamp_seconds") > 0);
 }
+
+#[test]
+fn expiring_locks_of_an_unordered_queue_are_reported() {
+    let node = start(&["group.share.min.record.lock.duration.ms=1000"], &["share.record.lock.duration.ms=1000"]);
+    let mut member = Member::join(node.conn());
+    assert_eq!(member.fetch().len(), 3);
+    assert_eq!(until_doctor_says(&node, "warn", "let 3 lock(s) expire in t-0"), 0);
+}

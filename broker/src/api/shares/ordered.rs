@@ -10,7 +10,8 @@ use thalweg_wire::records::IndexedBatch;
 
 use super::acquisition::Budget;
 use crate::api::services::Services;
-use crate::machine::share::partition::{Acquired, Found, KeyHash, KeyScan, SharePartition};
+use crate::machine::share::partition::{Acquired, Found, HOLDER_WAIT, KeyHash, KeyScan, SharePartition};
+use crate::partition::deliveries::Delivering;
 use crate::share::batches::BatchReader;
 use crate::share::log_reader::readable_end;
 use crate::share::queue::Queue;
@@ -23,6 +24,14 @@ pub async fn acquire(
     committed_only: bool,
     budget: &mut Budget,
 ) -> Result<(Vec<Acquired>, Vec<Bytes>), ErrorCode> {
+    let Some(_delivering) = Delivering::begin(&queue.partition) else {
+        // A handover waits for the member's acknowledgement, which may queue behind this fetch.
+        if queue.read(|machine| machine.has_locks_of(member)) == Some(true) {
+            budget.wait_max = budget.wait_max.min(HOLDER_WAIT);
+        }
+        return Ok(Default::default());
+    };
+
     let step = Step { services, queue, committed_only };
     // The records before a batch that cannot be read are still delivered.
     let read_ahead = step.read_keys(budget).await;

@@ -98,6 +98,9 @@ pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(Queu
         report.blocked_count = machine.blocked_count();
         report.blocking_offset = end.and_then(|end| machine.blocking_offset(end)).map(|offset| offset.0);
         report.in_flight_count = counts.in_flight;
+        if let Some((count, age)) = machine.expired_locks(moment.mono) {
+            (report.expired_lock_count, report.expired_lock_age_ms) = (count, Some(age.as_millis() as i64));
+        }
         report.dead_letter_pending_count = counts.dead_letter_pending;
         report.dead_lettered_count = counts.dead_lettered;
         report.discarded_count = counts.discarded;

@@ -31,6 +31,11 @@ impl StopWait {
         StopWait { began_at: now, progress_at: now, ends_at: now.plus(APPROVAL_WAIT), backlog: 0 }
     }
 
+    /// A handover still waits for the workers of an ordered queue, so its drain has not begun.
+    pub(crate) fn await_workers(&mut self, now: MonoTime) {
+        (self.began_at, self.ends_at) = (now, self.ends_at.max(now.plus(ELECTION_WAIT)));
+    }
+
     /// `backlog` is the number of records that all handovers still wait for.
     pub fn observe(&mut self, now: MonoTime, backlog: i64) -> Verdict {
         if std::mem::replace(&mut self.backlog, backlog) != backlog {
@@ -76,5 +81,16 @@ mod tests {
         assert_eq!(run(|_| 7), [Some(5), Some(10)]);
         assert_eq!(run(|second| (13 - second).max(0)), [None, Some(17)]);
         assert_eq!(run(|second| 100 - second), [Some(15), Some(19)]);
+    }
+
+    #[test]
+    fn a_drain_after_the_wait_for_workers_has_its_full_time() {
+        let (mut wait, at) =
+            (StopWait::new(MonoTime::ZERO), |second: i64| MonoTime::ZERO.plus_ms(second as u64 * 1_000));
+        for second in 0..14 {
+            wait.await_workers(at(second));
+            assert_eq!(wait.observe(at(second), 0), Verdict::Wait);
+        }
+        assert_eq!((14..60).find(|second| wait.observe(at(*second), 100 - second) != Verdict::Wait), Some(28));
     }
 }

@@ -115,6 +115,13 @@ impl Handover {
         }
     }
 
+    /// Whether the leader admits writes after an attempt with the longest hold.
+    pub(super) fn is_in_longest_rest(self, now: MonoTime) -> bool {
+        let Handover::Draining { cause: Cause::Move, holds_until, attempt } = self else { return false };
+        let rest = holds_until..holds_until.plus(REST_FACTOR * hold(Cause::Move, attempt));
+        attempt >= HOLD_DOUBLINGS_MAX && rest.contains(&now)
+    }
+
     /// Whether an attempt with the longest hold has failed.
     pub(crate) fn is_overdue(self) -> bool {
         matches!(self, Handover::Draining { attempt, .. } if attempt > HOLD_DOUBLINGS_MAX)

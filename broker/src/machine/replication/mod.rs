@@ -43,3 +43,4 @@ mod rejoin;
 pub(crate) mod repair;
 pub mod replica;
 pub(crate) mod timed_size;
+pub(crate) mod worker_wait;

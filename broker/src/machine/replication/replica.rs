@@ -20,6 +20,7 @@ use super::follower::{FetchAnswer, FetchId, FetchPosition, Follower, FollowerAct
 use super::handover::{Admission, Handover, Request};
 use super::isr::{IsrProposal, ProposalAnswer};
 use super::leader::{FetchVerdict, FollowerId, Judgement, Leader, OwnOffsets, SlowBroker};
+use super::worker_wait::WorkerWait;
 use crate::machine::image::{BrokerImage, PartitionImage};
 
 /// A replica's state. All offsets exclusive.
@@ -38,6 +39,8 @@ pub struct Replica {
     next_fetch_id: u64,
     handover_request: Request,
     is_stopping: bool,
+    /// Not in the role, because it lasts through a new epoch of the same leader.
+    pub(crate) worker_wait: WorkerWait,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,6 +109,7 @@ impl Replica {
             next_fetch_id: 0,
             handover_request: Request::Unsupported,
             is_stopping: false,
+            worker_wait: WorkerWait::default(),
         }
     }
 
@@ -337,7 +341,7 @@ impl Replica {
         let by = Judgement { now, lag_max: self.settings.lag_max, brokers, broker_epoch };
         let own = self.own_offsets();
         let Role::Leader(leader) = &mut self.role else { return None };
-        leader.handover_proposal(self.handover_request, self.is_stopping, own, is_forced, by)
+        leader.handover_proposal(self.handover_request, self.is_stopping, &mut self.worker_wait, own, is_forced, by)
     }
 
     #[doc(hidden)]

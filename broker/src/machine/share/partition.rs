@@ -35,8 +35,8 @@ use self::delays::Delays;
 pub use self::delays::{Backoff, Moment};
 pub(crate) use self::keys::KeyHash;
 use self::keys::KeyIndex;
-pub(crate) use self::ordering::{Found, KeyScan};
-use self::workers::Workers;
+pub(crate) use self::ordering::{Found, HOLDER_WAIT, KeyScan};
+use self::workers::{Poll, Workers};
 
 /// Lives as long as one claim.
 #[derive(Clone, Debug)]
@@ -58,6 +58,8 @@ pub struct SharePartition {
     /// `None` unless the partition is ordered.
     keys: Option<KeyIndex>,
     workers: Workers,
+    /// How many locks have expired lately, and when the last one did. Not stored.
+    expiries: Option<(u64, MonoTime)>,
     dead_lettered_count: u64,
     discarded_count: u64,
     deleted_count: u64,
@@ -148,8 +150,16 @@ struct Entry {
 #[derive(Clone, Debug, PartialEq)]
 enum Status {
     Available,
-    Acquired { member: Arc<str>, deadline: MonoTime },
-    Dead { is_rejected: bool, since: Version },
+    /// Only an ordered partition notes the poll.
+    Acquired {
+        member: Arc<str>,
+        deadline: MonoTime,
+        poll: Option<Poll>,
+    },
+    Dead {
+        is_rejected: bool,
+        since: Version,
+    },
 }
 
 impl SharePartition {
@@ -190,6 +200,7 @@ impl SharePartition {
             undelivered: state.undelivered_offsets().map(Offset).filter(|offset| *offset < end_offset).collect(),
             keys: None,
             workers: Workers::default(),
+            expiries: None,
             dead_lettered_count: state.dead_lettered_count,
             discarded_count: state.discarded_count,
             deleted_count: state.deleted_count,
@@ -210,6 +221,23 @@ impl SharePartition {
 
     pub(crate) fn end_offset(&self) -> Offset {
         self.end_offset
+    }
+
+    /// Keeps the locks in a later epoch of the same leader. The next leader compares its log with the stored epoch.
+    pub(crate) fn continue_in(&mut self, leader_epoch: LeaderEpoch) {
+        if leader_epoch > self.leader_epoch {
+            self.leader_epoch = leader_epoch;
+            // This broker may have missed an epoch of another leader.
+            self.verify_claim();
+        }
+    }
+
+    pub(crate) fn has_locks(&self) -> bool {
+        self.entries.iter().any(|entry| matches!(entry.status, Status::Acquired { .. }))
+    }
+
+    pub(crate) fn has_locks_of(&self, member: &str) -> bool {
+        self.entries.iter().any(|entry| entry.is_held_by(member))
     }
 
     /// Every record below it is finished.
@@ -302,7 +330,7 @@ impl SharePartition {
                 (left, demand.record_count, demand.is_first) = (left - count, demand.record_count - count, false);
                 room -= if is_new { count } else { 0 };
                 acquired.push(Acquired { offsets: offsets.clone(), delivery_count });
-                self.push(Entry { offsets, attempt_count: entry.attempt_count, status: self.lock(now, member) });
+                self.push(Entry { offsets, attempt_count: entry.attempt_count, status: self.lock(now, member, None) });
             }
             if is_new && !entry.offsets.is_empty() {
                 self.end_offset = entry.offsets.start;
@@ -452,8 +480,8 @@ impl SharePartition {
         entries.into_iter().for_each(|entry| self.push(entry));
     }
 
-    fn lock(&self, now: MonoTime, member: &Arc<str>) -> Status {
-        Status::Acquired { member: Arc::clone(member), deadline: now.plus_ms(self.rules.lock_duration_ms) }
+    fn lock(&self, now: MonoTime, member: &Arc<str>, poll: Option<Poll>) -> Status {
+        Status::Acquired { member: Arc::clone(member), deadline: now.plus_ms(self.rules.lock_duration_ms), poll }
     }
 
     /// Appends an entry, or extends the last one.
@@ -490,6 +518,13 @@ impl Entry {
     /// Whether the next leader would take the records for undelivered ones.
     fn is_unattempted(&self) -> bool {
         self.attempt_count == 0 && !matches!(self.status, Status::Dead { .. })
+    }
+
+    fn poll(&self) -> Option<Poll> {
+        match self.status {
+            Status::Acquired { poll, .. } => poll,
+            Status::Available | Status::Dead { .. } => None,
+        }
     }
 
     fn is_held_by(&self, holder: &str) -> bool {

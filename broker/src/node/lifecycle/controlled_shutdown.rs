@@ -1,29 +1,36 @@
-//! Hands this broker's partitions over before it stops (REPLICATION H5).
+//! Hands this broker's partitions over before it stops (REPLICATION H5 to H7).
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_model::NodeId;
+use thalweg_model::{MonoTime, NodeId};
 use thalweg_proto::LEVEL_OF_HANDOVER;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::time::{sleep, timeout};
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::heartbeats::HeartbeatIntent;
 use super::{BrokerLifecycle, CALL_TIMEOUT};
 use crate::machine::node::stop_wait::{StopWait, Verdict};
+use crate::machine::replication::worker_wait::STOP_WORKER_WAIT;
 use crate::partition::disk::log_dirs::LogDirs;
 use crate::partition::partitions::Partition;
 
 impl BrokerLifecycle {
     /// Asks the coordinators to move this broker's leaderships away, and waits for that for a limited time.
     pub async fn controlled_shutdown(&self, dirs: &LogDirs) {
+        let began_at = self.services.clock.mono();
+        let workers_until = began_at.plus(STOP_WORKER_WAIT);
+        self.services.workers().tell_all(move |writer| writer.plan_stop(began_at));
+        self.await_workers_without_successor(workers_until).await;
+
         // The approval fences this broker, which fails the batches that are stored but not answered yet.
         let _ = timeout(CLOSING_WAIT, self.close_partitions_without_successor()).await;
 
         tokio::select! {
             biased;
             () = self.await_approval(dirs) => {}
-            () = self.limit_handovers() => warn!("the coordinator has not moved every leadership away; stopping all the same"),
+            () = self.limit_handovers(workers_until) => warn!("the coordinator has not moved every leadership away; stopping all the same"),
         }
 
         let image = self.services.image();
@@ -40,6 +47,30 @@ impl BrokerLifecycle {
         }
     }
 
+    /// Waits for the ordered queues that no handover will wait for, because a restart loses their locks too (H7).
+    async fn await_workers_without_successor(&self, workers_until: MonoTime) {
+        // The writers respond after they have paused their ordered queues.
+        let _ = timeout(CLOSING_WAIT, self.handover_backlog()).await;
+
+        let mut awaited = Vec::from_iter(
+            self.led_partitions()
+                .filter(|partition| partition.deliveries.is_paused() && !self.has_successor(partition)),
+        );
+        loop {
+            awaited.retain(|partition| partition.deliveries.are_in_flight());
+            if awaited.is_empty() || self.services.clock.mono() >= workers_until {
+                break;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        for partition in awaited {
+            warn!(
+                tp = %partition.tp(),
+                "stopping while workers hold records of an ordered queue; their keys may be processed out of order"
+            );
+        }
+    }
+
     async fn close_partitions_without_successor(&self) {
         let now = self.services.clock.mono();
         self.services.workers().tell_all(move |writer| writer.begin_stop(now));
@@ -49,14 +80,22 @@ impl BrokerLifecycle {
     }
 
     async fn await_approval(&self, dirs: &LogDirs) {
+        let outage = Lasting::new();
         while let Some(epoch) = self.broker_epoch() {
             // The coordinators must commit this, which takes longer than a usual heartbeat.
             match self.heartbeat(epoch, dirs, HeartbeatIntent::Stop, CALL_TIMEOUT).await {
                 Ok(answer) if answer.may_shut_down => return,
+                Err(error) if self.led_partitions().next().is_none() => {
+                    return info!(%error, "stopping without the coordinator's leave, because this broker leads nothing");
+                }
                 Err(error) if !self.should_await_failover() => {
                     return warn!(%error, "stopping without the coordinator's leave");
                 }
-                Err(error) => warn!(%error, "no coordinator leads; asking again to stop"),
+                Err(error) => {
+                    if let Some(lasted_seconds) = outage.failed_for(LEADER_CHANGE) {
+                        warn!(%error, lasted_seconds, "no coordinator leads; asking again to stop");
+                    }
+                }
                 Ok(_) => {}
             }
             sleep(POLL_INTERVAL).await;
@@ -65,17 +104,17 @@ impl BrokerLifecycle {
 
     /// Whether a new leader of the coordinators could still help with a handover. After the lease, only records at risk justify the wait.
     fn should_await_failover(&self) -> bool {
+        let mut movable = self.led_partitions().filter(|partition| self.has_successor(partition));
+        self.services.image().level() >= LEVEL_OF_HANDOVER
+            && movable.any(|partition| self.services.may_lead() || uncommitted_count(&partition) > 0)
+    }
+
+    fn has_successor(&self, partition: &Partition) -> bool {
         let (image, node) = (self.services.image(), self.services.node_id());
         let may_succeed =
             |id: &NodeId| *id != node && image.brokers.get(id).is_some_and(|broker| !broker.shutting_down);
-        let has_successor = |partition: &Arc<Partition>| {
-            let registration = image.partition(partition.topic.as_str(), partition.index);
-            registration.is_some_and(|registration| registration.isr.iter().any(may_succeed))
-        };
-
-        let mut movable = self.led_partitions().filter(has_successor);
-        image.level() >= LEVEL_OF_HANDOVER
-            && movable.any(|partition| self.services.may_lead() || uncommitted_count(&partition) > 0)
+        let registration = image.partition(partition.topic.as_str(), partition.index);
+        registration.is_some_and(|registration| registration.isr.iter().any(may_succeed))
     }
 
     pub(super) fn has_uncopied_records(&self) -> bool {
@@ -90,7 +129,7 @@ impl BrokerLifecycle {
     }
 
     /// Returns when the broker must stop without the approval.
-    async fn limit_handovers(&self) {
+    async fn limit_handovers(&self, workers_until: MonoTime) {
         let mut wait = StopWait::new(self.services.clock.mono());
         let mut backlog = 0;
         loop {
@@ -99,6 +138,9 @@ impl BrokerLifecycle {
             backlog = timeout(WORKER_TIMEOUT, self.handover_backlog()).await.unwrap_or(backlog);
 
             let now = self.services.clock.mono();
+            if now < workers_until && self.led_partitions().any(|partition| partition.deliveries.are_in_flight()) {
+                wait.await_workers(now);
+            }
             match wait.observe(now, backlog) {
                 Verdict::Wait => {}
                 Verdict::Force => self.services.workers().tell_all(move |writer| writer.consider_handover(now, true)),

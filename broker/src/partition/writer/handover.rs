@@ -1,4 +1,4 @@
-//! The writer's part of a handover (REPLICATION H2 to H5).
+//! The writer's part of a handover (REPLICATION H2 to H7).
 
 use std::time::Duration;
 
@@ -52,6 +52,12 @@ impl PartitionWriter {
         (!self.held.is_empty()).then(|| if self.replica.admission(now) == Admission::Held { next_check() } else { now })
     }
 
+    /// Pauses the ordered queues. Comes before [`PartitionWriter::begin_stop`].
+    pub(crate) fn plan_stop(&mut self, now: MonoTime) {
+        self.replica.worker_wait.is_stop_planned = true;
+        self.consider_handover(now, false);
+    }
+
     pub(crate) fn begin_stop(&mut self, now: MonoTime) {
         self.replica.begin_stop();
         self.consider_handover(now, false);
@@ -73,7 +79,17 @@ impl PartitionWriter {
         let before = self.replica.handover();
         // No follower can fetch from a leader that waits for the bucket.
         let is_forced = is_forced || self.is_held();
-        let proposal = self.replica.handover_proposal(now, broker_epoch, &image.brokers, is_forced);
+        let (replica, deliveries) = (&mut self.replica, &self.partition.deliveries);
+        let mut proposal = None;
+        // Without records in flight, the handover goes on as soon as the pause is in force.
+        while proposal.is_none() {
+            replica.worker_wait.may_hold_records = !deliveries.have_ended();
+            proposal = replica.handover_proposal(now, broker_epoch, &image.brokers, is_forced);
+            if !deliveries.set_paused(replica.worker_wait.pauses_deliveries()) {
+                break;
+            }
+            self.partition.waiters.tell();
+        }
 
         let after = self.replica.handover();
         if after.is_overdue() && !before.is_overdue() {
@@ -89,6 +105,13 @@ impl PartitionWriter {
     }
 
     fn log_risk(&self, proposal: &IsrProposal) {
+        if self.partition.deliveries.are_in_flight() {
+            warn!(
+                tp = %self.partition.tp(),
+                "handing over while workers hold records of an ordered queue; their keys may be processed out of order"
+            );
+        }
+
         let own = self.replica.own_offsets();
         let Some((leader, successor)) = self.replica.leader().zip(proposal.isr.first()) else { return };
         if leader.backlog(own) > 0 {
@@ -124,11 +147,17 @@ mod tests {
     use super::*;
     use crate::machine::image::{BrokerImage, Image};
     use crate::machine::replication::handover::ELECTION_HOLD;
+    use crate::partition::deliveries::Delivering;
     use crate::partition::writer::testing::{enqueue_one, led_by_us, writer};
 
     /// A leader that has proposed its successor, and gets no response.
     fn electing() -> (LogDir, PartitionWriter) {
         let (dir, mut writer) = writer();
+        request_move(&mut writer);
+        (dir, writer)
+    }
+
+    fn request_move(writer: &mut PartitionWriter) {
         let broker = BrokerImage {
             epoch: BrokerEpoch(1),
             endpoints: Vec::new(),
@@ -144,7 +173,6 @@ mod tests {
         writer.env.lease.set(MonoTime(u64::MAX));
         writer.set_handover_request(Request::Now);
         writer.registered(&led_by_us(&[NodeId(2), NodeId(3)]), None);
-        (dir, writer)
     }
 
     fn write_after(writer: &mut PartitionWriter, delay: Duration) {
@@ -171,6 +199,61 @@ mod tests {
 
         let offsets = [held, later].map(|acks| acks.take(ErrorCode::RequestTimedOut)[0].base_offset);
         assert_eq!(offsets, [Offset(0), Offset(1)]);
+    }
+
+    fn is_electing_after(writer: &mut PartitionWriter, start: MonoTime, seconds: u64) -> bool {
+        writer.consider_handover(start.plus(Duration::from_secs(seconds)), false);
+        matches!(writer.replica.handover(), Handover::Electing { .. })
+    }
+
+    #[tokio::test]
+    async fn a_move_pauses_deliveries_until_it_is_abandoned_and_waits_for_those_in_flight() {
+        let (_dir, mut writer) = writer();
+        let (start, in_flight) = (writer.env.clock.mono(), Delivering::begin(writer.partition()));
+        request_move(&mut writer);
+        assert!(!is_electing_after(&mut writer, start, 60));
+        assert_eq!(writer.replica.admission(start), Admission::Open);
+        assert!(Delivering::begin(writer.partition()).is_none());
+
+        drop(in_flight);
+        assert!(is_electing_after(&mut writer, start, 61));
+        assert!(Delivering::begin(writer.partition()).is_none());
+
+        let mut registration = led_by_us(&[NodeId(2), NodeId(3)]);
+        registration.partition_epoch.0 += 1;
+        writer.set_handover_request(Request::AtStop);
+        writer.registered(&registration, None);
+        assert!(Delivering::begin(writer.partition()).is_some());
+    }
+
+    #[tokio::test]
+    async fn the_wait_for_workers_ends_after_five_minutes_or_within_a_stops_15_s() {
+        for (is_stop, seconds) in [(false, 300), (true, 14)] {
+            let (_dir, mut writer) = writer();
+            let (before, _in_flight) = (writer.env.clock.mono(), Delivering::begin(writer.partition()));
+            writer.replica.worker_wait.is_stop_planned = is_stop;
+            request_move(&mut writer);
+            let after = writer.env.clock.mono();
+            assert!(!is_electing_after(&mut writer, before, seconds - 1));
+            assert!(is_electing_after(&mut writer, after, seconds));
+        }
+    }
+
+    /// Method: the follower never fetches the record. The attempts begin at 0, 1, 3, 6, 12 and 24 s.
+    #[tokio::test]
+    async fn queues_deliver_between_the_longest_attempts_of_a_move() {
+        let (_dir, mut writer) = writer();
+        writer.registered(&led_by_us(&[NodeId(2), NodeId(3)]), None);
+        enqueue_one(&mut writer, RequiredAcks::Leader).await;
+        write_after(&mut writer, Duration::ZERO);
+        request_move(&mut writer);
+
+        let start = writer.env.clock.mono();
+        let delivering = (0..28).filter(|second| {
+            assert!(!is_electing_after(&mut writer, start, *second));
+            !writer.partition().deliveries.is_paused()
+        });
+        assert_eq!(Vec::from_iter(delivering), Vec::from_iter(16..24));
     }
 
     #[tokio::test]

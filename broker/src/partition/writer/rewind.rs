@@ -17,6 +17,7 @@ impl PartitionWriter {
         // An empty log has no epoch to show its age. After the promotion, retention may have emptied a new one.
         let is_older = self.last_epoch().map_or(self.was_linked, |last| last < epoch);
         if is_older && self.log.log_end_offset() > end {
+            self.partition.publish_leads_since(registration.leader_epoch);
             let truncated = self.try_cut(|writer| match end {
                 Offset::ZERO => writer.log.truncate_fully_and_start_at(end),
                 _ => writer.log.truncate_committed_to(end).map(drop),

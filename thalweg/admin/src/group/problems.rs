@@ -138,6 +138,20 @@ fn of_group(
         );
     }
 
+    let expiring = select(|one| one.expired_lock_age_ms.is_some());
+    if let Some(age_ms) = expiring.iter().filter_map(|one| one.expired_lock_age_ms).min() {
+        let count = grouped(expiring.iter().map(|one| one.expired_lock_count).sum());
+        let (places, age) = (places(&expiring), time::span(age_ms));
+        add(
+            false,
+            format!("let {count} lock(s) expire in {places}, the last {age} ago; each costs its job an attempt"),
+            format!(
+                "look for a stuck worker, lower the workers' max.poll.records, renew the locks of long jobs, or lengthen all locks with {}",
+                command("alter --set share.record.lock.duration.ms=MS")
+            ),
+        );
+    }
+
     let deleted = select(|one| one.deleted_age_ms.is_some_and(|age_ms| age_ms < DELETION_SHOWN_MS));
     if let Some(age_ms) = deleted.iter().filter_map(|one| one.deleted_age_ms).min() {
         let count = grouped(deleted.iter().map(|one| one.deleted_count).sum());

@@ -1,11 +1,13 @@
 //! `thalweg partition transfer-leader`.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::selection::{Selection, existing};
-use thalweg_client::PartitionInfo;
+use thalweg_client::admin::Admin;
+use thalweg_client::{ErrorCode, PartitionInfo};
 use thalweg_common::format::list;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{NodeId, TopicPartition};
@@ -49,7 +51,7 @@ impl TransferLeader {
                 result?;
             }
         }
-        admin.elect_preferred(&selected).await?;
+        elect(&admin, &selected).await?;
         for tp in &selected {
             let topic = admin.topic(tp.topic.as_str()).await?;
             let partition = topic.partitions.iter().find(|partition| partition.index == tp.partition.0);
@@ -59,3 +61,22 @@ impl TransferLeader {
         Ok(())
     }
 }
+
+/// Asks again while a handover goes on. The coordinators report that after 20 s, with the code of a refusal, which comes at once.
+async fn elect(admin: &Admin, partitions: &[TopicPartition]) -> thalweg_client::Result<()> {
+    let deadline = Instant::now() + HANDOVER_WAIT;
+    loop {
+        let asked_at = Instant::now();
+        let Err(error) = admin.elect_preferred(partitions).await else { return Ok(()) };
+        let goes_on =
+            error.code() == Some(ErrorCode::PreferredLeaderNotAvailable) && asked_at.elapsed() >= PENDING_AFTER;
+        if !goes_on || Instant::now() >= deadline {
+            return Err(error);
+        }
+        note(&format!("waiting: {error}"));
+    }
+}
+
+const PENDING_AFTER: Duration = Duration::from_secs(15);
+/// Outlasts a leader's wait for the workers of an ordered queue.
+const HANDOVER_WAIT: Duration = Duration::from_secs(330);

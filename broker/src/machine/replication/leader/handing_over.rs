@@ -5,6 +5,7 @@ use thalweg_model::{MonoTime, NodeId, Offset, mutant};
 use super::{Judgement, Leader};
 use crate::machine::replication::handover::{Admission, Cause, Handover, Request};
 use crate::machine::replication::isr::{IsrMember, IsrProposal};
+use crate::machine::replication::worker_wait::WorkerWait;
 
 /// The leader's own offsets, all exclusive.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +34,7 @@ impl Leader {
         &mut self,
         request: Request,
         is_stopping: bool,
+        worker_wait: &mut WorkerWait,
         own: OwnOffsets,
         is_forced: bool,
         by: Judgement<'_>,
@@ -51,14 +53,19 @@ impl Leader {
 
         let cause = if is_announced { Some(Cause::Stop) } else { (request == Request::Now).then_some(Cause::Move) };
         let successors = if cause.is_some() { self.successors(own, by) } else { Vec::new() };
-        self.handover.update(by.now, cause.filter(|_| !successors.is_empty()));
+        let cause = cause.filter(|_| !successors.is_empty());
+
+        let awaits_workers = worker_wait.update(by.now, self.cause_of_pause(by.now, cause, own));
+        if !awaits_workers || cause.is_none() {
+            self.handover.update(by.now, cause);
+        }
         if self.handover == Handover::Idle {
             return None;
         }
 
         // The wait for a rejoining follower ends with the next input. Until then it keeps batches unanswered.
         let is_drained = self.backlog(own) == 0 && self.awaited_followers().next().is_none();
-        if self.handover.is_ready(by.now, is_forced || is_drained) {
+        if !awaits_workers && self.handover.is_ready(by.now, is_forced || is_drained) {
             let smaller_isr = self.without_laggards(&successors, own, by);
             let is_election = smaller_isr.is_none();
             let proposal = IsrProposal {
@@ -73,6 +80,15 @@ impl Leader {
             }
         }
         self.isr.take_due()
+    }
+
+    /// `cause`, unless ordered queues may deliver. They do between the attempts of a move that its followers keep waiting.
+    fn cause_of_pause(&self, now: MonoTime, cause: Option<Cause>, own: OwnOffsets) -> Option<Cause> {
+        match self.handover {
+            Handover::Electing { .. } => Some(Cause::Move),
+            Handover::Draining { .. } if self.handover.is_in_longest_rest(now) && self.backlog(own) > 0 => None,
+            Handover::Idle | Handover::Draining { .. } => cause,
+        }
     }
 
     /// A smaller ISR with which the whole log commits at once, if there is one. A stop that cannot wait proposes it before the

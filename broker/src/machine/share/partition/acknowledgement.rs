@@ -1,5 +1,6 @@
 //! Validates and applies the acknowledgements that a request has for one partition.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -82,6 +83,7 @@ impl SharePartition {
     ) -> Result<Version, Refusal> {
         let pieces = split(&self.entries, &acks.0);
         self.check(member, acks, &pieces)?;
+        self.measure_pace(now, member, &pieces);
         self.entries.clear();
         self.version.0 += u64::from(acks.0.iter().any(|(_, ack)| *ack != Acknowledgement::Renew));
         for (entry, ack) in pieces {
@@ -90,10 +92,30 @@ impl SharePartition {
                 Some(Acknowledgement::Accept | Acknowledgement::Gap) => self.pass_keys_on(&entry.offsets),
                 Some(Acknowledgement::Release) => self.end_attempt(now, entry, false),
                 Some(Acknowledgement::Reject) => self.end_attempt(now, entry, true),
-                Some(Acknowledgement::Renew) => self.push(Entry { status: self.lock(now, member), ..entry }),
+                Some(Acknowledgement::Renew) => {
+                    self.push(Entry { status: self.lock(now, member, entry.poll()), ..entry })
+                }
             }
         }
         Ok(if mutant!("share-confirm-durable") { self.durable } else { self.version })
+    }
+
+    /// Times the polls whose last records are among the acknowledged `pieces`. A poll's first records say little about the rest.
+    fn measure_pace(&mut self, now: MonoTime, member: &str, pieces: &[(Entry, Option<Acknowledgement>)]) {
+        // For each poll: whether it has ended, and whether a record is accepted.
+        let mut polls = BTreeMap::new();
+        for (entry, ack) in pieces {
+            let Some(poll) = entry.poll().filter(|_| entry.is_held_by(member)) else { continue };
+            let (has_ended, is_accepted) = polls.entry(poll).or_insert((true, false));
+            *has_ended &= ack.is_some_and(|ack| ack != Acknowledgement::Renew);
+            *is_accepted |= *ack == Some(Acknowledgement::Accept);
+        }
+        for (poll, (_, is_accepted)) in polls.into_iter().filter(|(_, (has_ended, _))| *has_ended) {
+            self.workers.ended(now, member, poll, is_accepted, self.rules.lock_duration_ms);
+        }
+        if pieces.iter().any(|(_, ack)| *ack == Some(Acknowledgement::Renew)) {
+            self.workers.renews(member);
+        }
     }
 
     fn check(

@@ -1,5 +1,7 @@
 //! What follows an attempt that did not succeed: another one, at once or after a delay, or the record's end.
 
+use std::time::Duration;
+
 use thalweg_model::{MonoTime, mutant};
 
 use super::{Entry, SharePartition, Status, length};
@@ -15,7 +17,22 @@ impl SharePartition {
     pub fn expire_locks(&mut self, now: MonoTime) -> u64 {
         self.workers.forget_silent(now, self.rules.lock_duration_ms);
         let is_expired = |entry: &Entry| matches!(entry.status, Status::Acquired { deadline, .. } if deadline <= now);
-        self.release(now, |entry| is_expired(entry) && !mutant!("share-lock-timeout"))
+        for entry in self.entries.iter().filter(|entry| is_expired(entry)) {
+            if let Status::Acquired { member, .. } = &entry.status {
+                self.workers.outlasted_lock(member);
+            }
+        }
+
+        let count = self.release(now, |entry| is_expired(entry) && !mutant!("share-lock-timeout"));
+        if count > 0 {
+            self.expiries = Some((self.expired_locks(now).map_or(0, |(earlier, _)| earlier) + count, now));
+        }
+        count
+    }
+
+    /// How many locks have expired since the last ten minutes in which none did, and how long ago the last one did.
+    pub(crate) fn expired_locks(&self, now: MonoTime) -> Option<(u64, Duration)> {
+        self.expiries.map(|(count, at)| (count, now.since(at))).filter(|(_, age)| *age < EXPIRIES_KEPT)
     }
 
     /// Makes the records available whose delay has ended.
@@ -65,3 +82,5 @@ impl SharePartition {
         }
     }
 }
+
+const EXPIRIES_KEPT: Duration = Duration::from_secs(600);

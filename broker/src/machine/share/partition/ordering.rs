@@ -15,7 +15,7 @@ use std::time::Duration;
 use thalweg_model::{MonoTime, Offset};
 
 use super::keys::{KeyHash, KeyIndex};
-use super::workers::Work;
+use super::workers::{Poll, Work};
 use super::{Acquired, Demand, Entry, Rules, SharePartition, Status, length, split};
 
 /// The keys in a stretch of the log.
@@ -166,10 +166,13 @@ impl SharePartition {
             return Vec::new();
         }
 
-        self.insert(taken.iter().copied(), &self.lock(now, member));
+        let poll = Poll { served_at: now, record_count: taken.len() };
+        self.insert(taken.iter().copied(), &self.lock(now, member, Some(poll)));
         self.workers.was_served(now, member);
         let is_alone = taken.iter().any(|(_, attempt_count)| self.is_delivered_alone(*attempt_count));
-        demand.record_count = if is_alone { 0 } else { demand.record_count - taken.len() as i64 };
+        // The worker's pace also limits what the response takes from its other partitions.
+        let count_max = demand.record_count.min(self.workers.fitting_count(member).try_into().unwrap_or(i64::MAX));
+        demand.record_count = if is_alone { 0 } else { count_max - taken.len() as i64 };
         demand.is_first = false;
 
         let runs = taken.chunk_by(|a, b| (a.0.plus(1), a.1) == *b);
@@ -177,7 +180,8 @@ impl SharePartition {
             .collect()
     }
 
-    /// How long a fetch of `member` may wait for records. `None` unless the member holds a record that blocks another.
+    /// How long a fetch of `member` may wait for records. `None` unless the member holds a record that blocks another, or
+    /// gets no more records until it acknowledges.
     ///
     /// A client sends one request at a time. If it fetches ahead while it works, its acknowledgement queues behind that fetch,
     /// and the key stands still for the whole wait. A fraction of the lock's age bounds both that delay and the number of fetches.
@@ -187,7 +191,8 @@ impl SharePartition {
         // The member may have got its records before ordering was turned on.
         let age = self.workers.served_at(member).map_or(Duration::MAX, |served_at| now.since(served_at));
         let is_blocking = self.entries.iter().any(|entry| entry.is_held_by(member) && blocks(entry));
-        is_blocking.then(|| (age / 4).max(FETCH_WAIT_MIN))
+        let is_withheld = self.workers.is_slow(member) && self.has_locks_of(member);
+        if is_withheld { Some(HOLDER_WAIT) } else { is_blocking.then(|| (age / 4).max(FETCH_WAIT_MIN)) }
     }
 
     /// A fetch of `member` has found no records in any of its partitions.
@@ -329,3 +334,5 @@ fn trim_end(offsets: &mut Vec<Offset>, mut end_offset: Offset) -> Offset {
 /// Bounds the time for which one scan holds the machine.
 const SCAN_RECORDS_MAX: usize = 1_000;
 const FETCH_WAIT_MIN: Duration = Duration::from_millis(2);
+/// The longest wait of a fetch that can get records only after its own member has acknowledged.
+pub(crate) const HOLDER_WAIT: Duration = Duration::from_millis(100);

@@ -1,10 +1,11 @@
 //! Shares out the ready records of an ordered partition.
 //!
 //! A client asks for 500 records by default, and acknowledges them together. If it got that many, it would hold every key
-//! while the other workers have nothing to do.
+//! while the other workers have nothing to do, and slow jobs would outlast their locks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_model::MonoTime;
 
@@ -18,8 +19,21 @@ struct Worker {
     served_at: Option<MonoTime>,
     /// Its last fetch found no records in any partition.
     has_found_nothing: bool,
-    /// The most records of its next response. It starts at 1 and doubles, because the first worker to arrive seems to be alone.
+    /// The most records of its next response. It starts at 1, because its pace is unknown and the first worker to arrive seems
+    /// to be alone. Invariant: from 1 to `fitting_count`.
     allowance: usize,
+    /// How many records it finishes in the time that a poll should take, at the pace of its last one. It starts at 1, or else
+    /// a first response would have a record of each partition.
+    fitting_count: usize,
+    /// One record takes so much of a lock that a second one, fetched ahead, might expire before its turn ends.
+    is_slow: bool,
+}
+
+/// The records that one response has locked in the partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Poll {
+    pub served_at: MonoTime,
+    pub record_count: usize,
 }
 
 /// The work of a partition at the time of a fetch.
@@ -36,15 +50,59 @@ impl Workers {
     }
 
     pub fn fetches(&mut self, now: MonoTime, member: &Arc<str>) {
-        let new = Worker { fetched_at: now, served_at: None, has_found_nothing: false, allowance: 1 };
+        let new = Worker {
+            fetched_at: now,
+            served_at: None,
+            has_found_nothing: false,
+            allowance: 1,
+            fitting_count: 1,
+            is_slow: false,
+        };
         let worker = self.0.entry(Arc::clone(member)).or_insert(new);
         (worker.fetched_at, worker.has_found_nothing) = (now, false);
     }
 
     pub fn was_served(&mut self, now: MonoTime, member: &str) {
         if let Some(worker) = self.0.get_mut(member) {
-            (worker.served_at, worker.allowance) = (Some(now), worker.allowance.saturating_mul(2));
+            worker.served_at = Some(now);
         }
+    }
+
+    /// The member has acknowledged the last record of `poll`. Failures can be much quicker than jobs, so only a poll with an
+    /// accepted record raises the allowance.
+    ///
+    /// The time counts from the response, so it includes the wait behind an earlier poll in a client that fetches ahead.
+    pub fn ended(&mut self, now: MonoTime, member: &str, poll: Poll, is_accepted: bool, lock_duration_ms: u64) {
+        let Some(worker) = self.0.get_mut(member) else { return };
+        let lock_part = Duration::from_millis(lock_duration_ms) / POLLS_PER_LOCK;
+        let record_time = now.since(poll.served_at) / u32::try_from(poll.record_count).unwrap_or(u32::MAX).max(1);
+        let fitting_count = lock_part.min(POLL_TIME_MAX).as_nanos().div_ceil(record_time.as_nanos().max(1));
+
+        worker.fitting_count = usize::try_from(fitting_count).unwrap_or(usize::MAX).max(1);
+        worker.is_slow = record_time > lock_part;
+        let proven_count = if is_accepted { poll.record_count.saturating_mul(2) } else { 0 };
+        worker.allowance = worker.allowance.max(proven_count).min(worker.fitting_count);
+    }
+
+    pub fn outlasted_lock(&mut self, member: &str) {
+        if let Some(worker) = self.0.get_mut(member) {
+            (worker.allowance, worker.fitting_count, worker.is_slow) = (1, 1, true);
+        }
+    }
+
+    /// A member that renews its locks can hold a long job and take others meanwhile.
+    pub fn renews(&mut self, member: &str) {
+        if let Some(worker) = self.0.get_mut(member) {
+            worker.is_slow = false;
+        }
+    }
+
+    pub fn fitting_count(&self, member: &str) -> usize {
+        self.0.get(member).map_or(1, |worker| worker.fitting_count)
+    }
+
+    pub fn is_slow(&self, member: &str) -> bool {
+        self.0.get(member).is_some_and(|worker| worker.is_slow)
     }
 
     pub fn found_nothing(&mut self, member: &str) {
@@ -71,13 +129,15 @@ impl Workers {
         self.0.retain(|_, worker| now < worker.fetched_at.plus_ms(silence_ms));
     }
 
-    /// How many of the ready records `member` may take. At least one, unless it still holds records and others are idle.
+    /// How many of the ready records `member` may take. At least one, unless it still holds records, and is slow or others
+    /// are idle.
     pub fn share(&self, now: MonoTime, member: &str, work: &Work<'_>) -> usize {
         let is_idle = |(id, worker): &(&Arc<str>, &Worker)| {
             ***id != *member && !work.holders.contains(&***id) && now < worker.fetched_at.plus_ms(IDLE_MS)
         };
         let taker_count = self.0.iter().filter(is_idle).count() + 1;
         let of_ready = match work.holders.contains(member) {
+            true if self.is_slow(member) => 0,
             true => work.ready_count / taker_count,
             false => work.ready_count.div_ceil(taker_count),
         };
@@ -90,3 +150,7 @@ impl Workers {
 
 /// For this long after its last fetch, a worker without records counts as waiting for some.
 const IDLE_MS: u64 = 1_000;
+/// A poll should take this part of a lock, which leaves room for jobs that get slower.
+const POLLS_PER_LOCK: u32 = 3;
+/// A stop waits only 14 s for the polls in flight.
+const POLL_TIME_MAX: Duration = Duration::from_secs(5);

@@ -184,11 +184,12 @@ fn the_lock_limit_holds_after_ordering_is_turned_off() {
 #[test]
 fn ready_keys_are_shared_out_and_a_hot_key_goes_alone() {
     let leader = &mut Leader::new("", Rules { undelivered_count_max: 99, unfinished_count_max: 99, ..ORDERED });
-    // Three responses raise each worker's allowance to 8.
-    for member in ["x", "y", "z"].repeat(3) {
-        leader.log.push(b'-');
-        let offsets = leader.fetch(member, 500);
-        assert!(leader.ack(member, offsets[0], ACCEPT));
+    // Two polls raise each worker's allowance to 4.
+    leader.log.extend(b"---------");
+    for _ in 0..2 {
+        for (member, offsets) in MEMBERS.map(|member| (member, leader.fetch(member, 500))) {
+            assert!(offsets.iter().all(|offset| leader.ack(member, *offset, ACCEPT)));
+        }
     }
 
     leader.log.extend(b"bcdefghijaaaaaaa");
@@ -200,6 +201,81 @@ fn ready_keys_are_shared_out_and_a_hot_key_goes_alone() {
     leader.log.extend(b"kl");
     assert_eq!(leader.fetch("z", 500), [18]);
     assert_eq!(leader.fetch("new", 500), [25], "a new worker starts with one record");
+}
+
+/// A backlog without keys, and a lock of 30 s.
+fn backlog() -> Leader {
+    let limits = Rules { undelivered_count_max: 999, unfinished_count_max: 999, ..ORDERED };
+    Leader::new(&"-".repeat(3_000), Rules { lock_duration_ms: 30_000, ..limits })
+}
+
+/// Acknowledges each record as its job ends. Returns the number of records, none of whose locks may expire.
+fn work(leader: &mut Leader, offsets: &[i64], job_ms: u64, kind: i8) -> usize {
+    for offset in offsets {
+        leader.now_ms += job_ms;
+        assert_eq!(leader.machine.expire_locks(leader.now().mono), 0);
+        assert!(leader.ack("w", *offset, kind));
+    }
+    offsets.len()
+}
+
+fn poll_sizes<const N: usize>(leader: &mut Leader, job_ms: u64, kind: i8) -> [usize; N] {
+    std::array::from_fn(|_| {
+        let offsets = leader.fetch("w", 500);
+        work(leader, &offsets, job_ms, kind)
+    })
+}
+
+#[test]
+fn a_poll_follows_the_pace_of_its_worker() {
+    let leader = &mut backlog();
+    assert_eq!(poll_sizes(leader, 200, ACCEPT), [1, 2, 4, 8, 16, 25, 25]);
+    assert_eq!(poll_sizes(leader, 1_000, ACCEPT), [25, 5, 5]);
+    assert_eq!(poll_sizes(leader, 0, REJECT), [5, 5], "quick failures prove no pace");
+    assert_eq!(poll_sizes(leader, 1, ACCEPT), [5, 10, 20, 40, 80, 160, 320, 500]);
+}
+
+#[test]
+fn a_response_with_several_partitions_has_one_limit() {
+    let leader = &mut backlog();
+    poll_sizes::<6>(leader, 200, ACCEPT);
+    for (member, count, left_count) in [("w", 10, 15), ("new", 1, 0)] {
+        let (now, member) = (leader.now().mono, &Arc::from(member));
+        let demand = &mut Demand { record_count: 500, is_strict: true, is_first: true };
+        let records = leader.machine.choose(now, member, demand)[..count].to_vec();
+        leader.machine.acquire_found(now, member, &Found { records, gaps: Vec::new() }, demand);
+        assert_eq!(demand.record_count, left_count, "{member}");
+    }
+}
+
+#[test]
+fn no_lock_of_a_worker_that_fetches_ahead_expires() {
+    for job_ms in [10, 200, 3_000, 14_000] {
+        let leader = &mut backlog();
+        let mut current = leader.fetch("w", 500);
+        for _ in 0..20 {
+            let ahead = leader.fetch("w", 500);
+            work(leader, &current, job_ms, ACCEPT);
+            current = ahead;
+        }
+        assert!(leader.machine.start_offset() >= Offset(10), "jobs of {job_ms} ms");
+    }
+}
+
+#[test]
+fn after_an_expired_lock_a_worker_gets_one_record_at_a_time_and_the_report_lasts_ten_minutes() {
+    let leader = &mut backlog();
+    poll_sizes::<3>(leader, 1, ACCEPT);
+    assert_eq!(leader.fetch("w", 500).len(), 8);
+    leader.now_ms += 20_000;
+    leader.fetch("w", 0);
+    leader.now_ms += 10_000;
+    assert_eq!(leader.machine.expire_locks(leader.now().mono), 8);
+
+    assert_eq!(leader.fetch_all("w"), [7]);
+    assert_eq!(leader.machine.fetch_wait_max(leader.now().mono, "w"), Some(HOLDER_WAIT));
+    let report = |ms| leader.machine.expired_locks(leader.now().mono.plus_ms(ms));
+    assert_eq!([report(1_000), report(600_000)], [Some((8, Duration::from_secs(1))), None]);
 }
 
 #[test]
