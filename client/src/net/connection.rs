@@ -201,6 +201,12 @@ impl Connection {
         self.submit(request, version, extra).await?.wait().await
     }
 
+    /// What is left of the pause that a quota has imposed.
+    pub(crate) fn pause(&self) -> Duration {
+        let end = throttled_until(&self.shared.pending);
+        end.map_or(Duration::ZERO, |end| end.saturating_duration_since(Instant::now()))
+    }
+
     /// Queues a request. Requests of one caller leave in the order of their calls; waits while too many are in flight.
     pub(crate) async fn submit<R: Request>(&self, request: &R, version: i16, extra: Duration) -> Result<Answer<R>> {
         self.submit_sized(request, version, extra, 0).await

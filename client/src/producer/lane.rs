@@ -93,7 +93,7 @@ pub(super) async fn run(
     };
     let receiving = async {
         while let Some((request, answer)) = in_flight.recv().await {
-            let _ = done.send(receive(node, request, answer).await);
+            let _ = done.send(receive(&shared, node, request, answer).await);
         }
     };
     tokio::join!(biased; sending, receiving);
@@ -102,7 +102,7 @@ pub(super) async fn run(
 /// `None` with acks=0, once the request is written to the socket.
 async fn submit(shared: &Shared, node: NodeId, request: &Request) -> Result<Option<Answer<ProduceRequest>>, Failure> {
     let unsent = |error| Failure { error, sent: false };
-    let connection = shared.client.connection(node, Lane::Produce(shared.owner)).await.map_err(unsent)?;
+    let connection = connect(shared, node).await.map_err(unsent)?;
     let has_ids = request.batches.iter().all(|batch| request.metadata.topic_id(batch.tp.topic.as_str()).is_some());
     let version = version(shared, &connection, has_ids).map_err(unsent)?;
     if let Some(session) = &shared.session
@@ -130,10 +130,32 @@ async fn submit(shared: &Shared, node: NodeId, request: &Request) -> Result<Opti
     connection.submit_sized(&produce, version, Duration::ZERO, size_hint).await.map(Some).map_err(unsent)
 }
 
-async fn receive(node: NodeId, request: Request, answer: Result<Option<Answer<ProduceRequest>>, Failure>) -> Done {
+async fn connect(shared: &Shared, node: NodeId) -> Result<Connection> {
+    let lane = Lane::Produce(shared.owner);
+    let connection = shared.client.connection(node, lane).await?;
+    if shared.on_pause.get().is_none() || connection.pause() <= RECONNECT_TIME {
+        return Ok(connection);
+    }
+    shared.client.release(shared.owner);
+    shared.client.connection(node, lane).await
+}
+
+async fn receive(
+    shared: &Shared,
+    node: NodeId,
+    request: Request,
+    answer: Result<Option<Answer<ProduceRequest>>, Failure>,
+) -> Done {
     match answer {
         Ok(Some(answer)) => match answer.wait().await {
-            Ok(response) => request.answered(node, &response),
+            Ok(response) => {
+                if let (Some(observer), Ok(ms @ 1..)) =
+                    (shared.on_pause.get(), u64::try_from(response.throttle_time_ms))
+                {
+                    observer.0(node, Duration::from_millis(ms));
+                }
+                request.answered(node, &response)
+            }
             Err(error) => request.failed(node, &Failure { error, sent: true }),
         },
         Ok(None) => request.done(node, |_| Ok(Written { base_offset: Offset::NONE, append_time: Timestamp::NONE })),
@@ -198,6 +220,8 @@ pub(super) fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
+/// A shorter pause costs less than a new connection with its login.
+const RECONNECT_TIME: Duration = Duration::from_millis(20);
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 /// Later versions add their partitions to the transaction (KIP-890).
 const LAST_VERSION_OF_TRANSACTIONS_V1: i16 = 11;

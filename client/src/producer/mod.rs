@@ -13,11 +13,11 @@ mod stats;
 mod topics;
 mod transaction;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use thalweg_model::{Timestamp, TopicName};
+use thalweg_model::{NodeId, Timestamp, TopicName};
 use thalweg_world::sync::Mutex;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::task::JoinHandle;
@@ -124,6 +124,16 @@ pub(crate) struct Shared {
     /// Something new to plan.
     changed: Notify,
     sent_bytes: AtomicU64,
+    /// Set if the producer's owner observes the pauses of quotas.
+    on_pause: OnceLock<PauseObserver>,
+}
+
+struct PauseObserver(Box<dyn Fn(NodeId, Duration) + Send + Sync>);
+
+impl std::fmt::Debug for PauseObserver {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("PauseObserver")
+    }
 }
 
 #[derive(Debug)]
@@ -158,6 +168,7 @@ impl Producer {
             session,
             state: Mutex::new(State { accumulator, topics: Topics::default(), watch: client.watch_metadata() }),
             sent_bytes: AtomicU64::new(0),
+            on_pause: OnceLock::new(),
             changed: Notify::new(),
         });
         let task = tokio::spawn(Sender::new(Arc::clone(&shared)).run());
@@ -168,6 +179,15 @@ impl Producer {
     #[must_use]
     pub fn with_partitioner(self, partitioner: Partitioner) -> Producer {
         self.shared.state().topics.partitioner = partitioner;
+        self
+    }
+
+    /// For a proxy that makes its own clients wait instead: reports each pause that a broker's quota imposes, and goes on over a
+    /// new connection. Needs an `in_flight_max` of 1, or a request that is already written waits out the pause.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_delegated_pauses(self, on_pause: impl Fn(NodeId, Duration) + Send + Sync + 'static) -> Producer {
+        self.shared.on_pause.get_or_init(|| PauseObserver(Box::new(on_pause)));
         self
     }
 
