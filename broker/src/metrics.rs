@@ -57,6 +57,7 @@ pub struct Metrics {
     throttled_requests: Family<QuotaLabel, Counter>,
     throttled_seconds: Family<QuotaLabel, Counter<f64, AtomicU64>>,
     pub(crate) authorization_denials: Counter,
+    ingest_responses: Family<StatusLabel, Counter>,
     pub fetch_sessions: Gauge,
     pub partitions: Gauge,
     pub partitions_leading: Gauge,
@@ -93,6 +94,11 @@ struct ApiLabel {
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct QuotaLabel {
     quota: &'static str,
+}
+
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct StatusLabel {
+    status: u16,
 }
 
 /// A log directory.
@@ -157,6 +163,7 @@ impl Metrics {
             throttled_requests: registered(r, "throttled_requests", "requests that exceeded a quota", by_quota()),
             throttled_seconds: registered(r, "throttled_seconds", "pauses that quotas imposed on clients", by_quota()),
             authorization_denials: counter(r, "authorization_denials", "operations denied by the authorizer"),
+            ingest_responses: registered(r, "ingest_responses", "responses to records posted over HTTP", by_status()),
             fetch_sessions: gauge(r, "fetch_sessions", "open fetch sessions"),
             partitions: gauge(r, "partitions", "partitions with a replica here"),
             partitions_leading: gauge(r, "partitions_leading", "partitions led here"),
@@ -261,6 +268,10 @@ impl Metrics {
         }
     }
 
+    pub(crate) fn count_ingest_response(&self, status: u16) {
+        self.ingest_responses.get_or_create(&StatusLabel { status }).inc();
+    }
+
     pub(crate) fn count_throttle(&self, key: QuotaKey, pause: Duration) {
         let label = QuotaLabel { quota: key.name() };
         self.throttled_requests.get_or_create(&label).inc();
@@ -278,6 +289,14 @@ fn by_quota<M: Default>() -> Family<QuotaLabel, M> {
     let family = Family::<QuotaLabel, M>::default();
     for key in QuotaKey::ALL {
         drop(family.get_or_create(&QuotaLabel { quota: key.name() }));
+    }
+    family
+}
+
+fn by_status() -> Family<StatusLabel, Counter> {
+    let family = Family::<StatusLabel, Counter>::default();
+    for status in [200, 400, 401, 403, 404, 408, 413, 415, 422, 429, 503] {
+        drop(family.get_or_create(&StatusLabel { status }));
     }
     family
 }

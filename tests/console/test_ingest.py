@@ -4,12 +4,15 @@ import base64
 import gzip
 import http.client
 import json
+import re
 import socket
+import subprocess
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import quote_plus
 
-from nodes import dev, start_cluster, until
+from nodes import BINARY, dev, start_cluster, until
 
 NDJSON = {"Content-Type": "application/x-ndjson"}
 GZIP = {**NDJSON, "Content-Encoding": "gzip"}
@@ -55,6 +58,8 @@ class Open(unittest.TestCase):
         forms = [
             (lines, NDJSON),
             (gzip.compress(lines + b"\n"), GZIP),
+            (gzip.compress(lines[:-3]) + gzip.compress(lines[-3:]), GZIP),
+            (iter([lines[:9], lines[9:], b" " * 300_000]), NDJSON),
             (iter([lines[:9], lines[9:]]), NDJSON),
             (f"[{','.join(records)}]".encode(), JSON),
             ("".join(records).encode(), JSON),
@@ -112,13 +117,25 @@ class Open(unittest.TestCase):
         self.assertEqual([connection.getresponse().status for connection in slow], [200] * 12)
         self.assertEqual(values(self.node, "slow"), ["0"] + ["12"] * 12)
 
-    def test_bodies_that_exceed_the_memory_for_waiting_are_stored_whole(self):
+    def test_large_bodies_that_are_half_read_leave_room_for_a_small_one(self):
         self.node.cli("topic", "create", "crowd", "-p", "1")
-        crowd = [begin(self, "crowd", b"1".ljust(3 << 20) + b"\n", 1) for _ in range(12)]
+        crowd = [begin(self, "crowd", b"1".ljust((4 << 20) - 2) + b"\n", 1) for _ in range(12)]
+        self.assertEqual(post(self.node, "crowd", "0")[0], 200)
         for connection in crowd:
             connection.send(b"2")
         self.assertEqual([connection.getresponse().status for connection in crowd], [200] * 12)
-        self.assertEqual(sorted(values(self.node, "crowd")), ["1"] * 12 + ["2"] * 12)
+        self.assertEqual(sorted(values(self.node, "crowd")), ["0"] + ["1"] * 12 + ["2"] * 12)
+
+    def test_a_body_that_keeps_arriving_is_read_to_its_end(self):
+        self.node.cli("topic", "create", "distant", "-p", "1")
+
+        def lines():
+            for number in range(22):
+                yield f"{number}\n".ljust(4_000).encode()
+                time.sleep(1)
+
+        self.assertEqual(post(self.node, "distant", lines())[0], 200)
+        self.assertEqual(values(self.node, "distant"), [str(number) for number in range(22)])
 
     def test_a_body_that_is_cut_off_gets_a_status_that_shippers_retry(self):
         self.node.cli("topic", "create", "cut")
@@ -154,13 +171,33 @@ class Open(unittest.TestCase):
         self.assertEqual(values(self.node, "kept"), [])
         self.assertNotIn("missing", self.node.cli("topic", "list"))
 
+    def test_each_refusal_is_counted_and_doctor_names_it(self):
+        node = dev(self.addCleanup)
+        refusals = [
+            (403, "host", "1", {**NDJSON, "Host": "other.example"}),
+            (404, "missing", "1", NDJSON),
+            # The sender is still writing when it is refused.
+            (413, "large", "1\n" * (16 << 20), NDJSON),
+            (415, "plain", "1", {"Content-Type": "text/plain"}),
+            (422, "mixed", "1\ntext", NDJSON),
+        ]
+        node.cli("topic", "create", "mixed")
+        for status, topic, body, headers in [*refusals, (200, "mixed", "1", NDJSON)]:
+            self.assertEqual(post(node, topic, body, headers)[0], status)
+
+        counted = re.findall(r'thalweg_ingest_responses_total{status="(\d+)"} 1\n', node.request("/metrics").text)
+        self.assertEqual(sorted(map(int, counted)), [200, 403, 404, 413, 415, 422])
+        doctor = subprocess.run([BINARY, "doctor", "-b", node.kafka], capture_output=True, text=True).stdout
+        for status, topic, _, _ in refusals:
+            self.assertRegex(doctor, rf"HTTP sender at 127.0.0.1 was refused 1 time\(s\) for topic {topic}, .*: status {status}: ")
+
 
 class Secured(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         flags = ["--set", "authorizer.enable=true", "--set", "super.users=User:ANONYMOUS"]
         cls.node = node = start_cluster(cls.addClassCleanup, *flags, secured="SASL_PLAINTEXT")[0]
-        for topic in ["logs", "busy", "secret"]:
+        for topic in ["logs", "busy", "secret", "metered"]:
             node.cli("topic", "create", topic, "-p", "3", "-r", "3")
         for user in ["shipper", "fleet", "reader", "local"]:
             node.cli("user", "create", user, "--password-stdin", stdin=PASSWORD)
@@ -192,6 +229,22 @@ class Secured(unittest.TestCase):
         statuses = [post(self.node, "secret", "", basic("local"), source)[0] for source in ["127.0.0.1", "127.0.0.2"]]
         self.assertEqual(statuses, [200, 403])
 
+    def test_a_quota_lets_a_whole_body_in_and_then_refuses_only_its_user(self):
+        self.node.cli("user", "create", "slow", "--password-stdin", stdin=PASSWORD)
+        self.node.cli(*"quota set --user slow --produce 1000".split())
+        for user in ["slow", "shipper"]:
+            self.node.cli(*f"acl add --principal {user} --operation write --topic metered".split())
+        lines = [json.dumps([number, "x" * 1_000]) for number in range(2_000)]
+        self.assertEqual(post(self.node, "metered?key=a", gzip.compress("\n".join(lines).encode()), {**basic("slow"), **GZIP})[0], 200)
+
+        refusal = begin(self, "metered?key=a", b"", 1, basic("slow")).getresponse()
+        self.assertEqual(refusal.status, 429)
+        self.assertIn(int(refusal.getheader("Retry-After")), range(1_800, 2_200))
+        self.assertEqual(post(self.node, "metered?key=a", "1", basic("shipper"))[0], 200)
+        self.node.cli(*"quota delete --user slow".split())
+        until(lambda: post(self.node, "metered?key=a", "2", basic("slow"))[0] == 200)
+        self.assertTrue(values(self.node, "metered") == [*lines, "1", "2"])
+
     def test_many_hosts_share_a_session(self):
         def ship(host):
             return post(self.node, "busy", str(host), basic("fleet"), f"127.0.0.{host}")[0]
@@ -205,16 +258,42 @@ class Secured(unittest.TestCase):
 
 
 class Outage(unittest.TestCase):
-    def test_too_few_replicas_give_a_status_that_shippers_retry(self):
+    def test_partitions_that_cannot_be_written_give_a_status_that_shippers_retry(self):
         node, _, last = start_cluster(self.addCleanup)
         node.cli("topic", "create", "logs", "-p", "1", "-r", "3", "-c", "min.insync.replicas=3")
         self.assertEqual(post(node, "logs", "0")[0], 200)
+        node.cli("topic", "create", "single", "-p", "3", "-r", "1", "-c", "min.insync.replicas=1")
+        keys = {post(node, f"single?key={key}", "0")[1]["data"]["partition"]: key for key in range(20)}
         last.stop()
         status, reply = post(node, "logs", "1\nbad\n2")
         self.assertEqual((status, reply["data"]["stored"], reply["data"]["failed_count"]), (503, [], 3))
+        self.assertIn("NOT_ENOUGH_REPLICAS", reply["error"])
+
+        replies = sorted((post(node, f"single?key={key}", "1") for key in keys.values()), key=lambda reply: reply[0])
+        self.assertEqual([status for status, _ in replies], [200, 200, 503])
+        self.assertIn("has had no leader", replies[2][1]["error"])
+        self.assertEqual({post(node, "single", "2")[0] for _ in range(20)}, {200})
 
         last.start(*last.flags).wait()
         until(lambda: post(node, "logs", "3")[0] == 200)
         stored = values(node, "logs")
         self.assertEqual((stored[0], stored[-1]), ("0", "3"))
         self.assertTrue("1" not in stored or reply["data"]["failed"][0]["may_be_stored"])
+
+    def test_a_request_waits_out_a_failover_and_stores_its_records_once(self):
+        node, _, last = start_cluster(self.addCleanup)
+        node.cli("topic", "create", "logs", "-p", "3", "-r", "3")
+        keys = {post(node, f"logs?key={key}", "0")[1]["data"]["partition"]: key for key in range(20)}
+        last.kill()
+
+        def ship(key):
+            began = time.monotonic()
+            status, reply = post(node, f"logs?key={key}", f'"{key}"')
+            # On a busy machine, the failover may take longer than a request waits.
+            self.assertTrue(status == 200 or time.monotonic() - began >= 15, reply)
+            return [f'"{key}"'] if status == 200 else []
+
+        with ThreadPoolExecutor(3) as pool:
+            acknowledged = sum(pool.map(ship, keys.values()), [])
+        until(lambda: all(post(node, f"logs?key={key}", "0")[0] == 200 for key in keys.values()))
+        self.assertCountEqual([value for value in values(node, "logs") if value in acknowledged], acknowledged)

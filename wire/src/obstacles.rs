@@ -118,6 +118,10 @@ pub enum RefusalCause {
     Login,
     /// A topic could not be created on demand.
     Creation,
+    /// Records came over HTTP, and got a status after which log shippers drop them.
+    Post,
+    /// Records came over HTTP, and got a status after which log shippers try again.
+    PostToRetry,
     /// Of a later version.
     #[default]
     #[serde(other)]

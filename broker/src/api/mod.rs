@@ -22,6 +22,8 @@ mod documented;
 mod group_gateway;
 pub(crate) mod groups;
 mod ignored_settings;
+#[doc(hidden)]
+pub mod ingest;
 pub mod inspect;
 pub(crate) mod offsets_topic;
 pub(crate) mod quotas;

@@ -141,7 +141,7 @@ const LAYERS: &[(&str, &str, &[&str])] = &[
             "ignored_settings offsets_topic",
             "config_resource",
             "admin_calls",
-            "acl_records addresses authorized_operations group_gateway quotas",
+            "acl_records addresses authorized_operations group_gateway ingest quotas",
             "testing",
             "services",
             "state DenialLimit",
@@ -174,7 +174,7 @@ mod tests {
             assert_eq!(count("broker/src/partition/reader.rs", text), 1, "{text}");
         }
         assert_eq!(count("coordinator/src/shell/raft/mod.rs", "use super::grpc;"), 1);
-        assert_eq!(count("broker/src/api/access/audit.rs", "use crate::api::admin::create_acls;"), 1);
+        assert_eq!(count("broker/src/api/access/audit/mod.rs", "use crate::api::admin::create_acls;"), 1);
         assert_eq!(count("broker/src/api/services.rs", "use super::access::audit;"), 1);
     }
 

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::uri::Scheme;
-use axum::http::{Method, StatusCode};
+use axum::http::{Extensions, HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use axum::{Json, Router};
@@ -38,7 +38,7 @@ use tracing::{info, warn};
 
 use self::call::{Call, Input};
 use self::error::{ApiError, Result};
-use self::ingest::Turns;
+use self::ingest::Intake;
 pub use self::schemas::OutsideRegistry;
 use self::schemas::Schemas;
 use self::sessions::{Link, Sessions, Token};
@@ -81,7 +81,7 @@ struct Console {
     calls: Arc<Semaphore>,
     /// Apart from `calls`, so that failing logins do not delay users who are logged in.
     logins: Arc<Semaphore>,
-    ingests: Turns,
+    intake: Intake,
     stop: CancellationToken,
 }
 
@@ -116,10 +116,10 @@ pub fn router(
         sessions: Mutex::default(),
         calls: Arc::new(Semaphore::new(CALLS_MAX)),
         logins: Arc::new(Semaphore::new(LOGINS_MAX)),
-        ingests: Turns::new(),
+        intake: Intake::new(broker.map(|broker| Arc::clone(broker.services()))),
         stop,
     });
-    tokio::spawn(Arc::clone(&console).expire_sessions());
+    tokio::spawn(Arc::clone(&console).keep_ticking());
     let pages = Router::new().route("/", get(handle)).route("/assets/{*path}", get(handle));
     Ok(pages.route("/api/v1/{*route}", any(handle)).with_state(console))
 }
@@ -129,28 +129,36 @@ async fn handle(
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     request: Request,
 ) -> Response {
-    let mut response = console.respond(peer, request).await.into_response();
+    let mut response = match request.uri().path().strip_prefix("/api/v1/ingest/").map(str::to_owned) {
+        Some(topic) => ingest::respond(console, peer, topic, request).await,
+        None => console.respond(peer, request).await.into_response(),
+    };
     guard::add_response_headers(response.headers_mut());
     response
 }
 
 impl Console {
-    async fn respond(self: Arc<Self>, peer: SocketAddr, request: Request) -> Result<Response> {
-        let (headers, needs_login) = (request.headers(), self.upstream.needs_login());
-        let is_https = request.extensions().get::<Scheme>() == Some(&Scheme::HTTPS);
+    /// Returns the caller's name for this machine, and whether it came by HTTPS.
+    ///
+    /// # Errors
+    /// The console is off for this caller, or does not accept that name.
+    fn check_reach(&self, headers: &HeaderMap, extensions: &Extensions) -> Result<(String, bool)> {
+        let is_https = extensions.get::<Scheme>() == Some(&Scheme::HTTPS);
         let is_local = self.is_loopback && !guard::is_proxied(headers);
-        if !self.settings.is_enabled.unwrap_or(is_local || (is_https && needs_login)) {
+        if !self.settings.is_enabled.unwrap_or(is_local || (is_https && self.upstream.needs_login())) {
             let message = "the console is off; read docs/develop/console.md, then start the node with --console on";
             return Err(ApiError::new(StatusCode::NOT_FOUND, message));
         }
-        let host = guard::check_host(headers, &self.settings.hosts, is_https)?;
+        Ok((guard::check_host(headers, &self.settings.hosts, is_https)?, is_https))
+    }
+
+    async fn respond(self: Arc<Self>, peer: SocketAddr, request: Request) -> Result<Response> {
+        let (headers, needs_login) = (request.headers(), self.upstream.needs_login());
+        let (host, is_https) = self.check_reach(headers, request.extensions())?;
         let Some(path) = request.uri().path().strip_prefix("/api/v1/") else {
             return assets::serve(request.uri().path());
         };
         guard::check_origin(headers, is_https)?;
-        if let Some(topic) = path.strip_prefix("ingest/").map(str::to_owned) {
-            return Ok(ingest::respond(self, peer, host, topic, request).await);
-        }
         let token = guard::bearer_token(headers).filter(|_| needs_login).unwrap_or_default().to_owned();
         let login = self.sessions().find(&token, Instant::now());
         match (request.method(), path) {
@@ -257,9 +265,10 @@ impl Console {
         thread.await.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?
     }
 
-    async fn expire_sessions(self: Arc<Self>) {
-        while timeout(EXPIRY_INTERVAL, self.stop.cancelled()).await.is_err() {
+    async fn keep_ticking(self: Arc<Self>) {
+        while timeout(TICK_INTERVAL, self.stop.cancelled()).await.is_err() {
             self.sessions().expire(Instant::now());
+            self.intake.tick(Instant::now());
         }
     }
 
@@ -289,4 +298,4 @@ const PLAN_ITEMS_MAX: usize = 300_000;
 const LOGIN_BYTES_MAX: usize = 8 << 10;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
+const TICK_INTERVAL: Duration = Duration::from_secs(2);

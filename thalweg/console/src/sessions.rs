@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use thalweg_client::{Client, Consumer, Producer};
+use thalweg_client::{Client, Consumer};
 use thalweg_schema_registry::client::Resolver;
 
 use super::upstream::Login;
@@ -42,8 +42,6 @@ pub struct Link {
     pub client: Client,
     /// Kept so that a live tail does not log in for each poll. The first reads only committed records.
     pub consumers: Option<[Consumer; 2]>,
-    /// Kept so that a log shipper does not log in and take a producer id for each request.
-    pub producer: Option<Producer>,
     /// The schemas that this user has read from that address.
     pub resolver: Option<(IpAddr, Arc<Resolver>)>,
     opened: Instant,
@@ -51,7 +49,7 @@ pub struct Link {
 
 impl Link {
     pub fn new(client: Client) -> Link {
-        Link { client, consumers: None, producer: None, resolver: None, opened: Instant::now() }
+        Link { client, consumers: None, resolver: None, opened: Instant::now() }
     }
 }
 
@@ -130,7 +128,7 @@ const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
 const AGE_MAX: Duration = Duration::from_secs(12 * 3_600);
 const IDLE_LINKS_MAX: usize = 16;
 /// A new link logs in again, which also checks the password at the other brokers.
-const LINK_AGE_MAX: Duration = Duration::from_secs(60);
+pub const LINK_AGE_MAX: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {

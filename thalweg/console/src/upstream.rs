@@ -1,6 +1,6 @@
 //! The Kafka listener that the console connects to. It never presents the node's own credentials.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use thalweg_client::cause::ConnectionFault;
 use thalweg_client::{Client, ClientConfig, ClientError, ErrorCode, SaslMechanism, ScramMechanism, Security};
 use thalweg_coordinator::Coordinator;
 use thalweg_proto::v1::Endpoint;
+use thalweg_world::net::own_address;
 
 use super::Settings;
 use super::error::{ApiError, Result};
@@ -181,7 +182,7 @@ impl Upstream {
             Upstream::NoLogin => return Err(ApiError::unavailable(NO_LOGIN)),
             // The certificate lists the advertised name.
             Upstream::Own(OwnListener { has_tls: true, advertised: Some(name), .. }) => return Ok(name.to_string()),
-            Upstream::Own(own) => return Ok(own.local().to_string()),
+            Upstream::Own(own) => return Ok(own_address(own.bound).to_string()),
             Upstream::Registered(brokers) => brokers(),
         };
         // With several listeners, a private one without a login may stand beside a secured one.
@@ -199,12 +200,12 @@ impl Upstream {
     }
 
     async fn dial(&self, addresses: &str, security: Security) -> thalweg_client::Result<Client> {
-        let mut config = ClientConfig::new(addresses).client_id("thalweg-console").request_timeout(REQUEST_TIMEOUT);
+        let mut config = ClientConfig::new(addresses).client_id(CLIENT_ID).request_timeout(REQUEST_TIMEOUT);
         config.connect_timeout = CONNECT_TIMEOUT;
         let client = Client::connect_secure(config, security).await?;
         // In a container, the advertised address may be reachable only from outside.
         if let Some(own) = self.own().filter(|own| !own.has_tls) {
-            client.set_broker_address(own.services.node_id(), own.local().to_string());
+            client.set_broker_address(own.services.node_id(), own_address(own.bound).to_string());
         }
         Ok(client)
     }
@@ -231,16 +232,7 @@ impl Upstream {
     }
 }
 
-impl OwnListener {
-    fn local(&self) -> SocketAddr {
-        match self.bound.ip() {
-            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, self.bound.port()).into(),
-            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, self.bound.port()).into(),
-            _ => self.bound,
-        }
-    }
-}
-
+pub const CLIENT_ID: &str = "thalweg-console";
 const NO_LOGIN: &str =
     "the console logs in by password; add a SASL listener with SCRAM, or name one with --console-listener";
 const USE_BROKER: &str = "this node is only a coordinator and cannot log in, so open the console of a broker";

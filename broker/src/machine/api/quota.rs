@@ -96,6 +96,11 @@ impl QuotaTable {
         })
     }
 
+    /// The value that is stored for exactly this entity.
+    pub(crate) fn value(&self, entity: &QuotaEntity, key: QuotaKey) -> Option<f64> {
+        self.0.get(entity.user.as_ref())?.get(entity.client_id.as_ref())?.get(&key).copied()
+    }
+
     /// The most specific value of `key`. The user counts before the client id (KIP-55).
     pub fn limit<'a>(&self, key: QuotaKey, user: &'a str, client_id: &'a str) -> Option<Limit<'a>> {
         let unit = if key == QuotaKey::RequestPercentage { 0.01 } else { 1.0 };
@@ -122,6 +127,14 @@ impl<T: Clone + Default + PartialEq> Level<T> {
                     self.named.insert_mut(name, value);
                 }
             }
+        }
+    }
+
+    fn get(&self, name: Option<&EntityName>) -> Option<&T> {
+        match name {
+            None => Some(&self.absent),
+            Some(EntityName::Default) => Some(&self.default),
+            Some(EntityName::Named(name)) => self.named.get(name),
         }
     }
 
@@ -188,6 +201,13 @@ impl QuotaBuckets {
         within(BUCKETS_MAX, id(limit.user, limit.client_id))
             .or_else(|| within(2 * BUCKETS_MAX, id(limit.user, limit.client_id.shared())))
             .unwrap_or_else(|| id(limit.user.shared(), limit.client_id.shared()))
+    }
+}
+
+impl Limit<'_> {
+    /// How long `amount` takes at this rate.
+    pub fn time_for(&self, amount: f64) -> Duration {
+        Duration::try_from_secs_f64(amount / self.per_second).unwrap_or(PAUSE_MAX).min(PAUSE_MAX)
     }
 }
 

@@ -71,6 +71,8 @@ fn describe(refused: &RefusedRequests, commands: &Commands) -> Finding {
         RefusalCause::Denied => format!("{} names the deciding rule", commands.line("acl explain")),
         RefusalCause::Login => "the broker's audit log has the user and the cause".to_owned(),
         RefusalCause::Creation => format!("remove that cause, or use {}", commands.line("topic create")),
+        RefusalCause::Post => "correct the sender or the topic; log shippers drop the refused records".to_owned(),
+        RefusalCause::PostToRetry => "log shippers try again, but fall behind while this lasts".to_owned(),
         RefusalCause::Other => "the broker's log has more".to_owned(),
     };
     Finding::warning(ABOUT, printable(&what), remedy)

@@ -49,10 +49,24 @@ impl Encoding {
         }
     }
 
+    /// The size of the text. Gzip ends with that of its last member (RFC 1952), so the text may turn out larger.
+    pub fn expected_text_bytes(self, body: &[u8]) -> usize {
+        let declared = body.last_chunk().filter(|_| self.is_gzip).map(|size| u32::from_le_bytes(*size) as usize);
+        declared.unwrap_or(body.len()).min(DECOMPRESSED_BYTES_MAX)
+    }
+
+    /// `None` if the text needs more than `room` bytes, and a larger one is allowed.
+    ///
     /// # Errors
     /// The body is too large, or it is not clear where its records end.
-    pub fn records(self, body: Bytes) -> Result<Vec<Record>> {
-        let body = if self.is_gzip { decompress(body)? } else { body };
+    pub fn records(self, body: Bytes, room: usize) -> Result<Option<Vec<Record>>> {
+        let body = if self.is_gzip { decompress(&body, room)? } else { body };
+        if body.len() > DECOMPRESSED_BYTES_MAX {
+            return Err(too_large(&format!("the decompressed body is larger than {DECOMPRESSED_BYTES_MAX} bytes")));
+        }
+        if body.len() > room {
+            return Ok(None);
+        }
         if body.starts_with(GZIP_MAGIC) {
             return Err(ApiError::invalid("the body is compressed; send it with Content-Encoding: gzip"));
         }
@@ -74,7 +88,7 @@ impl Encoding {
         if records.len() > RECORDS_MAX {
             return Err(too_large(&format!("the body has more than {RECORDS_MAX} records")));
         }
-        Ok(records)
+        Ok(Some(records))
     }
 }
 
@@ -82,15 +96,13 @@ pub fn too_large(cause: &str) -> ApiError {
     ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, format!("{cause}, so no record was stored; send smaller batches"))
 }
 
-fn decompress(body: Bytes) -> Result<Bytes> {
-    let mut text = Vec::new();
-    MultiGzDecoder::new(&body[..])
-        .take(DECOMPRESSED_BYTES_MAX as u64 + 1)
+/// Stops one byte after `room`.
+fn decompress(body: &[u8], room: usize) -> Result<Bytes> {
+    let mut text = Vec::with_capacity(room + 1);
+    MultiGzDecoder::new(body)
+        .take(room as u64 + 1)
         .read_to_end(&mut text)
         .map_err(|error| ApiError::invalid(format!("the body is not valid gzip, so no record was stored: {error}")))?;
-    if text.len() > DECOMPRESSED_BYTES_MAX {
-        return Err(too_large(&format!("the decompressed body is larger than {DECOMPRESSED_BYTES_MAX} bytes")));
-    }
     Ok(text.into())
 }
 
@@ -127,8 +139,8 @@ impl<'text> Visitor<'text> for Elements<'_, 'text> {
 }
 
 pub const VALUE_BYTES_MAX: usize = 4 << 20;
-const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
-const RECORDS_MAX: usize = 100_000;
+pub const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
+pub const RECORDS_MAX: usize = 100_000;
 const LINE_TYPES: [&str; 3] = ["application/x-ndjson", "application/ndjson", "application/jsonl"];
 const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -148,7 +160,8 @@ mod tests {
     const GZIP_LINES: Encoding = Encoding { has_lines: true, is_gzip: true };
 
     fn split(encoding: Encoding, body: impl AsRef<[u8]>) -> std::result::Result<Vec<Record>, u16> {
-        encoding.records(Bytes::copy_from_slice(body.as_ref())).map_err(|error| error.status.as_u16())
+        let records = encoding.records(Bytes::copy_from_slice(body.as_ref()), DECOMPRESSED_BYTES_MAX);
+        records.map(Option::unwrap).map_err(|error| error.status.as_u16())
     }
 
     fn value(text: &'static str) -> Record {

@@ -2,85 +2,112 @@
 //!
 //! Log shippers repeat a request after the statuses 408, 429 and 5xx, and most of them drop its records after any other
 //! error. So a fault that may pass must have one of those statuses, and one bad record must not cost the others.
+//! A retry repeats what was stored, so quota and memory refuse a request only before its first record is sent.
 
+mod admission;
+mod arrival;
 mod basic_login;
 mod body;
+mod connections;
+mod intake;
+mod memory;
 mod report;
 mod store;
-mod turns;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::extract::Request;
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use thalweg_model::TopicName;
 
+use self::admission::Source;
+use self::arrival::Arrival;
 use self::body::Encoding;
+pub use self::intake::Intake;
+use self::intake::{Post, Refused};
+use self::report::Report;
 use self::store::Target;
-pub use self::turns::Turns;
 use crate::call::Input;
 use crate::command_line::CommandLine;
 use crate::error::{ApiError, Result};
-use crate::sessions::{Link, Token};
-use crate::upstream::Login;
-use crate::{Console, ITEMS_MAX};
+use crate::sessions::Token;
+use crate::{Console, ITEMS_MAX, guard};
 
-/// `host` is the sender's name for this machine.
-pub async fn respond(
-    console: Arc<Console>,
+/// What is known of the sender so far.
+struct Sender {
     peer: SocketAddr,
-    host: String,
-    topic: String,
-    request: Request,
-) -> Response {
-    let mut response = match ingest(console, peer, host, topic, request).await {
-        // The status of any failure without a class. The sender should keep its records.
-        Err(error) if error.status == StatusCode::CONFLICT => ApiError::unavailable(error.message).into_response(),
-        result => result.into_response(),
+    /// `None` without a login.
+    session: Option<(Token, String)>,
+}
+
+/// Every response of the route passes here, so that none is missing from the metrics and `doctor`.
+pub async fn respond(console: Arc<Console>, peer: SocketAddr, topic: String, request: Request) -> Response {
+    let (head, body) = request.into_parts();
+    let (mut sender, mut arrival) = (Sender { peer, session: None }, Arrival::new(body));
+    let result = ingest(&console, &mut sender, &topic, &head, &mut arrival).await;
+    arrival.discard();
+
+    let (error, pause, mut response) = match result {
+        Ok(report) => (report.error(), None, report.into_response()),
+        Err(Refused { mut error, pause }) => {
+            // The status of any failure without a class. The sender should keep its records.
+            if error.status == StatusCode::CONFLICT {
+                error.status = StatusCode::SERVICE_UNAVAILABLE;
+            }
+            (Some(error.message.clone()), pause, error.into_response())
+        }
     };
-    if response.status() == StatusCode::UNAUTHORIZED {
+    let status = response.status();
+    if status == StatusCode::TOO_MANY_REQUESTS {
+        let seconds = pause.map_or(1, |pause| pause.as_secs_f64().ceil() as u64);
+        response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds));
+    }
+    if status == StatusCode::UNAUTHORIZED {
         response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));
+        if let Some((token, _)) = &sender.session {
+            console.sessions().end(token);
+        }
+    }
+    if let Some(services) = &console.intake.services {
+        let user = sender.session.as_ref().map(|(_, user)| user.as_str());
+        let topic = if TopicName::check(&topic).is_ok() { topic.as_str() } else { "" };
+        services.note_ingest(peer, user, topic, status.as_u16(), &error.unwrap_or_default());
     }
     response
 }
 
 async fn ingest(
-    console: Arc<Console>,
-    peer: SocketAddr,
-    host: String,
-    topic: String,
-    request: Request,
-) -> Result<Response> {
-    let (head, body) = request.into_parts();
+    console: &Arc<Console>,
+    sender: &mut Sender,
+    topic: &str,
+    head: &Parts,
+    arrival: &mut Arrival,
+) -> std::result::Result<Report, Refused> {
+    let (host, is_https) = console.check_reach(&head.headers, &head.extensions)?;
+    guard::check_origin(&head.headers, is_https)?;
     if head.method != Method::POST {
-        return Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "ingest/TOPIC takes POST"));
+        return Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "ingest/TOPIC takes POST").into());
     }
-    let (token, login) = basic_login::session(&console, peer, &head.headers).await?;
-    let (target, encoding) = (read_target(topic, head.uri)?, Encoding::of(&head.headers)?);
+    let (token, login) = basic_login::session(console, sender.peer, &head.headers).await?;
+    sender.session = login.as_ref().map(|login| (token.clone(), login.user.clone()));
+    let user = login.as_ref().map_or("ANONYMOUS", |login| &login.user);
+    let (target, encoding) = (read_target(user, topic, head.uri.clone())?, Encoding::of(&head.headers)?);
+    console.upstream.check_peer(login.as_ref(), sender.peer.ip())?;
+    let commands = CommandLine::new("", None, &console.upstream.flags(login.as_ref(), &host)?).into_commands();
 
-    let (body, (topic_permit, permit)) = console.ingests.receive(&target.topic, body).await?;
-
-    let work = async move |console: &Console| {
-        let _topic_permit = topic_permit;
-        console.upstream.check_peer(login.as_ref(), peer.ip())?;
-        let commands = CommandLine::new("", None, &console.upstream.flags(login.as_ref(), &host)?).into_commands();
-        let response = match write(console, &token, login.as_ref(), &target, encoding, body).await {
-            Ok(response) => response,
-            Err(error) => ApiError::new(error.status, commands.complete(&error.message)).into_response(),
-        };
-        if response.status() == StatusCode::UNAUTHORIZED {
-            console.sessions().end(&token);
-        }
-        Ok(response)
-    };
-    console.on_own_thread(permit, work).await
+    let post = Post { token, login, target, encoding };
+    console.intake.take(console, &post, arrival).await.map_err(|mut refused| {
+        refused.error.message = commands.complete(&refused.error.message);
+        refused
+    })
 }
 
-fn read_target(topic: String, uri: Uri) -> Result<Target> {
-    if let Err(error) = TopicName::check(&topic) {
+fn read_target(user: &str, topic: &str, uri: Uri) -> Result<Target> {
+    if let Err(error) = TopicName::check(topic) {
         return Err(ApiError::invalid(format!("the URL must end with the name of a topic: {error}")));
     }
     let mut parameters = Input::Query(uri).parse(ITEMS_MAX)?;
@@ -89,26 +116,7 @@ fn read_target(topic: String, uri: Uri) -> Result<Target> {
     if key.as_ref().is_some_and(|key| !(1..=KEY_BYTES_MAX).contains(&key.len())) {
         return Err(ApiError::invalid(format!("key must have 1 to {KEY_BYTES_MAX} bytes")));
     }
-    Ok(Target { topic, key: key.map(Bytes::from) })
-}
-
-async fn write(
-    console: &Console,
-    token: &Token,
-    login: Option<&Login>,
-    target: &Target,
-    encoding: Encoding,
-    body: Bytes,
-) -> Result<Response> {
-    let records = encoding.records(body)?;
-    let idle = console.sessions().take_link(token);
-    let mut link = match idle {
-        Some(link) => link,
-        None => Link::new(console.upstream.connect(login).await?),
-    };
-    let report = store::store(&mut link, target, records, console.settings.clock.bounds().latest).await;
-    console.sessions().return_link(token.clone(), link);
-    Ok(report?.into_response())
+    Ok(Target { source: Source { user: user.to_owned(), topic: topic.to_owned() }, key: key.map(Bytes::from) })
 }
 
 const CHALLENGE: &str = r#"Basic realm="thalweg", charset="UTF-8""#;

@@ -22,6 +22,9 @@ pub struct Report {
     /// The first of the faults with the highest rank. It decides the status.
     #[serde(skip)]
     worst: Option<Fault>,
+    /// The brokers' last error, if the request has stalled.
+    #[serde(skip)]
+    stall_cause: Option<ClientError>,
 }
 
 #[derive(Serialize)]
@@ -63,8 +66,9 @@ struct Envelope<'a> {
 }
 
 impl Report {
-    pub fn new(partition: i32) -> Report {
-        Report { partition, stored_count: 0, failed_count: 0, stored: Vec::new(), failed: Vec::new(), worst: None }
+    pub fn new(partition: i32, stall_cause: Option<ClientError>) -> Report {
+        let (stored, failed) = (Vec::new(), Vec::new());
+        Report { partition, stored_count: 0, failed_count: 0, stored, failed, worst: None, stall_cause }
     }
 
     /// Takes the result of the body's next record.
@@ -78,6 +82,13 @@ impl Report {
 
     pub fn status(&self) -> StatusCode {
         self.worst.as_ref().map_or(StatusCode::OK, Fault::status)
+    }
+
+    /// `None` if all records were stored.
+    pub fn error(&self) -> Option<String> {
+        let (stored, total) = (self.stored_count, self.stored_count + self.failed_count);
+        let cause = self.worst.as_ref()?.message(self.stall_cause.as_ref());
+        Some(format!("{stored} of {total} records were stored: {cause}"))
     }
 
     fn add_stored(&mut self, index: usize, offset: Option<i64>) {
@@ -98,7 +109,7 @@ impl Report {
         if let Some(run) = self.failed.last_mut().filter(|run| run.index + run.count == index && run.fault == fault) {
             run.count += 1;
         } else if self.failed.len() < FAILED_RUNS_MAX {
-            let (may_be_stored, error) = (fault.may_be_stored(), fault.message());
+            let (may_be_stored, error) = (fault.may_be_stored(), fault.message(self.stall_cause.as_ref()));
             self.failed.push(Failed { index, count: 1, may_be_stored, error, fault });
         }
     }
@@ -106,9 +117,7 @@ impl Report {
 
 impl IntoResponse for Report {
     fn into_response(self) -> Response {
-        let (stored, total) = (self.stored_count, self.stored_count + self.failed_count);
-        let error =
-            self.worst.as_ref().map(|worst| format!("{stored} of {total} records were stored: {}", worst.message()));
+        let error = self.error();
         (self.status(), Json(Envelope { error, data: &self, command: None, notes: [] })).into_response()
     }
 }
@@ -149,7 +158,7 @@ impl Fault {
         }
     }
 
-    fn message(&self) -> String {
+    fn message(&self, stall_cause: Option<&ClientError>) -> String {
         match self {
             Fault::Body(Refusal::NotJson { line }) => format!("line {line} is not one JSON value in UTF-8"),
             Fault::Body(Refusal::TooLarge) => format!("a record is larger than {VALUE_BYTES_MAX} bytes"),
@@ -159,7 +168,8 @@ impl Fault {
             }
             Fault::Cluster(error) => Failure::from(error.clone()).message().to_owned(),
             Fault::Unacknowledged { .. } => {
-                "not acknowledged in time; try again, and check the cluster's health and the user's quota".to_owned()
+                let cause = stall_cause.map(|error| format!(": {error}")).unwrap_or_default();
+                format!("not acknowledged in time{cause}; try again, and check the cluster's health")
             }
         }
     }
@@ -184,7 +194,7 @@ mod tests {
     use super::*;
 
     fn report(results: impl IntoIterator<Item = Result<Offset, Fault>>) -> Report {
-        let mut report = Report::new(0);
+        let mut report = Report::new(0, None);
         results.into_iter().for_each(|result| report.add(result));
         report
     }

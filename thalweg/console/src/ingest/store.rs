@@ -1,87 +1,143 @@
-//! Writes the records of one request to one partition, in their order.
+//! Writes the records of one admitted request to one partition, in their order.
 
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use thalweg_client::producer::partition_of_key;
-use thalweg_client::{Client, ClientError, Producer, ProducerConfig, ProducerRecord, Timestamp, TopicInfo};
-use tokio::time::timeout;
+use thalweg_client::{ClientError, Producer, ProducerConfig, ProducerRecord, Timestamp};
 
+use super::admission::{Admission, PROGRESS_TIMEOUT, Place, Source};
 use super::body::{Record, VALUE_BYTES_MAX};
+use super::connections::{Connections, lock};
 use super::report::{Fault, Report};
 use crate::error::Result;
-use crate::sessions::Link;
 
+#[derive(Clone)]
 pub struct Target {
-    pub topic: String,
+    pub source: Source,
     /// The key of all records.
     pub key: Option<Bytes>,
 }
 
-/// # Errors
-/// Nothing was sent.
-pub async fn store(link: &mut Link, target: &Target, records: Vec<Record>, now: Timestamp) -> Result<Report> {
-    // The link's metadata may be older than the topic's partitions and leaders.
-    let partition = choose_partition(&link.client.admin().topic(&target.topic).await?, target.key.as_deref());
-    let producer = link.producer.take().map_or_else(|| new_producer(&link.client), Ok)?;
-    let template = ProducerRecord {
-        partition: Some(partition),
-        key: target.key.clone(),
-        timestamp: Some(now),
-        ..ProducerRecord::new(&target.topic)
-    };
+/// Counts as under way in [`Admission`] until it is dropped.
+pub struct Write {
+    admission: Arc<Mutex<Admission>>,
+    target: Target,
+    place: Place,
+    has_stalled: bool,
+}
 
-    let mut deliveries = Vec::new();
-    let sending = async {
-        for value in records.iter().flatten() {
-            deliveries.push(producer.send(template.clone().value(value.clone())).await?);
-        }
-        producer.flush().await;
-        Ok::<(), ClientError>(())
-    };
-    let sent = timeout(STORE_TIMEOUT, sending).await.unwrap_or(Err(ClientError::Closed));
-    // Dropping the producer ends its retries, and gives every delivery its result.
-    let producer = sent.is_ok().then_some(producer);
-    let unsent = sent.err().unwrap_or(ClientError::Closed);
+impl Write {
+    pub fn begin(admission: &Arc<Mutex<Admission>>, target: Target, place: Place) -> Write {
+        lock(admission).begin_write(Instant::now(), &target.source, place.partition);
+        Write { admission: Arc::clone(admission), target, place, has_stalled: false }
+    }
 
-    let (mut report, mut deliveries) = (Report::new(partition), deliveries.into_iter());
-    for record in records {
-        let result = match record.map(|_| deliveries.next()) {
-            Ok(Some(delivery)) => delivery.wait().await.map(|delivered| delivered.offset).map_err(Fault::from),
-            Ok(None) => Err(Fault::from(unsent.clone())),
-            Err(refusal) => Err(Fault::Body(refusal)),
+    /// Ends when each record has its result, or when none has got one for `PROGRESS_TIMEOUT`.
+    ///
+    /// # Errors
+    /// Nothing was sent.
+    pub async fn store(mut self, connections: &Connections, records: Vec<Record>, now: Timestamp) -> Result<Report> {
+        let Place { partition, leader } = self.place;
+        let producer = connections.take_producer(leader).map_or_else(|| self.new_producer(connections), Ok)?;
+        let template = ProducerRecord {
+            partition: Some(partition),
+            key: self.target.key.clone(),
+            timestamp: Some(now),
+            ..ProducerRecord::new(&self.target.source.topic)
         };
-        report.add(result);
+
+        let mut deliveries = Vec::new();
+        let sending = async {
+            for value in records.iter().flatten() {
+                deliveries.push(producer.send(template.clone().value(value.clone())).await?);
+            }
+            producer.flush().await;
+            Ok::<(), ClientError>(())
+        };
+        let sent = tokio::select! {
+            biased;
+            sent = sending => sent,
+            () = self.until_stalled(&producer) => Err(ClientError::Closed),
+        };
+        self.has_stalled = sent == Err(ClientError::Closed);
+        let mut report = Report::new(partition, producer.retry_cause().map(|(error, _)| error));
+        // Dropping the producer ends its retries, and gives every delivery its result.
+        let producer = sent.is_ok().then_some(producer);
+        let unsent = sent.err().unwrap_or(ClientError::Closed);
+
+        let mut deliveries = deliveries.into_iter();
+        for record in records {
+            tokio::task::coop::consume_budget().await;
+            let result = match record.map(|_| deliveries.next()) {
+                Ok(Some(delivery)) => delivery.wait().await.map(|delivered| delivered.offset).map_err(Fault::from),
+                Ok(None) => Err(Fault::from(unsent.clone())),
+                Err(refusal) => Err(Fault::Body(refusal)),
+            };
+            report.add(result);
+        }
+        if let Some(producer) = producer.filter(|_| !report.status().is_server_error()) {
+            connections.return_producer(leader, producer);
+        }
+        Ok(report)
     }
-    // A batch that has timed out may still be under way.
-    link.producer = producer.filter(|_| !report.status().is_server_error());
-    Ok(report)
-}
 
-fn choose_partition(topic: &TopicInfo, key: Option<&[u8]>) -> i32 {
-    if let Some(key) = key {
-        return partition_of_key(key, topic.partition_count());
+    async fn until_stalled(&self, producer: &Producer) {
+        let result_count = || {
+            let stats = producer.stats();
+            stats.acknowledged_count + stats.failed_count
+        };
+        let (mut count, mut progress_at) = (result_count(), Instant::now());
+        while progress_at.elapsed() < PROGRESS_TIMEOUT {
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
+            let latest = result_count();
+            if latest > count {
+                (count, progress_at) = (latest, Instant::now());
+                lock(&self.admission).note_progress(progress_at, &self.target.source, self.place.partition);
+            }
+        }
     }
-    let led: Vec<_> = topic.partitions.iter().filter(|partition| partition.leader.is_some()).collect();
-    led.get(rand::random_range(0..led.len().max(1))).map_or(0, |partition| partition.index)
+
+    fn new_producer(&self, connections: &Connections) -> thalweg_client::Result<Producer> {
+        let config = ProducerConfig {
+            create_topics: false,
+            // Batches leave when they are full, and the last one with the flush.
+            linger: Duration::from_secs(1),
+            batch_bytes: BATCH_BYTES,
+            in_flight_max: 1,
+            request_bytes_max: BUFFER_BYTES,
+            buffer_bytes: BUFFER_BYTES,
+            block_timeout: NO_TIMEOUT,
+            delivery_timeout: NO_TIMEOUT,
+            ..ProducerConfig::default()
+        };
+        // A quota's pause falls on the user's next requests. Within this one, it could outlast the sender's timeout, and each
+        // retry would then store the same records again.
+        let (admission, user) = (Arc::clone(&self.admission), self.target.source.user.clone());
+        let on_pause = move |broker, pause| lock(&admission).pause(&user, broker, Instant::now() + pause);
+        Ok(Producer::new(&connections.client, config)?.with_delegated_pauses(on_pause))
+    }
 }
 
-fn new_producer(client: &Client) -> thalweg_client::Result<Producer> {
-    let config = ProducerConfig {
-        create_topics: false,
-        // Batches leave when they are full, and the last one with the flush.
-        linger: Duration::from_secs(1),
-        request_bytes_max: BUFFER_BYTES,
-        buffer_bytes: BUFFER_BYTES,
-        delivery_timeout: DELIVERY_TIMEOUT,
-        ..ProducerConfig::default()
-    };
-    Producer::new(client, config)
+impl Drop for Write {
+    fn drop(&mut self) {
+        lock(&self.admission).end_write(Instant::now(), &self.target.source, self.place.partition, self.has_stalled);
+    }
 }
 
+/// The most memory that a request needs from its parsing on: the text, the lists of records and deliveries, the producer's buffer,
+/// the batch in flight and a connection.
+pub fn memory_bytes(text_bytes: usize, record_count: usize, key_bytes: usize) -> usize {
+    let encoded_bytes = text_bytes + record_count * (key_bytes + RECORD_FRAMING_BYTES);
+    text_bytes + record_count * RECORD_STATE_BYTES + 2 * encoded_bytes.min(BUFFER_BYTES) + CONNECTION_BYTES
+}
+
+const BATCH_BYTES: usize = 512 << 10;
 /// Holds the largest value with its key and framing.
 const BUFFER_BYTES: usize = VALUE_BYTES_MAX + 1_024;
-/// Outlasts a failover. It ends before `STORE_TIMEOUT`, because its error names the cause.
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(18);
-/// Ends before the console's limit for a call, whose response cannot say what was stored.
-const STORE_TIMEOUT: Duration = Duration::from_secs(20);
+const RECORD_FRAMING_BYTES: usize = 16;
+const RECORD_STATE_BYTES: usize = 96;
+const CONNECTION_BYTES: usize = 256 << 10;
+/// Only the lack of progress ends a request.
+const NO_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);

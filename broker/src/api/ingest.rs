@@ -1,0 +1,70 @@
+//! What the console's route for records over HTTP needs of the broker in its process.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_model::TopicPartition;
+use thalweg_model::quota::QuotaKey;
+use thalweg_wire::obstacles::RefusalCause;
+
+use super::caller::Caller;
+use super::services::Services;
+use crate::config::keys;
+use crate::machine::api::quota::QuotaTable;
+
+#[derive(Default)]
+pub struct QuotaWatch(Option<Arc<QuotaTable>>);
+
+#[derive(Default)]
+pub struct LeaderWatch {
+    /// Of the image that `leaderless` is from.
+    index: u64,
+    leaderless: Vec<TopicPartition>,
+}
+
+impl QuotaWatch {
+    /// Whether any quota has changed since the last call.
+    pub fn has_changed(&mut self, services: &Services) -> bool {
+        let earlier = std::mem::replace(&mut self.0, services.next_image().quotas.clone());
+        earlier.as_ref().map(Arc::as_ptr) != self.0.as_ref().map(Arc::as_ptr)
+    }
+}
+
+impl LeaderWatch {
+    /// The cluster's partitions that have no leader.
+    pub fn leaderless(&mut self, services: &Services) -> &[TopicPartition] {
+        let image = services.next_image();
+        if std::mem::replace(&mut self.index, image.index) != image.index {
+            let leaderless = image.topics.values().flat_map(|topic| {
+                let partitions = topic.partitions.iter().filter(|(_, partition)| partition.leader.is_none());
+                partitions.map(|(index, _)| TopicPartition::new(topic.name.clone(), *index))
+            });
+            self.leaderless = leaderless.collect();
+        }
+        &self.leaderless
+    }
+}
+
+impl Services {
+    /// The time that `bytes` take at a producer's quota, and the most time that it can save up. `None` without a quota.
+    #[doc(hidden)]
+    pub fn produce_cost(&self, user: &str, client_id: &str, bytes: usize) -> Option<(Duration, Duration)> {
+        let limit = self.next_image().quotas.as_ref()?.limit(QuotaKey::ProducerByteRate, user, client_id)?;
+        let window = Duration::from_secs(self.config.properties.read(keys::QUOTA_WINDOW_SIZE_SECONDS));
+        Some((limit.time_for(bytes as f64), window))
+    }
+
+    /// Counts a response, and tells the log and `doctor` of any but the status 200. `topic` may be empty.
+    #[doc(hidden)]
+    pub fn note_ingest(&self, peer: SocketAddr, user: Option<&str>, topic: &str, status: u16, error: &str) {
+        self.metrics.count_ingest_response(status);
+        let cause = match status {
+            200 => return,
+            408 | 429 | 500.. => RefusalCause::PostToRetry,
+            _ => RefusalCause::Post,
+        };
+        let client = Caller::new(user, false).client_name("an HTTP sender", peer);
+        self.note_refusal(cause, topic, &client, &format!("status {status}: {error}"));
+    }
+}
