@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use regex::bytes::{Regex, RegexBuilder};
 
-/// It matches anywhere in a text, in time linear in the text's length.
+/// It matches anywhere in a text, in time linear in the text's length. As in grep, `^` and `$` match at each line.
 #[derive(Clone, Debug)]
 pub struct Pattern(Regex);
 
@@ -14,7 +14,9 @@ impl Pattern {
     }
 
     pub fn is_in(&self, bytes: &[u8]) -> bool {
-        self.0.is_match(bytes)
+        // The last line feed starts no line. Otherwise `^$` would find a blank one in each of Docker's records.
+        let is_in_line = || self.0.find(bytes).is_some_and(|found| found.start() < bytes.len());
+        self.0.is_match(bytes) && (!bytes.ends_with(b"\n") || is_in_line())
     }
 }
 
@@ -22,7 +24,8 @@ impl FromStr for Pattern {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Pattern, String> {
-        RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build().map(Pattern).map_err(|error| {
+        let built = RegexBuilder::new(text).multi_line(true).crlf(true).size_limit(COMPILED_BYTES_MAX).build();
+        built.map(Pattern).map_err(|error| {
             if let regex::Error::CompiledTooBig(_) = error {
                 return r"the regular expression is too large; repeat less, or write [a-z0-9] for \w".to_owned();
             }

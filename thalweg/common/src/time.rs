@@ -1,34 +1,40 @@
 //! Parses and formats points in time and spans.
 
-use jiff::ZonedDateTime;
+use std::borrow::Cow;
+
 use jiff::civil::{DateTime, Time};
 use jiff::fmt::temporal::Pieces;
+use jiff::{SignedDuration, ZonedDateTime};
 use thalweg_model::Timestamp;
 use thalweg_world::Clock;
 
 /// Reads milliseconds since 1970, or an ISO 8601 date with an optional time, fraction, offset and `[Zone/Name]`. The
 /// default zone is UTC.
 pub fn parse(text: &str) -> Option<Timestamp> {
-    let ms = text.parse().ok().or_else(|| date_ms(text.trim()))?;
+    let ms = text.parse().ok().or_else(|| i64::try_from(since_epoch(text.trim())?.as_millis()).ok())?;
     (ms >= 0).then_some(Timestamp(ms))
 }
 
-fn date_ms(text: &str) -> Option<i64> {
+/// Reads a date as [`parse`] does, to the nanosecond and also before 1970.
+pub(crate) fn since_epoch(text: &str) -> Option<SignedDuration> {
     if text.ends_with(']') {
-        return Some(text.parse::<ZonedDateTime>().ok()?.timestamp().as_millisecond());
+        return Some(text.parse::<ZonedDateTime>().ok()?.timestamp().as_duration());
     }
     let text = text.strip_suffix('Z').or(text.strip_suffix(" UTC")).unwrap_or(text);
-    let text = text.replace(" +", "+").replace(" -", "-").replace(' ', "T");
-    let (civil, offset_s) = match Pieces::parse(&text) {
+    let mut text = Cow::Borrowed(text);
+    if text.contains(' ') {
+        text = text.replace(" +", "+").replace(" -", "-").replace(' ', "T").into();
+    }
+    let (civil, offset_s) = match Pieces::parse(&*text) {
         Ok(pieces) => (
             DateTime::from_parts(pieces.date(), pieces.time().unwrap_or(Time::MIN)),
             pieces.to_numeric_offset().map_or(0, |offset| offset.seconds()),
         ),
         // These formats allow fields without a leading zero.
-        Err(_) => (["%FT%T", "%FT%R", "%F"].iter().find_map(|format| DateTime::strptime(format, &text).ok())?, 0),
+        Err(_) => (["%FT%T", "%FT%R", "%F"].iter().find_map(|format| DateTime::strptime(format, &*text).ok())?, 0),
     };
     let since_epoch = civil.duration_since(jiff::civil::datetime(1970, 1, 1, 0, 0, 0, 0));
-    Some(i64::try_from(since_epoch.as_millis()).ok()? - i64::from(offset_s) * 1_000)
+    Some(since_epoch - SignedDuration::from_secs(offset_s.into()))
 }
 
 /// This machine's clock.

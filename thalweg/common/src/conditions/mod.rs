@@ -1,5 +1,8 @@
 //! Conditions on the fields of a JSON value, such as `customer.id == 42 and total > 100`.
 
+mod decimal;
+#[cfg(test)]
+mod model_tests;
 mod parser;
 #[cfg(test)]
 mod tests;
@@ -7,11 +10,13 @@ mod walk;
 
 use std::cmp::Ordering;
 
+use jiff::SignedDuration;
 use serde::{Deserialize, Serialize};
-use serde_json::Number;
 
+use self::decimal::Decimal;
 pub use self::walk::Scratch;
 use crate::pattern::Pattern;
+use crate::time;
 
 /// A missing field counts as null, and a list stands for each of its items.
 #[derive(Clone, Debug)]
@@ -37,6 +42,8 @@ struct Condition {
     test: Test,
     /// The condition holds if no value at the path passes the test.
     is_negated: bool,
+    /// The lack to report if no value passes, for an operand whose writer may have meant something else.
+    doubt: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -50,7 +57,11 @@ enum Test {
     IsNull,
     IsBoolean(bool),
     /// With the orders of field and operand that pass.
-    Number(Number, &'static [Ordering]),
+    Number(Decimal<'static>, &'static [Ordering]),
+    /// Since 1970.
+    Time(SignedDuration, &'static [Ordering]),
+    /// As `Time`, for the start of a day.
+    Date(SignedDuration, &'static [Ordering]),
     Text(String, &'static [Ordering]),
     Contains(String),
     Matches(Pattern),
@@ -61,7 +72,8 @@ enum Test {
 enum Field<'a> {
     Null,
     Boolean(bool),
-    Number(&'a Number),
+    /// As the JSON has it.
+    Number(&'a str),
     Text(&'a str),
     ListOrObject,
 }
@@ -100,11 +112,12 @@ impl Conditions {
     /// What no value had, such as `the field level`. `found` has the most that each condition has found in any.
     pub fn lacks(&self, found: &[Found]) -> Vec<String> {
         let mut lacks = Vec::new();
-        for (Condition { field, test, .. }, found) in self.all.iter().zip(found) {
-            let lack = match found {
-                Found::Nothing => format!("the field {field}"),
-                Found::OtherType => format!("{} in the field {field}", test.wanted_type()),
-                Found::Failed | Found::Passed => continue,
+        for (Condition { field, test, doubt, .. }, found) in self.all.iter().zip(found) {
+            let lack = match (found, doubt) {
+                (Found::Nothing, _) => format!("the field {field}"),
+                (Found::OtherType | Found::Failed, Some(doubt)) => doubt.clone(),
+                (Found::OtherType, None) => format!("{} in the field {field}", test.wanted_type()),
+                (Found::Failed, None) | (Found::Passed, _) => continue,
             };
             if !lacks.contains(&lack) {
                 lacks.push(lack);
@@ -128,22 +141,29 @@ impl Condition {
 impl Test {
     /// `is_item`: the path ends at a list that has this field.
     fn judge(&self, field: Field, is_item: bool) -> Found {
-        let is_in = |order: Option<Ordering>, orders: &[Ordering]| order.map(|order| orders.contains(&order));
         let passes = match (self, field) {
             (Test::IsNull, field) => Some(matches!(field, Field::Null) && !is_item),
             (Test::IsBoolean(wanted), Field::Boolean(value)) => Some(value == *wanted),
-            (Test::Number(operand, orders), Field::Number(value)) => is_in(compare(value, operand), orders),
-            (Test::Number(operand, orders), Field::Text(text)) => {
-                is_in(number_in(text).and_then(|value| compare(&value, operand)), orders)
+            // Web servers quote all numbers, and decoders quote 64-bit integers and decimals.
+            (Test::Number(operand, orders), Field::Number(text) | Field::Text(text)) => {
+                Decimal::parse(text).map(|value| orders.contains(&value.compare(operand)))
+            }
+            (Test::Time(operand, orders), Field::Text(text)) => {
+                time_in(text).map(|time| orders.contains(&time.cmp(operand)))
+            }
+            (Test::Date(operand, orders), Field::Text(text)) => {
+                // A name such as `2026-01-31-full` follows its date.
+                let name = || Some(time_in(text.get(..DATE_BYTES)?)?.cmp(operand).then(Ordering::Greater));
+                time_in(text).map(|time| time.cmp(operand)).or_else(name).map(|order| orders.contains(&order))
             }
             (Test::Text(operand, orders), Field::Text(text)) => Some(orders.contains(&text.cmp(operand.as_str()))),
             (Test::Contains(part), Field::Text(text)) => Some(text.contains(part.as_str())),
-            (Test::Contains(item), Field::Number(value)) if is_item => {
-                is_in(number_in(item).and_then(|item| compare(value, &item)), &[Ordering::Equal])
+            (Test::Contains(item), Field::Number(text)) if is_item => {
+                Decimal::parse(item).zip(Decimal::parse(text)).map(|(item, value)| value.compare(&item).is_eq())
             }
-            (Test::Matches(pattern), Field::Text(text)) => Some(pattern.is_in(text.as_bytes())),
-            (Test::Matches(pattern), Field::Number(value)) => Some(pattern.is_in(value.to_string().as_bytes())),
-            (Test::IsBoolean(_) | Test::Number(..) | Test::Text(..) | Test::Contains(_) | Test::Matches(_), _) => None,
+            (Test::Matches(pattern), Field::Text(text) | Field::Number(text)) => Some(pattern.is_in(text.as_bytes())),
+            (Test::IsBoolean(_) | Test::Number(..) | Test::Time(..) | Test::Date(..), _)
+            | (Test::Text(..) | Test::Contains(_) | Test::Matches(_), _) => None,
         };
         passes.map_or(Found::OtherType, |passes| if passes { Found::Passed } else { Found::Failed })
     }
@@ -153,21 +173,17 @@ impl Test {
             Test::IsNull => "null",
             Test::IsBoolean(_) => "true or false",
             Test::Number(..) => "a number",
+            Test::Time(..) | Test::Date(..) => "a time such as 2026-01-31T12:00:00Z",
             Test::Text(..) | Test::Contains(_) | Test::Matches(_) => "a string",
         }
     }
 }
 
-/// Web servers quote all numbers, and decoders quote 64-bit integers and decimals.
-fn number_in(text: &str) -> Option<Number> {
-    let integer = text.parse::<i64>().map(Number::from).or_else(|_| text.parse::<u64>().map(Number::from));
-    integer.ok().or_else(|| Number::from_f64(text.parse().ok()?))
+/// A string that begins with a year and a dash. ISO 8601 would also take the id `20260131`.
+fn time_in(text: &str) -> Option<SignedDuration> {
+    let (year, rest) = text.split_at_checked(4)?;
+    (rest.starts_with('-') && year.bytes().all(|byte| byte.is_ascii_digit())).then(|| time::since_epoch(text))?
 }
 
-/// Exact for 64-bit integers, such as ids.
-fn compare(a: &Number, b: &Number) -> Option<Ordering> {
-    match (a.as_i128(), b.as_i128()) {
-        (Some(a), Some(b)) => Some(a.cmp(&b)),
-        _ => a.as_f64()?.partial_cmp(&b.as_f64()?),
-    }
-}
+/// Of `2026-01-31`.
+const DATE_BYTES: usize = 10;

@@ -3,9 +3,8 @@
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 use std::str::FromStr;
 
-use serde_json::Value;
-
-use super::{Condition, Conditions, Formula, Step, Test};
+use super::decimal::Decimal;
+use super::{Condition, Conditions, DATE_BYTES, Formula, Step, Test, time_in};
 
 impl FromStr for Conditions {
     type Err = String;
@@ -82,7 +81,11 @@ impl<'a> Parser<'a> {
             return Err(self.expected("==, !=, <, <=, >, >=, =~, !~ or contains"));
         };
         self.skip_spaces();
-        Ok(Condition { field, path, test: self.test(operator)?, is_negated: token.starts_with('!') })
+        let operand = self.rest;
+        let test = self.test(operator)?;
+        let written = &operand[..operand.len() - self.rest.len()];
+        let doubt = advice(&test, written).map(|advice| format!("{written} in the field {field}; {advice}"));
+        Ok(Condition { field, path, test, is_negated: token.starts_with('!'), doubt })
     }
 
     fn path(&mut self) -> Option<Vec<Step>> {
@@ -112,16 +115,30 @@ impl<'a> Parser<'a> {
 
         let (start, is_equality) = (self.rest, matches!(operator, Operator::Equals));
         let text = self.text().ok_or_else(|| self.expected("a value"))?;
-        let literal = serde_json::from_str(&text).ok().filter(|_| !start.starts_with(['"', '\'']));
-        match literal {
-            Some(Value::Number(number)) => Ok(Test::Number(number, orders)),
-            Some(Value::Null) if is_equality => Ok(Test::IsNull),
-            Some(Value::Bool(value)) if is_equality => Ok(Test::IsBoolean(value)),
-            Some(_) => {
-                self.rest = start;
-                Err(self.expected("a number or a string"))
+        if let Some(time) = time_in(&text) {
+            return Ok(if text.len() <= DATE_BYTES { Test::Date(time, orders) } else { Test::Time(time, orders) });
+        }
+        if start.starts_with(QUOTES) {
+            return Ok(Test::Text(text, orders));
+        }
+
+        // Postal codes and phone numbers are equal only as text.
+        let is_code = is_equality && matches!(text.as_bytes(), [b'+', ..] | [b'0', b'0'..=b'9', ..]);
+        if let Some(number) = Decimal::parse(&text).filter(|_| !is_code) {
+            return Ok(Test::Number(number.into_owned(), orders));
+        }
+        // Most strings would pass `a>1&b<2`, so no warning would follow.
+        let is_ordered_text = !text.contains(['=', '<', '>', '&', '|']);
+        match text.as_str() {
+            "null" if is_equality => Ok(Test::IsNull),
+            "true" | "false" if is_equality => Ok(Test::IsBoolean(text == "true")),
+            other if is_equality || (is_ordered_text && !["null", "true", "false"].contains(&other)) => {
+                Ok(Test::Text(text, orders))
             }
-            None => Ok(Test::Text(text, orders)),
+            _ => {
+                self.rest = start;
+                Err(self.expected("a number, a time or a string"))
+            }
         }
     }
 
@@ -157,12 +174,13 @@ impl<'a> Parser<'a> {
         self.bare_operand().map(str::to_owned)
     }
 
-    /// Up to white space, or to a parenthesis that closes a group; not empty.
+    /// Up to white space, `&&`, `||`, or a parenthesis that closes a group; not empty.
     fn bare_operand(&mut self) -> Option<&'a str> {
         let (is_in_group, mut open_count) = (self.depth > 0, 0);
-        self.take_until(|character| {
+        self.take_until(|character, rest| {
             open_count += i32::from(character == '(') - i32::from(character == ')');
-            character.is_whitespace() || (is_in_group && open_count < 0)
+            let is_joint = rest.starts_with("&&") || rest.starts_with("||");
+            character.is_whitespace() || is_joint || (is_in_group && open_count < 0)
         })
     }
 
@@ -180,11 +198,13 @@ impl<'a> Parser<'a> {
 
     /// Up to white space or one of `ends`; not empty.
     fn word(&mut self, ends: &str) -> Option<&'a str> {
-        self.take_until(|character| character.is_whitespace() || ends.contains(character))
+        self.take_until(|character, _| character.is_whitespace() || ends.contains(character))
     }
 
-    fn take_until(&mut self, is_end: impl FnMut(char) -> bool) -> Option<&'a str> {
-        let (word, rest) = self.rest.split_at(self.rest.find(is_end).unwrap_or(self.rest.len()));
+    /// `is_end` gets each character, and the text that begins with it.
+    fn take_until(&mut self, mut is_end: impl FnMut(char, &str) -> bool) -> Option<&'a str> {
+        let end = self.rest.char_indices().find(|(at, character)| is_end(*character, &self.rest[*at..]));
+        let (word, rest) = self.rest.split_at(end.map_or(self.rest.len(), |(at, _)| at));
         self.rest = rest;
         Some(word).filter(|word| !word.is_empty())
     }
@@ -212,6 +232,27 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// For an operand that has another meaning in other languages, as in `a==1&b==2`, `a==x,y`, `a==x*` or `a!=NULL`.
+fn advice(test: &Test, written: &str) -> Option<&'static str> {
+    let is_bare = !written.starts_with(QUOTES);
+    let is_plain = written.chars().all(|character| character.is_alphanumeric() || "-_.:/@+#".contains(character));
+    let is_literal = ["null", "true", "false"].iter().any(|literal| written.eq_ignore_ascii_case(literal));
+    Some(match test {
+        Test::Text(..) if is_literal => "write null, true and false in lower case",
+        Test::Text(..) | Test::Contains(_) if is_bare && !is_plain => {
+            "join conditions with 'and' or 'or', and use =~ for a regular expression"
+        }
+        Test::Text(text, _) | Test::Contains(text) if written.starts_with('"') && text.contains(char::is_control) => {
+            "a backslash starts an escape in double quotes, but not in single quotes"
+        }
+        Test::Matches(_) if is_bare && written.contains(['=', '<', '>']) => "join conditions with 'and' or 'or'",
+        Test::Date(_, [Equal]) => "a date is its midnight, so select a day of times with >= and <",
+        Test::IsNull | Test::IsBoolean(_) | Test::Number(..) | Test::Time(..) | Test::Date(..) => return None,
+        Test::Text(..) | Test::Contains(_) | Test::Matches(_) => return None,
+    })
+}
+
+const QUOTES: [char; 2] = ['"', '\''];
 /// An operator precedes its prefixes.
 const OPERATORS: [(&str, Operator); 10] = [
     ("==", Operator::Equals),

@@ -56,6 +56,40 @@ fn quoted_numbers_compare_with_numbers() {
 }
 
 #[test]
+fn numbers_are_compared_as_decimals() {
+    let json = r#"{"iccid": 89014103211118510720, "lat": "51.507351234567891", "price": "0.50", "zero": -0.0,
+        "huge": 1e999, "ids": [[89014103211118510720]], "zip": "1067", "version": "1.2.3"}"#;
+    let holding = [
+        "iccid == 89014103211118510720 and iccid =~ ^89014103211118510720$ and ids contains 89014103211118510720",
+        "lat == 51.507351234567891 and lat > 51.50735123456789",
+        "price == .5 and price < +1 and price > .49 and zip < 02000",
+        "zero == 0 and zero < 1e-999 and huge > 9e998",
+    ];
+    let failing = ["iccid == 89014103211118510721", "ids contains 89014103211118510721", "zip == 01067", "version > 0"];
+    check(json, &holding, &failing);
+}
+
+#[test]
+fn times_are_compared_whatever_their_offsets() {
+    let json = r#"{"at": "2026-02-01T00:30:00+01:00", "day": "2026-01-31", "python": "2026-01-31 23:30:00,250",
+        "backup": "2026-01-31-full", "id": "20260131", "none": "-", "old": "1969-12-31T23:59:59.5Z"}"#;
+    let holding = [
+        r#"at == 2026-01-31T23:30:00Z and at == "2026-01-31 15:30 -08:00" and at < 2026-02-01 and at > 2026-1-31"#,
+        "at contains 2026-02-01 and day == 2026-01-31 and python > 2026-01-31T23:30:00Z and old < 1970-01-01",
+        "backup >= 2026-01-31 and backup < 2026-02-01 and backup == 2026-01-31-full",
+    ];
+    let failing = ["at > 2026-01-31T23:45:00Z", "backup == 2026-01-31", "id == 2026-01-31", "none < 2026-01-31"];
+    check(json, &holding, &failing);
+}
+
+#[test]
+fn a_tested_field_has_at_most_15_levels_of_lists() {
+    let nested = |count: usize| format!(r#"{{"a": {}1{}}}"#, "[".repeat(count), "]".repeat(count));
+    assert_eq!([15, 16, 100_000].map(|count| holds("a == 1", &nested(count))), [Some(true), None, None]);
+    assert_eq!(holds("a.b == 1", &nested(100_000)), None);
+}
+
+#[test]
 fn a_list_stands_for_each_of_its_items() {
     let json = r#"{"tags": ["web", "slow"], "ports": [80, 443], "spans": [{"ms": 1}, {"ms": 9}], "none": [null]}"#;
     let holding = ["tags contains slow", "tags == web", "tags != fast", "ports contains 80", "spans.ms > 5"];
@@ -95,7 +129,9 @@ fn an_error_says_what_was_expected_and_where() {
         ("a ===1", "a value at '=1'"),
         (r#"a == "open"#, "a value"),
         ("a == [1]", "a value"),
-        ("a < true", "a number or a string at 'true'"),
+        ("a < true", "a number, a time or a string at 'true'"),
+        ("a>1&b<2", "a string at '1&b<2'"),
+        ("a==x&&y", "or contains at the end"),
         ("a == 1 order == 2", "'and' or 'or' at 'order == 2'"),
         ("a == 1 or", "a field at the end"),
         ("(a == 1", "or ')' at the end"),

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::ops::Range;
 
-use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde_json::Number;
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
 
 use super::{Condition, Field, Found, Step};
 
@@ -31,6 +31,8 @@ struct Walk<'a> {
     conditions: &'a [Condition],
     scratch: &'a mut Scratch,
     first: usize,
+    /// The levels around the value. One that is read twice counts as [`REREAD_DEPTH`] more.
+    depth: usize,
 }
 
 /// Visits a name in the object of a walk, and pushes the cursors that lead into its value.
@@ -48,7 +50,7 @@ impl Scratch {
         self.cursors.extend((0..conditions.len()).map(|condition| Cursor { condition, step_count: 0, is_item: false }));
 
         let mut parser = serde_json::Deserializer::from_slice(json);
-        Walk { conditions, scratch: self, first: 0 }.deserialize(&mut parser)?;
+        Walk { conditions, scratch: self, first: 0, depth: 0 }.deserialize(&mut parser)?;
         parser.end()
     }
 }
@@ -63,7 +65,7 @@ impl<'a> Walk<'a> {
     }
 
     fn inner(&mut self, first: usize) -> Walk<'_> {
-        Walk { conditions: self.conditions, scratch: self.scratch, first }
+        Walk { conditions: self.conditions, scratch: self.scratch, first, depth: self.depth + 1 }
     }
 
     /// Tests the conditions whose paths end here.
@@ -102,11 +104,27 @@ impl Cursor {
 impl<'de> DeserializeSeed<'de> for Walk<'_> {
     type Value = ();
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+    fn deserialize<D: Deserializer<'de>>(mut self, deserializer: D) -> Result<(), D::Error> {
         if self.own_cursors().is_empty() {
             return deserializer.deserialize_ignored_any(IgnoredAny).map(drop);
         }
-        deserializer.deserialize_any(self)
+        if self.depth >= DEPTH_MAX {
+            return Err(Error::custom("too many levels"));
+        }
+        if self.own_cursors().all(|index| !self.steps_left(self.scratch.cursors[index]).is_empty()) {
+            return deserializer.deserialize_any(self);
+        }
+
+        // A visitor gets a long number only as a float, so a tested value is first taken as text.
+        let json = <&RawValue>::deserialize(deserializer)?.get();
+        match json.as_bytes() {
+            [b'-' | b'0'..=b'9', ..] => self.judge(Field::Number(json)),
+            [b'"', text @ .., b'"'] if !text.contains(&b'\\') => self.judge(Field::Text(&json[1..=text.len()])),
+            _ => {
+                self.depth += REREAD_DEPTH;
+                serde_json::Deserializer::from_str(json).deserialize_any(self).map_err(Error::custom)
+            }
+        }
     }
 }
 
@@ -125,16 +143,17 @@ impl<'de> Visitor<'de> for Walk<'_> {
         self.judge(Field::Boolean(value))
     }
 
-    fn visit_i64<E>(mut self, value: i64) -> Result<(), E> {
-        self.judge(Field::Number(&value.into()))
+    // No path ends at a number that arrives here.
+    fn visit_i64<E>(self, _: i64) -> Result<(), E> {
+        Ok(())
     }
 
-    fn visit_u64<E>(mut self, value: u64) -> Result<(), E> {
-        self.judge(Field::Number(&value.into()))
+    fn visit_u64<E>(self, _: u64) -> Result<(), E> {
+        Ok(())
     }
 
-    fn visit_f64<E>(mut self, value: f64) -> Result<(), E> {
-        self.judge(Number::from_f64(value).as_ref().map_or(Field::Null, Field::Number))
+    fn visit_f64<E>(self, _: f64) -> Result<(), E> {
+        Ok(())
     }
 
     fn visit_str<E>(mut self, value: &str) -> Result<(), E> {
@@ -204,3 +223,8 @@ fn steps_in(mut name: &[u8], steps: &[Step]) -> Option<usize> {
     }
     None
 }
+
+/// Bounds the stack. serde_json's own limit starts anew with each value that is read twice.
+const DEPTH_MAX: usize = 128;
+/// With this weight, no byte is read more than 17 times.
+const REREAD_DEPTH: usize = 7;

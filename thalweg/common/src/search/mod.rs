@@ -155,6 +155,18 @@ mod tests {
     }
 
     #[test]
+    fn an_operand_with_another_likely_meaning_is_quoted_if_nothing_passes() {
+        let values = [Some(r#"{"a": "x", "url": "/?a=1&b=2"}"#)];
+        for operand in ["x&b==2", "x|a==y", "x,y", "x*", "x)", "“x”", "NULL", "2026-01-31", r#""C:\temp""#] {
+            let found = warnings(&format!("a=={operand}"), &values).concat();
+            assert!(found.contains(&format!("has {operand} in the field a; ")), "{operand}: {found}");
+        }
+        assert_eq!(warnings("a=~x&b==2", &values).len(), 1);
+        assert_eq!(warnings("url==/?a=1&b=2 or a=='x,y' or a==y-1.z or a=~y|z", &values), [""; 0]);
+        assert!(warnings("a < 2026-01-31T12:00:00Z", &values)[0].contains("has a time such as"));
+    }
+
+    #[test]
     fn values_that_conditions_cannot_read_are_counted() {
         let found = warnings("a == 1", &[Some("text"), Some("{"), Some("\0\0\0\0\x01x")]);
         assert!(found.len() == 2 && found[0].starts_with("2 value(s) are not JSON"), "{found:?}");

@@ -34,7 +34,11 @@ impl Text {
 }
 
 pub(super) fn has_pattern(field: &[u8], pattern: &Pattern) -> bool {
-    pattern.is_in(field) || (field.contains(&b'\\') && is_in_unescaped(field, |bytes| pattern.is_in(bytes)))
+    let is_in = |bytes: &[u8]| pattern.is_in(bytes);
+    is_in(field)
+        // `.` matches no byte outside UTF-8, such as a letter of Latin-1, but it matches the replacement character.
+        || (str::from_utf8(field).is_err() && is_in(String::from_utf8_lossy(field).as_bytes()))
+        || (field.contains(&b'\\') && is_in_unescaped(field, is_in))
 }
 
 /// Whether `wanted` is the key: as its bytes, as a big-endian integer of 4 or 8 bytes, or as its JSON.
@@ -125,6 +129,14 @@ mod tests {
     fn a_pattern_is_found_however_the_text_is_escaped() {
         let pattern = r"(?i)müller/\d".parse().unwrap();
         assert!(has_pattern(b"\xff M\\u00dcLLER\\/7", &pattern) && !has_pattern(br"M\u00fcller\/x", &pattern));
+    }
+
+    #[test]
+    fn a_pattern_reads_each_line_in_any_encoding() {
+        let has = |field: &[u8], pattern: &str| has_pattern(field, &pattern.parse().unwrap());
+        assert!(has(b"failed\r\nCaused by: x\n", "^Caused by") && has(b"failed\r\nCaused by: x\n", "failed$"));
+        assert!(has(br#"{"stack": "failed\nCaused by"}"#, "^Caused by") && has(b"user M\xfcller left", "user .* left"));
+        assert!(has(b"a\n\nb", "^$") && has(b"", "^$") && !has(b"a\r\n", r"^\s*$") && !has(b"a\nb", r"\Ab"));
     }
 
     #[test]
