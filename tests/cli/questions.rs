@@ -7,7 +7,7 @@ use thalweg_tests::node::binary;
 use thalweg_tests::{Cli, Node, tethered};
 
 /// Runs a line of bash on a new terminal. Returns its exit code and the screen.
-fn on_terminal(node: &Node, cli: &Cli, line: &str, answer: &dyn Fn() -> &'static str) -> (i32, String) {
+pub fn on_terminal(node: &Node, cli: &Cli, line: &str, answer: &dyn Fn() -> &'static str) -> (i32, String) {
     let mut command = tethered("script");
     command.args(["-qec", &format!("{line}; exit $?"), "/dev/null"]).env_clear().env("SHELL", "/bin/bash");
     command.env("HOME", cli.home()).env("THALWEG_BROKERS", node.addr()).env("thalweg", binary());
@@ -53,6 +53,7 @@ fn a_declined_command_says_what_would_go_and_changes_nothing() {
         ("broker remove 1", "from THALWEG_BROKERS"),
         ("coordinator remove 1", "start it instead"),
         ("profile delete p", "profile p"),
+        ("acl add --deny --principal 'User:*' --topic '*' --operation all", "to all users but super users"),
     ] {
         let (code, screen) = on_terminal(&node, &cli, &typed(words), &|| "n");
         assert!(code == 1 && screen.contains(loss) && screen.contains("nothing was changed"), "{words}: {screen}");

@@ -105,6 +105,8 @@ const WITHOUT_TERMINAL: &[&str] = &["thalweg/admin/src/", "thalweg/common/src/",
 /// The node reads files named `-` too, so their one reader lies below the command line.
 const STANDARD_STREAMS: &str = "thalweg/common/src/file_argument.rs";
 const TERMINAL_WORDS: &[&str] = &["clap::", "print!", "println!", "stdin", "stdout", "stderr"];
+/// It escapes control characters for a terminal, so no other file of the command line opens an output stream.
+const COMMAND_OUTPUT: &str = "thalweg/cli/src/shared/output.rs";
 
 /// What only one place may name.
 const CONFINED: &[(&str, &str)] = &[
@@ -168,6 +170,9 @@ fn check_file(name: &str, text: &str, breaches: &mut Vec<String>) {
                 breaches.push(format!("{name}:{}: {word} belongs to thalweg/cli", number + 1));
             }
         }
+        if name.starts_with("thalweg/cli/src/") && name != COMMAND_OUTPUT && opens_output(line) {
+            breaches.push(format!("{name}:{}: write through {COMMAND_OUTPUT}", number + 1));
+        }
         for (word, home) in CONFINED {
             if line.contains(word) && !name.starts_with(home) {
                 breaches.push(format!("{name}:{}: {word} is confined to {home}", number + 1));
@@ -177,6 +182,11 @@ fn check_file(name: &str, text: &str, breaches: &mut Vec<String>) {
     if code_lines > LINES_MAX {
         breaches.push(format!("{name}: {code_lines} lines of code; what two things is it?"));
     }
+}
+
+fn opens_output(line: &str) -> bool {
+    let mut uses = ["io::stdout()", "io::stderr()"].into_iter().flat_map(|stream| line.split(stream).skip(1));
+    uses.any(|rest| !rest.starts_with(".is_terminal()") && !rest.starts_with(".as_fd()"))
 }
 
 /// Whether `line` has `word` other than as the start of a longer name.

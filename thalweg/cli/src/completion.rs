@@ -6,6 +6,8 @@ use clap::Args;
 use clap_complete::Shell;
 use thalweg_admin::failure::Failure;
 
+use crate::shared::output::stdout;
+
 #[derive(Debug, Args)]
 pub struct Completion {
     #[arg(value_enum)]
@@ -16,6 +18,6 @@ impl Completion {
     pub fn run(self, mut command: clap::Command) -> Result<(), Failure> {
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut command, "thalweg", &mut script);
-        Ok(std::io::stdout().lock().write_all(&script)?)
+        Ok(stdout().write_all(&script)?)
     }
 }

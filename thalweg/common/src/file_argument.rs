@@ -11,6 +11,8 @@ use std::sync::MutexGuard;
 use rustix::fs::{MemfdFlags, memfd_create};
 use thalweg_world::sync::Mutex;
 
+use crate::terminal::Escaping;
+
 /// What this process has done with standard input.
 enum Input {
     Unread,
@@ -101,7 +103,7 @@ pub fn check_binary_output(path: &Path) -> io::Result<()> {
 
 /// Writes a whole file to standard output. A reader that leaves early is an error, because its copy is incomplete.
 pub fn write_to_stdout(bytes: &[u8]) -> io::Result<()> {
-    let mut out = io::stdout().lock();
+    let mut out = Escaping::of(io::stdout().lock());
     let written = out.write_all(bytes).and_then(|()| out.flush());
     written.map_err(|cause| io::Error::other(format!("standard output is incomplete: {cause}")))
 }

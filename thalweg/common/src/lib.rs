@@ -11,6 +11,7 @@ pub mod record_schema;
 pub mod redact;
 pub mod schema_input;
 pub mod search;
+pub mod terminal;
 pub mod text;
 pub mod text_file;
 pub mod time;

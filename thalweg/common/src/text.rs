@@ -57,7 +57,7 @@ pub fn without_secret(message: String, value: &str) -> String {
 }
 
 /// Includes Unicode's line separators and direction overrides.
-fn is_control(character: char) -> bool {
+pub(crate) fn is_control(character: char) -> bool {
     character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
 }
 

@@ -7,6 +7,7 @@ use serde_json::json;
 use thalweg_admin::acl::{NO_RESOURCE, check_operation, principal};
 use thalweg_admin::failure::Failure;
 use thalweg_client::admin::AccessRequest;
+use thalweg_common::text::printable;
 use thalweg_model::acl::Operation;
 
 use super::options::Resources;
@@ -53,7 +54,8 @@ impl Explain {
             output::print_value(self.output.format, &json!(report))?;
         } else {
             let verdict = if report.allowed { "allowed" } else { "denied" };
-            output::print_line(&format!("{verdict}: {question} from {}\nreason: {}", report.host, report.reason))?;
+            let lines = [format!("{verdict}: {question} from {}", report.host), format!("reason: {}", report.reason)];
+            lines.iter().try_for_each(|line| output::print_line(&printable(line)))?;
         }
         if report.allowed { Ok(()) } else { Err(Failure::failed("the operation is denied")) }
     }

@@ -1,6 +1,6 @@
 //! Shows an export's progress.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use thalweg_common::format::{bytes, grouped};
 use thalweg_common::time::span;
 
 use super::Format;
-use crate::shared::output::note;
+use crate::shared::output::{note, redraw};
 
 /// Counts of one run; partitions add to them from their own tasks.
 #[derive(Debug, Default)]
@@ -65,8 +65,7 @@ impl Progress {
     pub fn show(&mut self, counts: &Counts) {
         let elapsed = self.started.elapsed();
         if self.is_terminal {
-            // Progress is optional, so a closed stderr is no error.
-            let _ = write!(io::stderr(), "\r\x1b[K{}", line(counts, elapsed, true));
+            redraw(&line(counts, elapsed, true));
         } else if self.told.elapsed() >= TOLD_EVERY {
             self.told = Instant::now();
             note(&line(counts, elapsed, false));
@@ -76,7 +75,7 @@ impl Progress {
     /// Makes room for the last words.
     pub fn end(&self) {
         if self.is_terminal {
-            let _ = write!(io::stderr(), "\r\x1b[K");
+            redraw("");
         }
     }
 

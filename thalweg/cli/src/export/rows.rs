@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write};
 
 use thalweg_client::Record;
-use thalweg_common::record_json::print_decoded_json;
+use thalweg_common::record_json::{print_decoded_json, print_json};
 use thalweg_model::{PartitionIndex, TopicPartition};
 use thalweg_schema::columns::Outcome;
 use thalweg_schema::naming::Side;
@@ -14,7 +14,7 @@ use super::Format;
 use super::file_columns::FileColumns;
 use super::parquet_rows::ParquetRows;
 use super::schemas::Schemas;
-use crate::shared::record_format::{Printed, Printer};
+use crate::shared::record_format::Printed;
 
 /// A file under way, of one partition.
 pub enum Rows {
@@ -99,7 +99,7 @@ impl JsonRows {
             }
             print_decoded_json(&mut self.line, &printed, &key, &value)?;
         } else {
-            Printer::Json.print(&mut self.line, &printed)?;
+            print_json(&mut self.line, &printed)?;
         }
         self.written_bytes += self.line.len() as u64;
         self.out.write_all(&self.line)?;

@@ -12,6 +12,7 @@ use thalweg_admin::group::pause::{holders_text, selection_text};
 use thalweg_admin::group::queues::{CountsView, Queues};
 use thalweg_client::admin::{GroupKind, GroupMember};
 use thalweg_common::format::{bytes, grouped, list};
+use thalweg_common::text::printable;
 use thalweg_common::time;
 use thalweg_model::TopicPartition;
 use thalweg_model::collect::CollectTree;
@@ -265,7 +266,7 @@ fn print_queues(queues: &Queues, lags: &BTreeMap<TopicPartition, Lag>) -> Result
                 "warning: {tp} runs at the pace of its busiest keys; offset {offset} blocks the most records"
             ));
         }
-        if let Some(error) = &queue.error {
+        if let Some(error) = queue.error.as_deref().map(printable) {
             note(&format!("warning: {tp}{}: {error}", if queue.is_stopped { " has stopped" } else { "" }));
         }
     }

@@ -12,7 +12,7 @@ mod target;
 mod topics;
 
 use std::ffi::OsString;
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::Path;
 
 use clap::{ArgMatches, Args, FromArgMatches};
@@ -20,6 +20,7 @@ use thalweg_admin::failure::Failure;
 use thalweg_common::text::printable_lines;
 
 use crate::parser::usage::without_secrets;
+use crate::shared::output::stdout;
 
 /// A call of one of the programs.
 pub struct Script<'a> {
@@ -107,7 +108,7 @@ impl<'a> Script<'a> {
 /// Escapes control characters, except the tabs of Kafka's layout.
 fn print_line(text: &str) -> Result<(), Failure> {
     let fields: Vec<String> = text.split('\t').map(printable_lines).collect();
-    Ok(writeln!(io::stdout().lock(), "{}", fields.join("\t"))?)
+    Ok(writeln!(stdout(), "{}", fields.join("\t"))?)
 }
 
 /// Scripts choose their flags by the first word, which is the release of Kafka whose tools these follow.

@@ -1,6 +1,6 @@
 //! `thalweg log dump`: a file's contents as text, in the words of Kafka's DumpLogSegments.
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -13,6 +13,7 @@ use thalweg_wire::records::{ControlRecord, Record, Records};
 use super::dump_json;
 use super::files::{base_offset, index_entries, number, read_small, time_entries, with_extension};
 use super::segment::{FoundBatch, SegmentFile, Step, UNPACKED_BYTES_MAX};
+use crate::shared::output::buffered_stdout;
 
 #[derive(Debug, Args)]
 pub struct Dump {
@@ -35,7 +36,7 @@ pub struct Dump {
 
 impl Dump {
     pub fn run(self) -> Result<(), Failure> {
-        let mut out = BufWriter::with_capacity(64 << 10, io::stdout().lock());
+        let mut out = buffered_stdout();
         let mut left = self.count.unwrap_or(u64::MAX);
         for path in &self.paths {
             if path.is_dir() && !is_dash(path) {

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::Error;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use thalweg_common::redact::messages::{password_in_address, presentable};
-use thalweg_common::text::may_hold_secret;
+use thalweg_common::text::{may_hold_secret, printable, printable_lines};
 
 /// Hides the argument that `error` quotes if it may be a secret. `words` is the command line, with the program's name.
 pub fn without_secrets(mut error: Error, words: &[OsString]) -> Error {
@@ -16,20 +16,29 @@ pub fn without_secrets(mut error: Error, words: &[OsString]) -> Error {
         ErrorKind::ValueValidation if argument.contains("KEY=VALUE") => ContextKind::InvalidValue,
         // As in `--set ssl.key.password VALUE` or `user create NAME PASSWORD`.
         ErrorKind::UnknownArgument if is_near_secret && !argument.starts_with('-') => ContextKind::InvalidArg,
-        _ => return without_passwords(error),
+        _ => return presentable_error(error),
     };
     error.insert(quoted, ContextValue::String("(hidden)".to_owned()));
-    without_passwords(error)
+    presentable_error(error)
 }
 
-/// The cause from a value's parser can only be changed as text.
-fn without_passwords(error: Error) -> Error {
+/// Hides passwords and escapes control characters. The cause from a value's parser can only be changed as text.
+fn presentable_error(mut error: Error) -> Error {
     let text = error.to_string();
-    // An address without a port is not recognized inside a message.
     let quoted = [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand];
+    // The text lacks a word's escape sequences, but clap would print them.
+    for kind in quoted {
+        let word = printable(context(&error, kind));
+        if word != context(&error, kind) {
+            error.insert(kind, ContextValue::String(word));
+        }
+    }
+    let escaped = printable_lines(&error.to_string());
+
+    // An address without a port is not recognized inside a message.
     let passwords = quoted.into_iter().filter_map(|kind| password_in_address(context(&error, kind)));
     let hidden =
-        passwords.fold(presentable(&text), |text, password| text.replace(&format!(":{password}@"), ":(hidden)@"));
+        passwords.fold(presentable(&escaped), |text, password| text.replace(&format!(":{password}@"), ":(hidden)@"));
     if !error.use_stderr() || hidden == text {
         return error;
     }

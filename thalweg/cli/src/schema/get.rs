@@ -9,7 +9,7 @@ use thalweg_common::text::shell_word;
 use thalweg_schema_registry::client::Version;
 
 use super::Target;
-use crate::shared::output::{Output, note, print_line, print_value};
+use crate::shared::output::{Output, note, print_line, print_value, stdout};
 
 #[derive(Debug, Args)]
 pub struct Get {
@@ -62,6 +62,6 @@ impl Get {
         if io::stdout().is_terminal() {
             return print_line(&text.replace("\r\n", "\n").replace('\t', "    "));
         }
-        Ok(writeln!(io::stdout().lock(), "{text}")?)
+        Ok(writeln!(stdout(), "{text}")?)
     }
 }

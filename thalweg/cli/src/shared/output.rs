@@ -1,6 +1,6 @@
-//! Tables for people, JSON and YAML for programs.
+//! Tables for people, JSON and YAML for programs. Verbs write only through this module, which escapes for a terminal.
 
-use std::io::{self, Write};
+use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
@@ -8,6 +8,7 @@ use serde_json::Value;
 use thalweg_admin::Notes;
 use thalweg_admin::failure::Failure;
 use thalweg_common::redact::messages::presentable;
+use thalweg_common::terminal::Escaping;
 use thalweg_common::text::{printable, printable_lines};
 
 use super::suggest;
@@ -81,7 +82,7 @@ impl Table {
     }
 
     pub fn print(&self) -> Result<(), Failure> {
-        Ok(io::stdout().lock().write_all(self.render().as_bytes())?)
+        Ok(stdout().write_all(self.render().as_bytes())?)
     }
 }
 
@@ -102,7 +103,7 @@ pub fn print_reports(format: Format, reports: impl Iterator<Item = impl Serializ
 
 /// A value: JSON on one line, or YAML.
 pub fn print_value(format: Format, value: &Value) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     if format == Format::Yaml {
         return Ok(out.write_all(yaml(value)?.as_bytes())?);
     }
@@ -117,7 +118,23 @@ pub fn yaml(value: &Value) -> Result<String, Failure> {
 
 /// A line of data.
 pub fn print_line(line: &str) -> Result<(), Failure> {
-    Ok(writeln!(io::stdout().lock(), "{}", printable_lines(line))?)
+    Ok(writeln!(stdout(), "{}", printable_lines(line))?)
+}
+
+/// For data that a pipe must get byte for byte.
+pub fn stdout() -> Escaping<StdoutLock<'static>> {
+    Escaping::of(io::stdout().lock())
+}
+
+/// As [`stdout`], for many lines. The caller must flush it.
+pub fn buffered_stdout() -> impl Write {
+    Escaping::buffered(BufWriter::with_capacity(64 << 10, io::stdout().lock()), io::stdout().is_terminal())
+}
+
+/// Replaces the current line of stderr, which must be a terminal. An empty `line` erases it.
+pub fn redraw(line: &str) {
+    // Progress is optional, so a closed stderr is no error.
+    let _ = io::stderr().write_all(format!("\r{}\x1b[K", printable(line)).as_bytes());
 }
 
 /// A line for people, on stderr, without the secrets that it may quote.

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use thalweg_client::{RecordHeaders, Timestamp};
 pub use thalweg_common::record_json::Printed;
 use thalweg_common::record_json::print_json;
+use thalweg_common::terminal::Escaping;
 use thalweg_common::text::unescape;
 use thalweg_common::time;
 
@@ -94,7 +95,7 @@ impl Printer {
         }
     }
 
-    pub fn print(&self, out: &mut impl Write, record: &Printed) -> io::Result<()> {
+    pub fn print(&self, out: &mut Escaping<impl Write>, record: &Printed) -> io::Result<()> {
         match self {
             Printer::Words(words) => words.iter().try_for_each(|word| word.print(out, record)),
             Printer::Json => print_json(out, record),
@@ -103,10 +104,10 @@ impl Printer {
 }
 
 impl Word {
-    fn print(&self, out: &mut impl Write, record: &Printed) -> io::Result<()> {
+    fn print(&self, out: &mut Escaping<impl Write>, record: &Printed) -> io::Result<()> {
         let length = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| i64::try_from(bytes.len()).unwrap_or(i64::MAX));
         match self {
-            Word::Text(text) => out.write_all(text),
+            Word::Text(text) => out.write_unescaped(text),
             Word::Value => out.write_all(record.value.unwrap_or_default()),
             Word::ValueLength => write!(out, "{}", length(record.value)),
             Word::ValueLengthBinary => {
@@ -174,7 +175,7 @@ mod tests {
             headers: &RecordHeaders::default(),
         };
         let mut out = Vec::new();
-        Printer::new(format).unwrap().print(&mut out, &record).unwrap();
+        Printer::new(format).unwrap().print(&mut Escaping::buffered(&mut out, false), &record).unwrap();
         out
     }
 

@@ -26,7 +26,7 @@ use super::input::sources::{self, Source};
 use super::input::{self, Place, Records};
 use super::key_value;
 use crate::shared::connection::Connection;
-use crate::shared::output::note;
+use crate::shared::output::{note, redraw};
 use crate::shared::producer_options::{AcksName, CodecName};
 use crate::shared::registry::RegistryOptions;
 use crate::shared::stop::Stop;
@@ -131,6 +131,7 @@ impl Produce {
         let acks = self.acks.or(self.connection.take_property("acks", |text| AcksName::from_str(text, true))?);
         let codec = self.connection.take_property("compression.type", |text| CodecName::from_str(text, true))?;
         let linger = self.linger.or(self.connection.take_property("linger.ms", thalweg_common::values::millis)?);
+        let batch_bytes = self.connection.take_property("batch.size", thalweg_common::values::bytes::<usize>)?;
         self.connection
             .take_property::<()>("transactional.id", |_| Err("this command does not use transactions".into()))?;
         let input = self.open_input().await?;
@@ -144,6 +145,8 @@ impl Produce {
             compression: self.compression.or(codec).unwrap_or(CodecName::None).compression(),
             idempotent: acks == Acks::All,
             linger: Duration::from_millis(linger.unwrap_or(5)),
+            // In Kafka, 0 also sends each record alone.
+            batch_bytes: batch_bytes.map_or(ProducerConfig::default().batch_bytes, |bytes| bytes.max(1)),
             request_bytes_max,
             buffer_bytes: (32 << 20_usize).max(request_bytes_max.saturating_mul(2)),
             create_topics: !self.no_create,
@@ -360,7 +363,7 @@ impl Produce {
         let rate = tally.written_count as f64 / took.as_secs_f64().max(1e-9);
         if self.verbose || self.reads_saved() || is_shown || tally.failed_count > 0 || sent.is_err() {
             if is_shown {
-                show("\r\x1b[K");
+                redraw("");
             }
             let outcome = if acks == Acks::None { "sent without confirmation" } else { "acknowledged" };
             let line = format!(
@@ -424,17 +427,10 @@ async fn count(mut queue: mpsc::Receiver<(Place, Delivery)>, shown_since: Option
         {
             shown_at = Instant::now();
             let rate = tally.written_count as f64 / since.elapsed().as_secs_f64();
-            let line = format!("\r\x1b[K{} records, {}/s", grouped(tally.written_count), grouped(rate as u64));
-            show(&line);
+            redraw(&format!("{} records, {}/s", grouped(tally.written_count), grouped(rate as u64)));
         }
     }
     tally
-}
-
-fn show(text: &str) {
-    use std::io::Write;
-    // A failure to write to stderr cannot be reported anywhere.
-    let _ = std::io::stderr().write_all(text.as_bytes());
 }
 
 /// `key=value`, or rpk's `key:value`.

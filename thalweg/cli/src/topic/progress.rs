@@ -1,7 +1,7 @@
 //! A line on the terminal that says how far `thalweg topic consume` has come.
 
 use std::fs::File;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::ops::Range;
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use thalweg_common::format::grouped;
 use thalweg_common::time;
 use thalweg_model::Offset;
+
+use crate::shared::output::redraw;
 
 pub(super) struct Progress {
     began: Instant,
@@ -48,14 +50,14 @@ impl Progress {
     pub(super) fn draw(&mut self, unread_count: u64, found_count: u64) {
         let elapsed = self.began.elapsed();
         if self.has_terminal && !self.is_blocked && elapsed >= DELAY {
-            let _ = write!(io::stderr(), "\r{}\x1b[K", line(self.read_count, unread_count, found_count, elapsed));
+            redraw(&line(self.read_count, unread_count, found_count, elapsed));
             self.is_drawn = true;
         }
     }
 
     pub(super) fn erase(&mut self) {
         if std::mem::take(&mut self.is_drawn) {
-            let _ = io::stderr().write_all(b"\r\x1b[K");
+            redraw("");
         }
     }
 

@@ -47,7 +47,7 @@ impl RecordOutput {
         self.buffer_bytes
     }
 
-    /// Where the next record is printed. [`RecordOutput::end_record`] completes it.
+    /// Where a view prints the next record, escaped if need be. [`RecordOutput::end_record`] completes it.
     pub(super) fn text(&mut self) -> &mut Vec<u8> {
         &mut self.text
     }

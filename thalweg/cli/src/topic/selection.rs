@@ -79,9 +79,9 @@ impl Selection {
 
             let (offset, timestamp, start) = (record.offset, record.timestamp, self.text.len());
             let printed = match &view.formatter {
-                Some(formatter) => {
-                    formatter.print(&mut self.text, &self.tp, &record, set.timestamp_type()).map(|()| Some(Vec::new()))
-                }
+                Some(formatter) => formatter
+                    .print(&mut self.text, view.is_terminal, &self.tp, &record, set.timestamp_type())
+                    .map(|()| Some(Vec::new())),
                 None => view.print(&mut self.text, &self.tp, &record, findings).await,
             };
             match printed {
@@ -89,6 +89,11 @@ impl Selection {
                     self.lines.push_back(Line { offset, timestamp, warnings, bytes: start..self.text.len() });
                 }
                 Ok(None) => {}
+                Err(failure) if view.formatter.as_ref().is_some_and(|formatter| formatter.skips_errors) => {
+                    let warnings = vec![format!("warning: skipped {}", failure.message())];
+                    self.text.truncate(start);
+                    self.lines.push_back(Line { offset, timestamp, warnings, bytes: start..start });
+                }
                 Err(failure) => break Some(failure),
             }
             self.unexamined = offset.plus(1);

@@ -1,5 +1,7 @@
 //! Decodes, filters and prints the records of `topic consume`.
 
+use std::io::{self, IsTerminal};
+
 use clap::{Args, ValueEnum};
 use thalweg_admin::failure::Failure;
 use thalweg_client::Record;
@@ -8,6 +10,7 @@ use thalweg_common::pattern::Pattern;
 use thalweg_common::record_json::print_decoded_json;
 use thalweg_common::record_schema::named;
 use thalweg_common::search::{Decoding, Findings, Search, Text};
+use thalweg_common::terminal::Escaping;
 use thalweg_common::text::printable;
 use thalweg_model::TopicPartition;
 use thalweg_schema::naming::Side;
@@ -66,6 +69,8 @@ pub struct View {
     pub search: Search,
     /// For Kafka's console consumer, which has no search. It takes the place of [`View::print`].
     pub formatter: Option<Formatter>,
+    /// Of stdout, which gets the printed records as they are.
+    pub is_terminal: bool,
 }
 
 /// The key and the value of a record, as far as they were decoded.
@@ -94,7 +99,8 @@ impl View {
         } else if registry.is_given() {
             return Err(Failure::usage("the --schema-registry flags need --decode"));
         }
-        Ok(View { printer, resolver, parts: options.decode.clone(), search, formatter: None })
+        let is_terminal = io::stdout().is_terminal();
+        Ok(View { printer, resolver, parts: options.decode.clone(), search, formatter: None, is_terminal })
     }
 
     /// Without decoding, [`View::print`] never waits.
@@ -122,6 +128,7 @@ impl View {
             return Ok(None);
         }
 
+        let out = &mut Escaping::buffered(out, self.is_terminal);
         let raw = Printed {
             topic: tp.topic.as_str(),
             partition: tp.partition.0,

@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 use thalweg_broker::config::log_levels;
 use thalweg_common::redact::messages::presentable;
+use thalweg_common::terminal::Escaping;
 use thalweg_common::text::printable;
 use tracing::field::{Field, Visit};
 use tracing_subscriber::field::{MakeVisitor, RecordFields, VisitOutput};
@@ -117,7 +118,8 @@ struct RedactedJson;
 impl Write for RedactedJson {
     fn write(&mut self, entry: &[u8]) -> io::Result<usize> {
         let redacted = redacted_entry(entry);
-        Stderr.write_all(redacted.as_ref().map_or(entry, String::as_bytes))?;
+        let mut out = Escaping::buffered(Stderr, io::stderr().is_terminal());
+        out.write_all(redacted.as_ref().map_or(entry, String::as_bytes))?;
         Ok(entry.len())
     }
 

@@ -1,9 +1,10 @@
 //! Writes to standard output and standard error. In a node, neither can block its caller for long.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::sync::{Arc, OnceLock};
 
 use thalweg_common::redact::messages::presentable;
+use thalweg_common::terminal::Escaping;
 use thalweg_common::text::printable_lines;
 use tracing::warn;
 
@@ -40,12 +41,12 @@ impl Write for Stderr {
 
 /// One message to standard output, flushed, so that the parent process sees it at once.
 pub fn say(text: &str) {
-    write_entry(&STDOUT, io::stdout(), format!("{text}\n").as_bytes());
+    write_escaped(&STDOUT, io::stdout(), format!("{text}\n").as_bytes());
 }
 
 /// A line on standard error, such as one of another process's log.
 pub fn pass_on(line: &str) {
-    write_entry(&STDERR, io::stderr(), format!("{line}\n").as_bytes());
+    write_escaped(&STDERR, io::stderr(), format!("{line}\n").as_bytes());
 }
 
 /// An error with its causes, on one line of standard error.
@@ -62,6 +63,13 @@ pub fn one_line(error: &anyhow::Error) -> String {
         }
     }
     line
+}
+
+fn write_escaped(queue: &OnceLock<Arc<OutputQueue>>, stream: impl Write + IsTerminal, text: &[u8]) {
+    let mut entry = Vec::new();
+    if Escaping::buffered(&mut entry, stream.is_terminal()).write_all(text).is_ok() {
+        write_entry(queue, stream, &entry);
+    }
 }
 
 fn write_entry(queue: &OnceLock<Arc<OutputQueue>>, mut stream: impl Write, entry: &[u8]) {

@@ -8,6 +8,7 @@ use thalweg_client::admin::{GroupDescription, GroupDetails, GroupMember};
 use thalweg_client::consumer::protocol::TopicPartitions;
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Client, Isolation, OffsetSpec};
+use thalweg_common::text::printable;
 use thalweg_model::TopicPartition;
 
 use crate::kafka_scripts::print_line;
@@ -15,10 +16,11 @@ use crate::kafka_scripts::table::{self, cell};
 use crate::shared::output::note;
 
 pub fn note_state(group: &GroupDescription) {
+    let id = printable(&group.group_id);
     match group.state.as_str() {
         "Stable" => {}
-        "Empty" => note(&format!("\nConsumer group '{}' has no active members.", group.group_id)),
-        _ => note(&format!("\nWarning: Consumer group '{}' is rebalancing.", group.group_id)),
+        "Empty" => note(&format!("\nConsumer group '{id}' has no active members.")),
+        _ => note(&format!("\nWarning: Consumer group '{id}' is rebalancing.")),
     }
 }
 

@@ -1,9 +1,11 @@
 //! Prints records as Kafka's `DefaultMessageFormatter` does.
 
 use std::collections::BTreeMap;
+use std::io::Write;
 
 use thalweg_admin::failure::Failure;
 use thalweg_client::Record;
+use thalweg_common::terminal::Escaping;
 use thalweg_model::TopicPartition;
 use thalweg_model::topic_config::TimestampType;
 
@@ -17,6 +19,8 @@ pub struct Formatter {
     line_separator: String,
     headers_separator: String,
     null_literal: String,
+    /// A record that cannot be printed is named in a warning, and still counts.
+    pub skips_errors: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +75,7 @@ impl Formatter {
             line_separator: properties.text("line.separator", "\n"),
             headers_separator: properties.text("headers.separator", ","),
             null_literal: properties.text("null.literal", "null"),
+            skips_errors: false,
         };
         properties.note_unused();
         Ok(formatter)
@@ -81,55 +86,67 @@ impl Formatter {
     pub fn print(
         &self,
         out: &mut Vec<u8>,
+        is_terminal: bool,
         tp: &TopicPartition,
         record: &Record,
         timestamp_type: TimestampType,
     ) -> Result<(), Failure> {
+        let out = &mut Escaping::buffered(out, is_terminal);
         let at_record = |failure: Failure| failure.at(&format!("offset {} of {tp}", record.offset));
         for (index, field) in self.fields.iter().enumerate() {
             match *field {
-                Field::Timestamp if record.timestamp.0 < 0 => out.extend(b"NO_TIMESTAMP"),
+                Field::Timestamp if record.timestamp.0 < 0 => out.write_all(b"NO_TIMESTAMP")?,
                 Field::Timestamp => {
                     let kind = match timestamp_type {
                         TimestampType::CreateTime => "CreateTime",
                         TimestampType::LogAppendTime => "LogAppendTime",
                     };
-                    out.extend(format!("{kind}:{}", record.timestamp.0).bytes());
+                    write!(out, "{kind}:{}", record.timestamp.0)?;
                 }
-                Field::Partition => out.extend(format!("Partition:{}", tp.partition.0).bytes()),
-                Field::Offset => out.extend(format!("Offset:{}", record.offset.0).bytes()),
-                Field::Headers(_) if record.headers.is_empty() => out.extend(b"NO_HEADERS"),
+                Field::Partition => write!(out, "Partition:{}", tp.partition.0)?,
+                Field::Offset => write!(out, "Offset:{}", record.offset.0)?,
+                Field::Headers(_) if record.headers.is_empty() => out.write_all(b"NO_HEADERS")?,
                 Field::Headers(encoding) => self.print_headers(out, record, encoding).map_err(at_record)?,
                 Field::Key(encoding) => self.print_part(out, record.key.as_deref(), encoding).map_err(at_record)?,
                 Field::Value(encoding) => self.print_part(out, record.value.as_deref(), encoding).map_err(at_record)?,
             }
             let is_last = index + 1 == self.fields.len();
-            out.extend_from_slice(if is_last { &self.line_separator } else { &self.field_separator }.as_bytes());
+            out.write_unescaped(if is_last { &self.line_separator } else { &self.field_separator }.as_bytes())?;
         }
         Ok(())
     }
 
-    fn print_headers(&self, out: &mut Vec<u8>, record: &Record, encoding: Encoding) -> Result<(), Failure> {
+    fn print_headers(
+        &self,
+        out: &mut Escaping<impl Write>,
+        record: &Record,
+        encoding: Encoding,
+    ) -> Result<(), Failure> {
         for (index, header) in record.headers.iter().enumerate() {
             if index > 0 {
-                out.extend_from_slice(self.headers_separator.as_bytes());
+                out.write_unescaped(self.headers_separator.as_bytes())?;
             }
-            out.extend_from_slice(&header.key);
-            out.push(b':');
+            out.write_all(&header.key)?;
+            out.write_all(b":")?;
             self.print_part(out, header.value.as_deref(), encoding)?;
         }
         Ok(())
     }
 
-    fn print_part(&self, out: &mut Vec<u8>, part: Option<&[u8]>, encoding: Encoding) -> Result<(), Failure> {
+    fn print_part(
+        &self,
+        out: &mut Escaping<impl Write>,
+        part: Option<&[u8]>,
+        encoding: Encoding,
+    ) -> Result<(), Failure> {
         match (part, encoding) {
-            (None, _) => out.extend_from_slice(self.null_literal.as_bytes()),
-            (Some(bytes), Encoding::Bytes) => out.extend_from_slice(bytes),
-            (Some(bytes), Encoding::String) => out.extend_from_slice(String::from_utf8_lossy(bytes).as_bytes()),
-            (Some(bytes), Encoding::Short) => out.extend(i16::from_be_bytes(exact(bytes)?).to_string().bytes()),
-            (Some(bytes), Encoding::Integer) => out.extend(i32::from_be_bytes(exact(bytes)?).to_string().bytes()),
-            (Some(bytes), Encoding::Long) => out.extend(i64::from_be_bytes(exact(bytes)?).to_string().bytes()),
-            (Some(bytes), Encoding::Double) => out.extend(java_double(f64::from_be_bytes(exact(bytes)?)).bytes()),
+            (None, _) => out.write_all(self.null_literal.as_bytes())?,
+            (Some(bytes), Encoding::Bytes) => out.write_all(bytes)?,
+            (Some(bytes), Encoding::String) => out.write_all(String::from_utf8_lossy(bytes).as_bytes())?,
+            (Some(bytes), Encoding::Short) => write!(out, "{}", i16::from_be_bytes(exact(bytes)?))?,
+            (Some(bytes), Encoding::Integer) => write!(out, "{}", i32::from_be_bytes(exact(bytes)?))?,
+            (Some(bytes), Encoding::Long) => write!(out, "{}", i64::from_be_bytes(exact(bytes)?))?,
+            (Some(bytes), Encoding::Double) => write!(out, "{}", java_double(f64::from_be_bytes(exact(bytes)?)))?,
         }
         Ok(())
     }

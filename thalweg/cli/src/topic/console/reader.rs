@@ -9,6 +9,7 @@ use thalweg_client::{Header, ProducerRecord};
 use thalweg_common::text::printable;
 
 use super::Properties;
+use crate::shared::output::stdout;
 use crate::topic::produce::split_key;
 
 /// A line is `[HEADERS DELIMITER][KEY SEPARATOR]VALUE`.
@@ -62,7 +63,7 @@ impl Reader {
     /// Asks for the next line.
     pub fn prompt(&self) {
         if self.is_typed {
-            let mut out = io::stdout().lock();
+            let mut out = stdout();
             // The records are sent without a prompt too.
             let _ = out.write_all(b">").and_then(|()| out.flush());
         }
