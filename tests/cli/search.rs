@@ -40,6 +40,8 @@ fn a_search_counts_its_matches_and_names_what_it_could_not_judge() {
         ("--contains absent", "0\n", ""),
         ("--contains status --where log.level==error", "1\n", ""),
         ("--contains status --where tags==slow", "1\n", ""),
+        ("--contains status --where log.level==error||tags==slow&&status<300", "2\n", ""),
+        ("--contains status --where tags==web,slow", "0\n", "web,slow in the field tags; join conditions"),
         ("--where status>=500", "1\n", "1 value(s) are not JSON"),
         ("--where level!=info", "2\n", "none of 2 JSON value(s) has the field level"),
     ] {
@@ -89,6 +91,27 @@ fn a_pattern_follows_new_topics() {
     for reader in readers {
         assert_eq!(reader.end().out, "second\n");
     }
+}
+
+/// Method: the readers stand still at their full pipes while the topic, which takes many fetches, is deleted.
+#[test]
+fn a_pattern_skips_a_topic_that_is_deleted_before_its_end_and_a_name_fails() {
+    let Some(node) = Node::own(&[]) else { return };
+    let cli = Cli::at(node.addr());
+    cli.ok("topic create app-kept app-temporary -p 1");
+    cli.ok("topic produce app-kept --value kept");
+    cli.ok_with("topic produce app-temporary", format!("{}\n", "x".repeat(500_000)).repeat(80).as_bytes());
+    let lines = ["--regex app-.* -e", "--regex app-.* --merge", "app-temporary -e"];
+    let mut readers = lines.map(|line| cli.start(&format!("topic consume {line}")));
+    let firsts = readers.each_mut().map(|reader| reader.line());
+    cli.ok("topic delete app-temporary --yes");
+
+    let [plain, merged, named] = readers.map(|reader| reader.end());
+    for (first, ran) in firsts.iter().zip([plain, merged]) {
+        assert!(ran.code == 0 && ran.err.contains("app-temporary was deleted"), "{}", ran.err);
+        assert!(first == "kept" || ran.out.contains("kept\n"));
+    }
+    assert!(named.code == 3 && named.err.contains("app-temporary"), "{}", named.err);
 }
 
 #[test]

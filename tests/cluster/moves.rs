@@ -402,6 +402,48 @@ fn a_wait_for_a_move_fails_if_the_move_is_cancelled() {
     assert!(ran.code == 1 && ran.err.contains("not made") && !ran.err.contains("finished"), "{ran:?}");
 }
 
+/// Method: `early` is deleted before the plan starts, and `t` is created again while it moves.
+#[test]
+fn a_plan_skips_deleted_topics_and_names_the_moves_that_were_not_made() {
+    let (_cluster, relay, cli) = cluster_with_late_target();
+    cli.ok("broker cordon 2");
+    cli.ok("topic create early kept -p 1 -r 1");
+    cli.ok("broker uncordon 2");
+    let file = cli.home().join("plan.json");
+    let plan = format!("rebalance plan --goals racks --grow-to 2 --out {}", file.display());
+    let apply = format!("rebalance apply {}", file.display());
+    cli.ok(&plan);
+    cli.ok("topic delete early --yes");
+
+    let held = relay.hold();
+    let cancelled = cli.start(&apply);
+    until("the move", || ids(&listed(&cli, "t")["adding"]) == [2]);
+    cli.ok("rebalance cancel");
+    let ran = cancelled.end();
+    assert!(ran.code == 1 && ran.err.contains("2 move(s) not made: kept-0, t-0;"), "{ran:?}");
+
+    let applying = cli.start(&apply);
+    until("the move", || ids(&listed(&cli, "t")["adding"]) == [2]);
+    cli.ok("topic delete t --yes");
+    cli.ok("topic create t -p 1 -r 1");
+    drop(held);
+    let ran = applying.end();
+    assert!(ran.code == 0 && ran.err.contains("topics: early\n") && ran.err.contains("topics: t\n"), "{ran:?}");
+    assert_eq!(ids(&listed(&cli, "kept")["replicas"]), [1, 2]);
+}
+
+#[test]
+fn a_wait_for_a_move_succeeds_if_the_topic_is_deleted() {
+    let (_cluster, relay, cli) = cluster_with_late_target();
+    let _held = relay.hold();
+    let waiting = cli.start("partition move t:0 --to 2");
+    until("the move", || ids(&listed(&cli, "t")["adding"]) == [2]);
+    cli.ok("topic delete t --yes");
+
+    let ran = waiting.end();
+    assert!(ran.code == 0 && ran.err.contains("t-0 was deleted"), "{ran:?}");
+}
+
 /// Method: topic `u` is in place already, so its line shows that the wait has begun.
 #[test]
 fn a_wait_for_a_move_outlasts_a_restart_of_all_brokers() {

@@ -1,6 +1,7 @@
 //! Compacted topics on real brokers.
 
 use std::fs;
+use std::io::{BufRead, BufReader, read_to_string};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
@@ -62,6 +63,18 @@ fn metric(node: &Node, name: &str) -> u64 {
 
 fn compact_until(cli: &Cli, expected: &str) {
     until(expected, || cli.run("topic compact t").code == 0 && consume(cli) == expected);
+}
+
+/// Returns when the command says that it waits. The result waits for its success, and gives its stdout and the rest of its stderr.
+fn start_waiting(cli: &Cli, line: &str) -> impl FnOnce() -> String + use<> {
+    let mut child = cli.command(&format!("{line} --timeout 2m")).spawn().unwrap();
+    let mut said = BufReader::new(child.stderr.take().unwrap());
+    assert!((&mut said).lines().any(|line| line.unwrap().contains("waiting for up to")), "{line} does not wait");
+    move || {
+        let (said, ended) = (read_to_string(said).unwrap(), child.wait_with_output().unwrap());
+        assert!(ended.status.success(), "{said}");
+        String::from_utf8(ended.stdout).unwrap() + &said
+    }
 }
 
 fn has_file(dir: &Path, suffix: &str) -> bool {
@@ -161,6 +174,52 @@ fn a_stop_or_a_kill_during_a_throttled_pass_loses_nothing() {
     assert!(consume(&cli) == latest && !has_file(&dir, ".cleaned"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_compaction_waits_for_the_transaction_below_its_end_and_for_no_later_one() {
+    let (node, cli) = node(&["log.cleaner.backoff.ms=3600000"]);
+    produce(&cli, "a=1 a=2");
+    let client = Client::connect(ClientConfig::new(node.addr())).await.unwrap();
+    let mut producer =
+        TransactionalProducer::init(&client, TransactionConfig::new("id"), ProducerConfig::default()).await.unwrap();
+    producer.begin().unwrap();
+    producer.send(ProducerRecord::new("t").key("a").value("3")).await.unwrap();
+    producer.flush().await.unwrap();
+
+    let finish = start_waiting(&cli, "topic compact t");
+    producer.commit().await.unwrap();
+    producer.begin().unwrap();
+    producer.send(ProducerRecord::new("t").key("b").value("open")).await.unwrap();
+    producer.flush().await.unwrap();
+    finish();
+    assert_eq!(consume(&cli), "a=3");
+}
+
+/// Method: broker 2 is dead until all commands wait for it. Meanwhile `moved` leaves it, and `gone` is deleted.
+#[test]
+fn compact_and_verify_outlast_a_restart_follow_a_move_and_skip_a_deleted_topic() {
+    let (mut cluster, cli) = cluster(2);
+    for topic in ["moved", "gone"] {
+        cli.ok(&format!("topic create {topic} -r 2 {COMPACTED} -c min.insync.replicas=1"));
+        cli.ok(&format!("partition move {topic} --to 1,2"));
+        cli.ok(&format!("partition transfer-leader {topic}"));
+        cli.ok_with(&format!("topic produce {topic} -k a"), b"1\n2\n");
+    }
+    produce(&cli, "a=1 a=2");
+    cluster.kill(1);
+    cluster.until_in_sync("t", 1);
+    let [compact, verify] = ["topic compact t moved gone", "partition verify"].map(|line| start_waiting(&cli, line));
+
+    cli.ok("topic delete gone --yes");
+    cli.ok("partition move moved --to 1,3");
+    cluster.restart(1);
+    let (compacted, verified) = (compact(), verify());
+    let rows = compacted.lines().map(|line| Vec::from_iter(line.split_whitespace()));
+    let rows = Vec::from_iter(rows.filter(|row| row.contains(&"ok")).map(|row| row[..4].join(" ")));
+    assert_eq!(rows, ["moved 0 1 2", "moved 0 3 2", "t 0 1 2", "t 0 2 2"], "{compacted}");
+    assert!(compacted.contains("topic gone was deleted"), "{compacted}");
+    assert!(verified.contains("deleted meanwhile: gone") && verified.contains(" 1,3 "), "{verified}");
+}
+
 #[test]
 fn a_replica_that_was_away_still_gets_the_tombstone_and_may_lead() {
     let (mut cluster, cli) = cluster(3);
@@ -168,8 +227,8 @@ fn a_replica_that_was_away_still_gets_the_tombstone_and_may_lead() {
     cluster.kill(2);
     cluster.until_in_sync("t", 2);
     produce(&cli, "a= b=2");
-    let ran = cli.run("topic compact t");
-    assert!(ran.code == 1 && ran.err.contains("broker 3 is down"), "{ran:?}");
+    let ran = cli.run("topic compact t --timeout 3s");
+    assert!(ran.code == 1 && ran.err.contains("compacted: t-0 on broker 3: broker 3 is down"), "{ran:?}");
     assert_eq!(consume(&cli), "a= b=2");
     assert!(cli.ok("topic why-kept t").out.contains("until broker 3 is in sync"));
 
@@ -192,14 +251,15 @@ async fn a_replica_that_was_away_during_an_abort_shows_no_aborted_data() {
     producer.begin().unwrap();
     producer.send(ProducerRecord::new("t").key("a").value("aborted")).await.unwrap();
     producer.flush().await.unwrap();
-    assert!(cli.run("topic compact t").err.contains("open transaction"));
+    let ran = cli.run("topic compact t --timeout 3s");
+    assert!(ran.code == 1 && ran.err.contains("open transaction"), "{ran:?}");
     cluster.kill(2);
     cluster.until_in_sync("t", 2);
     producer.abort().await.unwrap();
     producer.begin().unwrap();
     producer.send(ProducerRecord::new("t").key("b").value("1")).await.unwrap();
     producer.commit().await.unwrap();
-    until("the marker is held", || cli.run("topic compact t").out.contains("until broker 3 is in sync"));
+    until("the marker is held", || cli.run("topic compact t --timeout 3s").out.contains("until broker 3 is in sync"));
 
     cluster.restart(2);
     cluster.until_in_sync("t", 3);
@@ -272,7 +332,7 @@ fn after_an_unclean_election_a_follower_gets_back_the_values_that_it_had_removed
     cluster.kill(1);
     cluster.until_in_sync("t", 1);
     produce(&cli, "a=2");
-    cli.run("topic compact t");
+    cli.run("topic compact t --timeout 3s");
     assert_eq!(consume(&cli), "b=1 a=2");
     cluster.kill(0);
     cluster.restart(1);

@@ -18,6 +18,8 @@ pub struct Gaps {
     /// The default does not wait, which suits a view that refreshes itself.
     is_patient: bool,
     pub partitions: BTreeMap<TopicPartition, ClientError>,
+    /// Topics that no longer exist. They are no gap.
+    pub deleted: BTreeSet<String>,
     /// Those that did not list their groups.
     brokers: BTreeMap<NodeId, ClientError>,
 }
@@ -55,7 +57,7 @@ impl Gaps {
         Ok(listed.found)
     }
 
-    /// An offset is negative if no record matches.
+    /// An offset is negative if no record matches. Leaves out deleted topics.
     pub async fn offsets(
         &mut self,
         client: &Client,
@@ -63,13 +65,16 @@ impl Gaps {
         spec: OffsetSpec,
         isolation: Isolation,
     ) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
-        let specs = partitions
-            .iter()
-            .filter(|tp| !self.partitions.contains_key(tp))
-            .map(|tp| (tp.clone(), spec))
-            .collect_tree();
         let wait = if self.is_patient && self.partitions.is_empty() { ELECTION_WAIT } else { Duration::ZERO };
-        let listed = client.list_available_offsets(&specs, isolation, wait).await?;
+        let listed = loop {
+            let is_known =
+                |tp: &TopicPartition| self.partitions.contains_key(tp) || self.deleted.contains(tp.topic.as_str());
+            let specs = partitions.iter().filter(|tp| !is_known(tp)).map(|tp| (tp.clone(), spec)).collect_tree();
+            match client.list_available_offsets(&specs, isolation, wait).await {
+                Err(ClientError::UnknownTopic { topic }) if self.deleted.insert(topic.clone()) => {}
+                listed => break listed?,
+            }
+        };
         self.partitions.extend(listed.missing);
         Ok(listed.found.into_iter().map(|(tp, found)| (tp, found.offset)).collect_tree())
     }

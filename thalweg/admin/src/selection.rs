@@ -6,8 +6,8 @@ use std::str::FromStr;
 use thalweg_client::ClientError;
 use thalweg_client::admin::Admin;
 use thalweg_client::consumer::topic_partition;
-use thalweg_model::TopicPartition;
 use thalweg_model::collect::CollectTree;
+use thalweg_model::{ErrorCode, TopicPartition};
 
 use crate::failure::Failure;
 
@@ -53,6 +53,11 @@ pub async fn existing(admin: &Admin, selections: &[Selection]) -> Result<BTreeSe
         }
     }
     Ok(found)
+}
+
+/// Whether a call about a topic that was listed has failed because the topic is gone.
+pub fn is_deleted(error: &ClientError) -> bool {
+    matches!(error, ClientError::UnknownTopic { .. }) || error.code() == Some(ErrorCode::UnknownTopicOrPartition)
 }
 
 /// Those of `known` that are selected; topics that are gone may be named too.

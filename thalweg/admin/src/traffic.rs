@@ -68,6 +68,11 @@ impl Traffic {
         self.flows.values().any(|flow| *flow == Flow::default())
     }
 
+    /// Takes the unmeasured partitions of the topics that are `is_new` for idle.
+    pub fn ignore_unmeasured(&mut self, is_new: impl Fn(&str) -> bool) {
+        self.flows.retain(|(topic, _), flow| *flow != Flow::default() || !is_new(topic));
+    }
+
     /// Whether every broker that was asked has measured all that it leads.
     pub fn is_complete(&self) -> bool {
         !self.has_gap && !self.is_measuring()

@@ -2,7 +2,7 @@
 
 use thalweg_client::ClientError;
 use thalweg_client::admin::Admin;
-use thalweg_client::admin::placement::{Order, PlacementReport, PlanStep};
+use thalweg_client::admin::placement::{Order, PlacementReport};
 use thalweg_coordinator::planner::Goals;
 use thalweg_model::ErrorCode;
 
@@ -88,13 +88,6 @@ pub fn is_empty_in(report: &PlacementReport, id: i32, notes: &mut Notes) -> Resu
         return Err(Failure::failed(format!("broker {id} has been undrained, and holds {}", first_names(&left))));
     }
     Ok(left.is_empty())
-}
-
-/// Whether one of the steps leads to a broker that has since been drained or removed.
-pub async fn has_lost_target(admin: &Admin, steps: &[PlanStep]) -> Result<bool, Failure> {
-    let brokers = admin.confirmed_placement(|_| true).await?.brokers;
-    let stays = |id: i32| brokers.iter().any(|broker| broker.id == id && !broker.is_draining);
-    Ok(!steps.iter().all(|step| step.newcomers().all(stays)))
 }
 
 pub fn not_empty(id: i32, cause: &str) -> Failure {

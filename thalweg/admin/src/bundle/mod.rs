@@ -34,6 +34,7 @@ use crate::doctor::diagnose_after;
 use crate::failure::Failure;
 use crate::health::examine;
 use crate::health::quorum::survey_quorum;
+use crate::selection::is_deleted;
 
 #[derive(Default)]
 pub struct Bundle {
@@ -105,6 +106,7 @@ impl Bundle {
                     part.configs = Some(configs(entries, |source| source == ConfigSource::Topic));
                     read_count += 1;
                 }
+                Some(Err(error)) if is_deleted(&error) => read_count += 1,
                 Some(Err(error)) => cause = error.to_string(),
                 None => break,
             }

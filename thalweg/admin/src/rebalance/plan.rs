@@ -7,9 +7,10 @@ use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::{Order, PlanStep};
 use thalweg_common::format::bytes;
 use thalweg_coordinator::planner::{self, Cluster, Goals, Move, Reason};
-use thalweg_model::NodeId;
 use thalweg_model::collect::CollectTree;
+use thalweg_model::{ErrorCode, NodeId};
 
+use super::progress::skip_deleted;
 use super::shares::{ShareChange, limits, shares};
 use super::situation::Situation;
 use crate::Notes;
@@ -206,11 +207,17 @@ impl PlanFile {
         PlanFile { version: VERSION, cluster_id: situation.report.cluster_id.clone(), steps }
     }
 
-    /// Starts the moves, if there are any.
-    pub async fn start(&self, admin: &Admin) -> Result<(), Failure> {
+    /// Starts the moves, if there are any. Removes those of topics that have been deleted.
+    pub async fn start(&mut self, admin: &Admin, notes: &mut Notes) -> Result<(), Failure> {
         self.check(&admin.placement().await?.cluster_id)?;
-        if !self.steps.is_empty() {
-            admin.order(&Order::Start { steps: self.steps.clone() }).await?;
+        while !self.steps.is_empty() {
+            match admin.order(&Order::Start { steps: self.steps.clone() }).await {
+                Err(refusal) if refusal.code() == Some(ErrorCode::InvalidRequest) => {
+                    let report = admin.confirmed_placement(|_| true).await?;
+                    notes.push(skip_deleted(&report, &mut self.steps).ok_or(refusal)?);
+                }
+                result => return Ok(result?),
+            }
         }
         Ok(())
     }

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::{PlacementReport, PlanStep, StepProgress};
-use thalweg_model::NodeId;
+use thalweg_model::{NodeId, TopicId};
+
+use crate::broker::obstacles::first_names;
 
 /// Counts of moves, and bytes.
 #[derive(Debug, Default)]
@@ -59,7 +61,7 @@ pub async fn progress_of(admin: &Admin, report: &PlacementReport, steps: &[PlanS
 }
 
 /// Infers a step's state from the placement. Its own `progress` may come from an earlier report.
-fn seen(report: &PlacementReport, step: &PlanStep) -> StepProgress {
+pub fn seen(report: &PlacementReport, step: &PlanStep) -> StepProgress {
     let topic = report.topics.iter().find(|topic| topic.name == step.topic && topic.id == step.topic_id);
     let index = usize::try_from(step.partition).ok();
     let Some(partition) = topic.zip(index).and_then(|(topic, index)| topic.partitions.get(index)) else {
@@ -73,6 +75,17 @@ fn seen(report: &PlacementReport, step: &PlanStep) -> StepProgress {
         (false, false) if partition.replicas == step.from => StepProgress::Waiting,
         (true | false, false) => StepProgress::Overtaken,
     }
+}
+
+/// Removes the steps whose topics no longer exist, and returns a note that names those. `report` must be confirmed.
+pub fn skip_deleted(report: &PlacementReport, steps: &mut Vec<PlanStep>) -> Option<String> {
+    let ids = BTreeSet::from_iter(report.topics.iter().map(|topic| topic.id.as_str()));
+    // An id that is none is a mistake in the plan, which the broker refuses.
+    let is_deleted = |id: &str| !ids.contains(id) && TopicId::from_base64(id).is_some();
+    let skipped = Vec::from_iter(steps.extract_if(.., |step| is_deleted(&step.topic_id)).map(|step| step.topic));
+    let count = skipped.len();
+    let topics = Vec::from_iter(BTreeSet::from_iter(skipped));
+    (count > 0).then(|| format!("skipped {count} move(s) of deleted topics: {}", first_names(&topics)))
 }
 
 /// The running plan of `report` with its progress.

@@ -54,9 +54,16 @@ impl Situation {
 
     async fn read(admin: &Admin, awaits_traffic: bool) -> Result<Situation, ClientError> {
         let deadline = Instant::now() + MEASURING_MAX;
+        let mut first_ids = None;
         let (report, traffic) = loop {
             let report = admin.placement().await?;
-            let traffic = Traffic::ask(admin, serving(&report).into_iter().map(NodeId), &mut Notes::new()).await?;
+            let mut traffic = Traffic::ask(admin, serving(&report).into_iter().map(NodeId), &mut Notes::new()).await?;
+            // Where topics come and go, one of them is always too young to be measured.
+            let ids = report.topics.iter().map(|topic| topic.id.clone());
+            let first_ids = first_ids.get_or_insert_with(|| BTreeSet::from_iter(ids));
+            let older = report.topics.iter().filter(|topic| first_ids.contains(&topic.id));
+            let older = BTreeSet::from_iter(older.map(|topic| topic.name.as_str()));
+            traffic.ignore_unmeasured(|topic| !older.contains(topic));
             if !awaits_traffic || !traffic.is_measuring() || deadline <= Instant::now() {
                 break (report, Some(traffic).filter(Traffic::is_complete));
             }

@@ -11,7 +11,7 @@ use thalweg_client::admin::Admin;
 use crate::shared::connection::Connection;
 use crate::shared::outage::read_with_retries;
 use crate::shared::output::{note, with_notes};
-use crate::shared::watch_plan::{LineOptions, line, watch};
+use crate::shared::watch_plan::{LineOptions, follow, line};
 
 #[derive(Debug, Args)]
 pub struct Drain {
@@ -32,12 +32,8 @@ impl Drain {
             if self.no_wait {
                 return Ok(());
             }
-            if let Err(failure) = watch(&admin, &moves.steps).await
-                && !drain::has_lost_target(&admin, &moves.steps).await?
-            {
-                // The moves of a deleted topic are not needed.
-                return if self.is_empty(&admin).await? { Ok(()) } else { Err(failure) };
-            }
+            // The loop below makes up for moves that were not made, as long as the broker is draining.
+            follow(&admin, &moves.steps).await?;
         }
 
         let (mut progressed_at, mut told_at) = (Instant::now(), Instant::now());

@@ -7,10 +7,12 @@ use thalweg_client::{Client, ClientError, Consumer, ConsumerConfig, Isolation, O
 use thalweg_model::{Offset, TopicPartition};
 
 use super::range::Task;
+use crate::shared::outage::check_silence;
 
 pub struct Reader {
     client: Client,
     consumer: Consumer,
+    tp: TopicPartition,
     /// Of the topic for which the range was planned.
     topic_id: String,
     next: Offset,
@@ -23,7 +25,7 @@ impl Reader {
         let mut consumer = Consumer::new(client, config())?;
         consumer.assign([(tp.clone(), StartAt::Offset(task.at))])?;
         let (client, topic_id) = (client.clone(), task.begun.topic_id.clone());
-        Ok(Reader { client, consumer, topic_id, next: task.at, end: Offset(task.begun.to) })
+        Ok(Reader { client, consumer, tp: tp.clone(), topic_id, next: task.at, end: Offset(task.begun.to) })
     }
 
     /// The next records, and how many offsets of the range they cover. The last set can reach beyond the range.
@@ -39,13 +41,10 @@ impl Reader {
                     self.next = set.next_offset.min(end);
                     return Ok(Some((set, self.next.since(next).unsigned_abs())));
                 }
-                Ok(None) if started.elapsed() > SILENCE_MAX => {
-                    return Err(Failure::no_cluster(format!(
-                        "no record arrived for {} s, at offset {next} of {end}; see `thalweg cluster health`",
-                        SILENCE_MAX.as_secs()
-                    )));
+                Ok(None) => {
+                    let checked = check_silence(&self.client, self.tp.topic.as_str(), started).await;
+                    checked.map_err(|failure| failure.at(&format!("at offset {next} of {end}")))?;
                 }
-                Ok(None) => {}
                 Err(ClientError::OffsetOutOfRange { .. }) => {
                     return Err(Failure::failed(format!(
                         "offset {next} is not in the log any more; run it again to see which records were deleted"
@@ -79,4 +78,3 @@ pub fn config() -> ConsumerConfig {
 
 const RECREATED: &str = "the topic was deleted and created again during the export";
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
-pub const SILENCE_MAX: Duration = Duration::from_secs(60);

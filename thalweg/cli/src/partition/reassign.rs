@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use thalweg_admin::broker::obstacles::first_names;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::selection::{Selection, existing};
 use thalweg_client::ClientError;
@@ -51,6 +52,11 @@ impl Move {
             note("a plan is running, and starts its own moves again; `thalweg rebalance cancel` ends it");
         }
 
+        let mut ids = BTreeMap::new();
+        for Selection { topic, .. } in &self.selections {
+            ids.insert(topic.as_str(), admin.topic(topic).await?.id.to_base64());
+        }
+
         let mut refused = None;
         let mut begun = Vec::new();
         for (tp, result) in admin.reassign(&wanted).await? {
@@ -61,7 +67,7 @@ impl Move {
             }
         }
         if !self.no_wait {
-            until_settled(&admin, begun, &self.to).await?;
+            until_settled(&admin, begun, &ids, &self.to).await?;
         }
         match refused {
             Some(error) => Err(error.into()),
@@ -71,10 +77,16 @@ impl Move {
 }
 
 /// Returns once none of these is being moved. Stopped, it changes nothing: moves go on by themselves.
+/// `ids` are those of the topics when the moves began.
 ///
 /// # Errors
 /// A partition has ended up on other brokers than `to`, which is empty for a cancellation.
-async fn until_settled(admin: &Admin, mut left: Vec<TopicPartition>, to: &[i32]) -> Result<(), Failure> {
+async fn until_settled(
+    admin: &Admin,
+    mut left: Vec<TopicPartition>,
+    ids: &BTreeMap<&str, String>,
+    to: &[i32],
+) -> Result<(), Failure> {
     let mut missed = Vec::new();
     while !left.is_empty() {
         let moving = read_with_retries(|| admin.reassignments()).await.map_err(wait_failure)?;
@@ -83,7 +95,8 @@ async fn until_settled(admin: &Admin, mut left: Vec<TopicPartition>, to: &[i32])
         // A lagging broker does not list a new move either. Kafka lists them at its controller.
         let report = if ended.is_empty() { None } else { current_placement(admin).await? };
         let topics = report.as_ref().map(|report| {
-            BTreeMap::from_iter(report.topics.iter().map(|topic| (topic.name.as_str(), &topic.partitions)))
+            let same = report.topics.iter().filter(|topic| ids.get(topic.name.as_str()) == Some(&topic.id));
+            BTreeMap::from_iter(same.map(|topic| (topic.name.as_str(), &topic.partitions)))
         });
         for tp in ended {
             let placed = topics.as_ref().and_then(|topics| topics.get(tp.topic.as_str())?.get(tp.partition.0 as usize));
@@ -94,8 +107,10 @@ async fn until_settled(admin: &Admin, mut left: Vec<TopicPartition>, to: &[i32])
                 note(&format!("{tp} is no longer being moved"));
             } else if has_arrived || report.is_none() {
                 note(&format!("{tp} has finished moving"));
+            } else if placed.is_none() {
+                note(&format!("{tp} was deleted meanwhile, and is skipped"));
             } else {
-                missed.push(tp);
+                missed.push(tp.to_string());
             }
         }
 
@@ -104,11 +119,13 @@ async fn until_settled(admin: &Admin, mut left: Vec<TopicPartition>, to: &[i32])
         }
     }
 
-    let Some(first) = missed.first() else { return Ok(()) };
+    if missed.is_empty() {
+        return Ok(());
+    }
     Err(Failure::failed(format!(
-        "{} move(s) were not made, such as that of {first}: it was cancelled or replaced, or the topic was deleted; \
-         see `thalweg partition list`",
-        missed.len()
+        "{} move(s) were not made, because they were cancelled or replaced: {}; see `thalweg partition list`",
+        missed.len(),
+        first_names(&missed)
     )))
 }
 

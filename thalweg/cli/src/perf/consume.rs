@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use thalweg_admin::failure::Failure;
-use thalweg_client::{Consumer, ConsumerConfig, Isolation, OffsetSpec, StartAt};
+use thalweg_client::{Client, Consumer, ConsumerConfig, Isolation, OffsetSpec, StartAt};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{Offset, TopicPartition};
 
 use super::summary::{Latencies, Summary};
 use crate::shared::connection::Connection;
+use crate::shared::outage::check_silence;
 use crate::shared::output::Output;
 use crate::shared::stop::Stop;
 
@@ -59,7 +60,7 @@ impl Consume {
         tokio::select! {
             biased;
             () = stop.asked() => {}
-            read = self.read(&mut consumer, ends, &mut latencies, &mut counted) => read?,
+            read = self.read(&client, &mut consumer, ends, &mut latencies, &mut counted) => read?,
         }
         let took = started.elapsed();
         let share = counted.waited.as_secs_f64() / took.as_secs_f64().max(1e-9);
@@ -84,6 +85,7 @@ impl Consume {
 
     async fn read(
         &self,
+        client: &Client,
         consumer: &mut Consumer,
         mut ends: BTreeMap<TopicPartition, Offset>,
         latencies: &mut Latencies,
@@ -92,12 +94,14 @@ impl Consume {
         let start = StartAt::Spec(OffsetSpec::Earliest);
         consumer.assign(ends.keys().map(|tp| (tp.clone(), start)))?;
         let max = self.records.unwrap_or(u64::MAX);
+        let mut heard_at = Instant::now();
         while !ends.is_empty() && counted.record_count < max {
             let before = Instant::now();
             let set = consumer.poll(POLL_TIMEOUT).await?;
             let wait = before.elapsed();
             counted.waited += wait;
             if let Some(set) = set {
+                heard_at = before + wait;
                 latencies.record(wait);
                 let tp = set.tp.clone();
                 for record in set {
@@ -113,6 +117,9 @@ impl Consume {
             } else {
                 // A log may end in offsets without records, such as transaction markers.
                 ends.retain(|tp, end| consumer.position(tp).is_none_or(|position| position < *end));
+                if let Some(tp) = ends.keys().next() {
+                    check_silence(client, &self.topic, heard_at).await.map_err(|cause| cause.at(&tp.to_string()))?;
+                }
             }
         }
         Ok(())

@@ -47,7 +47,7 @@ impl Apply {
             }
         };
         let admin = self.connection.open().await?.admin();
-        let file = match input {
+        let mut file = match input {
             Input::Plan(plan) => plan,
             Input::Kafka(reassignment) => {
                 let situation = with_notes(async |notes| Situation::fetch(&admin, false, notes).await).await?;
@@ -56,7 +56,7 @@ impl Apply {
                 PlanFile::new(&situation, steps)
             }
         };
-        file.start(&admin).await?;
+        with_notes(async |notes| file.start(&admin, notes).await).await?;
         let steps = file.steps;
         if steps.is_empty() {
             note("the plan moves nothing");

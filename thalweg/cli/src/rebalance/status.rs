@@ -36,9 +36,6 @@ impl Status {
         }
         let progress = progress_of(&admin, &report, &plan.steps).await;
         print_line(&format!("plan {}: {}", plan.id, watch_plan::line(&progress, LineOptions::default())))?;
-        for broker in progress.waits_for {
-            note(&format!("broker {broker} is down; its moves resume when it returns"));
-        }
         if self.output.format.is_wide() {
             let mut table = Table::new(&["PARTITION", "FROM", "TO", "BYTES", "PROGRESS", "WHY"]);
             for step in &plan.steps {

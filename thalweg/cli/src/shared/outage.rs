@@ -1,8 +1,9 @@
-//! Keeps a command waiting while brokers or coordinators restart.
+//! Keeps a command waiting while brokers or coordinators restart, and ends a wait that leads nowhere.
 
 use std::time::{Duration, Instant};
 
-use thalweg_client::ClientError;
+use thalweg_admin::failure::Failure;
+use thalweg_client::{Client, ClientError};
 use thalweg_model::ErrorCode;
 
 use super::output::note;
@@ -38,5 +39,21 @@ where
     }
 }
 
+/// For a reader of `topic` that has had no record since `since`, and has not reached its end.
+///
+/// # Errors
+/// The topic was deleted, or the silence has lasted for [`SILENCE_MAX`].
+pub async fn check_silence(client: &Client, topic: &str, since: Instant) -> Result<(), Failure> {
+    if let Err(ClientError::UnknownTopic { .. }) = client.topic(topic, false).await {
+        return Err(Failure::not_found(format!("topic {topic} was deleted before it was read to the end")));
+    }
+    if since.elapsed() < SILENCE_MAX {
+        return Ok(());
+    }
+    let seconds = SILENCE_MAX.as_secs();
+    Err(Failure::no_cluster(format!("no record arrived for {seconds} s; see `thalweg cluster health`")))
+}
+
+pub const SILENCE_MAX: Duration = Duration::from_secs(60);
 const FAILURE_DURATION_MAX: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

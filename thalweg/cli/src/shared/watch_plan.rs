@@ -1,16 +1,18 @@
 //! Shows the progress of a rebalance plan.
 
-use std::io::{self, IsTerminal, Write};
+use std::collections::BTreeSet;
+use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
+use thalweg_admin::broker::obstacles::first_names;
 use thalweg_admin::failure::Failure;
-use thalweg_admin::rebalance::progress::{PlanProgress, progress_of};
+use thalweg_admin::rebalance::progress::{PlanProgress, progress_of, seen, skip_deleted};
 use thalweg_client::admin::Admin;
-use thalweg_client::admin::placement::PlanStep;
-use thalweg_common::format::bytes;
+use thalweg_client::admin::placement::{PlacementReport, PlanStep, StepProgress};
+use thalweg_common::format::{bytes, list};
 
 use super::outage::read_with_retries;
-use super::output::note;
+use super::output::{note, redraw};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LineOptions {
@@ -33,8 +35,12 @@ pub fn line(progress: &PlanProgress, show: LineOptions) -> String {
         let left = progress.bytes.saturating_sub(progress.copied) / rate;
         format!(", {}/s, {} left", bytes(rate), duration(left))
     });
+    let down = match progress.waits_for.is_empty() {
+        true => String::new(),
+        false => format!("; broker {} is down, and its moves resume when it returns", list(&progress.waits_for)),
+    };
     format!(
-        "{bar}{share} %: {} of {total} moves done, {} in progress, {} of {} copied{rate}",
+        "{bar}{share} %: {} of {total} moves done, {} in progress, {} of {} copied{rate}{down}",
         progress.done,
         progress.moving,
         bytes(progress.copied),
@@ -45,20 +51,41 @@ pub fn line(progress: &PlanProgress, show: LineOptions) -> String {
 /// Prints the progress until the plan ends.
 ///
 /// # Errors
-/// Moves were left out, or no broker answers for long.
+/// Moves of topics that still exist were not made, or no broker answers for long.
 pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
+    let missed = follow(admin, steps).await?;
+    if missed.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::failed(format!(
+        "the plan has ended with {} move(s) not made: {}; it was cancelled, or another command moved these partitions; \
+         `thalweg rebalance plan` shows what is left to do",
+        missed.len(),
+        first_names(&missed)
+    )))
+}
+
+/// As [`watch`], but returns the partitions whose moves were not made.
+pub async fn follow(admin: &Admin, steps: &[PlanStep]) -> Result<Vec<String>, Failure> {
+    // A drain or `rebalance.auto` may start the next plan between two looks.
+    let is_running = |report: &PlacementReport| {
+        report.plan.as_ref().is_some_and(|plan| plan.steps.iter().map(destination).eq(steps.iter().map(destination)))
+    };
+    // A partition may move again while the plan still runs.
+    let mut made = BTreeSet::new();
     let is_terminal = io::stderr().is_terminal();
     let started = Instant::now();
     let (mut looks_without, mut was_seen) = (0, false);
     let (mut last, mut rate, mut told) = (None::<(Instant, u64)>, None::<u64>, 0);
     loop {
-        let report = read_with_retries(|| admin.confirmed_placement(|report| report.plan.is_none())).await;
+        let report = read_with_retries(|| admin.confirmed_placement(|report| !is_running(report))).await;
         let report = report.map_err(|error| Failure::from(error).at("the plan continues without this command"))?;
 
         let progress = progress_of(admin, &report, steps).await;
-        was_seen |= report.plan.is_some();
+        made.extend(steps.iter().filter(|step| seen(&report, step) == StepProgress::Done).map(destination));
+        was_seen |= is_running(&report);
         // A broker of an earlier release may not have heard of the plan yet.
-        looks_without = if report.plan.is_some() { 0 } else { looks_without + 1 };
+        looks_without = if is_running(&report) { 0 } else { looks_without + 1 };
         let has_ended = looks_without > 0 && (was_seen || looks_without > 3);
 
         let now = Instant::now();
@@ -69,8 +96,7 @@ pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
         last = Some((now, progress.copied));
         let show = LineOptions { bytes_per_second: rate, with_bar: is_terminal };
         if is_terminal {
-            // Progress is optional, so a closed stderr is no error.
-            let _ = write!(io::stderr(), "\r\x1b[K{}", line(&progress, show));
+            redraw(&line(&progress, show));
         } else if has_ended || now.duration_since(started).as_secs() / TOLD_EVERY_S >= told {
             told = now.duration_since(started).as_secs() / TOLD_EVERY_S + 1;
             note(&line(&progress, show));
@@ -80,7 +106,9 @@ pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
             if is_terminal {
                 note("");
             }
-            return ended(&progress);
+            let mut left = Vec::from_iter(steps.iter().filter(|step| !made.contains(&destination(step))).cloned());
+            skip_deleted(&report, &mut left).iter().for_each(|line| note(line));
+            return Ok(left.iter().map(|step| format!("{}-{}", step.topic, step.partition)).collect());
         }
         // Each look reads the placement of the whole cluster.
         let partition_count: usize = report.topics.iter().map(|topic| topic.partitions.len()).sum();
@@ -88,15 +116,8 @@ pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
     }
 }
 
-fn ended(progress: &PlanProgress) -> Result<(), Failure> {
-    let left = progress.left_out + progress.waiting + progress.moving;
-    if left == 0 {
-        return Ok(());
-    }
-    Err(Failure::failed(format!(
-        "the plan has ended with {left} moves not made: the partitions were moved or deleted, or the plan was cancelled; \
-         `thalweg rebalance plan` shows what is left to do"
-    )))
+fn destination(step: &PlanStep) -> (&str, i32, &[i32]) {
+    (&step.topic_id, step.partition, &step.to)
 }
 
 /// `40 s`, `12 min`, `3 h 5 min`.

@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::start::StartPoint;
+use crate::shared::output::note;
 
 /// What the user has asked for.
 #[derive(Clone, Copy)]
@@ -21,6 +22,8 @@ pub(super) struct Span {
     /// `None`: the command waits for new records.
     pub(super) to: Option<StartPoint>,
     pub(super) isolation: Isolation,
+    /// A pattern has chosen the topics, so none of them has to stay.
+    pub(super) skips_deleted: bool,
 }
 
 /// A partition is `pending` until its leader answers. Then it has a start, and an end if the span has one.
@@ -33,6 +36,8 @@ pub(super) struct Bounds {
     pub(super) pending: BTreeMap<TopicPartition, Option<ClientError>>,
     pub(super) starts: BTreeMap<TopicPartition, StartAt>,
     pub(super) ends: BTreeMap<TopicPartition, Offset>,
+    /// The topics that have been skipped.
+    pub(super) deleted: BTreeSet<String>,
 }
 
 struct Answer {
@@ -56,6 +61,7 @@ impl Bounds {
             pending: partitions.iter().map(|tp| (tp.clone(), None)).collect_tree(),
             starts: BTreeMap::new(),
             ends: BTreeMap::new(),
+            deleted: BTreeSet::new(),
         };
         bounds.start_lookups(partitions, Duration::ZERO);
 
@@ -71,6 +77,21 @@ impl Bounds {
         self.span.to.is_some()
     }
 
+    /// Ends the reading of a deleted topic.
+    ///
+    /// # Errors
+    /// `failure`, if the user has named the topic.
+    pub(super) fn skip_deleted(&mut self, topic: &str, failure: Failure) -> Result<(), Failure> {
+        if !self.span.skips_deleted {
+            return Err(failure);
+        }
+        if self.deleted.insert(topic.to_owned()) {
+            note(&format!("topic {topic} was deleted meanwhile, and is skipped"));
+        }
+        self.pending.retain(|tp, _| tp.topic.as_str() != topic);
+        Ok(())
+    }
+
     /// Returns the partitions that have been found since the last call.
     pub(super) fn update(&mut self) -> Result<Vec<TopicPartition>, Failure> {
         let mut answers = Vec::new();
@@ -83,10 +104,15 @@ impl Bounds {
     fn take(&mut self, answers: Vec<Answer>) -> Result<Vec<TopicPartition>, Failure> {
         let (mut logs, mut missing) = (BTreeMap::new(), BTreeMap::new());
         for answer in answers {
+            for topic in &answer.gaps.deleted {
+                self.skip_deleted(topic, ClientError::UnknownTopic { topic: topic.clone() }.into())?;
+            }
             logs.extend(answer.logs);
             missing.extend(answer.gaps.partitions);
             self.ends.extend(answer.ends);
         }
+        logs.retain(|tp, _| !self.deleted.contains(tp.topic.as_str()));
+        missing.retain(|tp, _| !self.deleted.contains(tp.topic.as_str()));
         self.span.to.map_or(Ok(()), |to| to.check(&logs, "--to"))?;
         self.span.from.check(&logs, "-o")?;
 

@@ -1,7 +1,6 @@
 //! `thalweg topic consume`: records to stdout.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use thalweg_admin::gaps::behind_transactions;
 use thalweg_admin::group::intent::refuse_share_id;
 use thalweg_client::admin::GroupKind;
 use thalweg_client::consumer::{Assignor, topic_partition};
-use thalweg_client::{Consumer, ConsumerConfig, GroupProtocol, Isolation, OffsetReset, TopicInfo};
+use thalweg_client::{ClientError, Consumer, ConsumerConfig, GroupProtocol, Isolation, OffsetReset, TopicInfo};
 use thalweg_common::format::grouped;
 use thalweg_common::search::Search;
 use thalweg_common::text::shell_word;
@@ -32,7 +31,7 @@ use super::start::StartPoint;
 use super::view::{View, ViewOptions};
 use super::workers::Workers;
 use crate::shared::connection::Connection;
-use crate::shared::output::note;
+use crate::shared::output::{note, print_line};
 use crate::shared::patterns::{matcher, matching_topics, no_match};
 use crate::shared::record_format::Printer;
 use crate::shared::registry::RegistryOptions;
@@ -111,6 +110,9 @@ pub struct Consume {
     registry: RegistryOptions,
     #[arg(skip)]
     pub(super) console: Option<console::Output>,
+    /// A member commits nothing.
+    #[arg(skip)]
+    keeps_offsets: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -142,13 +144,16 @@ impl Consume {
             matches_name = Some(matcher(&self.topics)?);
             let matching = matching_topics(&client.admin(), &self.topics).await?;
             self.topics = matching.into_iter().map(|topic| topic.name).collect();
-            if self.topics.is_empty() {
-                return Err(no_match());
-            }
         }
         let mut topics = Vec::new();
         for topic in &self.topics {
-            topics.push(client.topic(topic, false).await?);
+            match client.topic(topic, false).await {
+                Err(ClientError::UnknownTopic { .. }) if self.regex => {}
+                found => topics.push(found?),
+            }
+        }
+        if topics.is_empty() {
+            return Err(no_match());
         }
         if let Some(group) = self.group.as_deref().filter(|_| self.share) {
             let (count_max, exits_when_drained) = (self.count.unwrap_or(u64::MAX), self.exit);
@@ -165,7 +170,7 @@ impl Consume {
         if from == StartPoint::Stored && self.group.is_none() {
             return Err(Failure::usage("-o stored needs a group: -G GROUP"));
         }
-        let span = Span { from, to: self.end(), isolation: self.isolation() };
+        let span = Span { from, to: self.end(), isolation: self.isolation(), skips_deleted: self.regex };
         let partitions = self.wanted_partitions(&topics)?;
         let merge = self.merge.then(|| Merge::new(&partitions));
         if self.merge {
@@ -218,7 +223,7 @@ impl Consume {
             if reading.printing.stop.was_asked() {
                 return Err(Failure::interrupted("the count is incomplete"));
             }
-            writeln!(io::stdout(), "{}", reading.printing.printed_count)?;
+            print_line(&reading.printing.printed_count.to_string())?;
         }
         Ok(closed?)
     }
@@ -258,9 +263,13 @@ impl Consume {
         };
         self.committed |= self.connection.take_property("isolation.level", is_committed)?.unwrap_or(false);
         if self.group.is_some() {
-            let refusal = "this command always commits in a group; remove this setting, or read without a group";
-            let check = |text: &str| if text.eq_ignore_ascii_case("true") { Ok(()) } else { Err(refusal.to_owned()) };
-            self.connection.take_property("enable.auto.commit", check)?;
+            let is_off = |text: &str| match text.to_ascii_lowercase().as_str() {
+                "true" => Ok(false),
+                "false" if self.share => Err("--share accepts each record that it prints; remove this setting".into()),
+                "false" => Ok(true),
+                _ => Err("expected true or false".to_owned()),
+            };
+            self.keeps_offsets = self.connection.take_property("enable.auto.commit", is_off)?.unwrap_or(false);
         }
         Ok(())
     }
@@ -314,6 +323,7 @@ impl Consume {
         };
         Ok(ConsumerConfig {
             group_id: self.group.clone(),
+            auto_commit: ConsumerConfig::default().auto_commit.filter(|_| !self.keeps_offsets),
             offset_reset,
             isolation: self.isolation(),
             assignors: self.classic_assignors()?,

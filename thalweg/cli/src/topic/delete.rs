@@ -1,16 +1,17 @@
 //! `thalweg topic delete`.
 
 use clap::Args;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use thalweg_admin::failure::Failure;
-use thalweg_admin::topic::{change, losses};
+use thalweg_admin::topic::change;
+use thalweg_admin::topic::losses::{self, LossView};
 use thalweg_client::admin::Admin;
-use thalweg_client::{ClientError, TopicInfo};
+use thalweg_client::{Client, ClientError, TopicInfo};
 
-use crate::shared::confirm::Confirm;
 use crate::shared::connection::Connection;
 use crate::shared::output::{note, with_notes};
 use crate::shared::patterns::{matching_topics, no_match};
+use crate::shared::preview::Preview;
 
 #[derive(Debug, Args)]
 pub struct Delete {
@@ -23,27 +24,32 @@ pub struct Delete {
     #[arg(long)]
     if_exists: bool,
     #[command(flatten)]
-    confirm: Confirm,
+    preview: Preview,
     #[command(flatten)]
     connection: Connection,
 }
 
 impl Delete {
     pub async fn run(mut self) -> Result<(), Failure> {
-        let admin = self.connection.open().await?.admin();
-        if self.regex {
-            let topics = matching_topics(&admin, &self.topics).await?;
+        let client = self.connection.open().await?;
+        let (admin, mut lost) = (client.admin(), Vec::new());
+        if self.regex || self.preview.is_wanted() {
+            let topics =
+                if self.regex { matching_topics(&admin, &self.topics).await? } else { self.named(&admin).await? };
             if topics.is_empty() && !self.if_exists {
                 return Err(no_match());
             }
-            self.topics = self.confirmed(&admin, topics).await?;
-        } else if self.confirm.will_ask() {
-            self.topics = self.confirmed(&admin, self.named(&admin).await?).await?;
+            lost = self.confirmed(&client, &topics).await?;
+            self.topics = topics.into_iter().map(|topic| topic.name).collect();
+        }
+        if self.preview.dry_run {
+            note("nothing was deleted: --dry-run");
+            return self.preview.report(&lost);
         }
         for name in &self.topics {
-            with_notes(async |notes| change::delete(&admin, name, self.if_exists, notes).await).await?;
+            with_notes(async |notes| change::delete(&admin, name, self.if_exists || self.regex, notes).await).await?;
         }
-        Ok(())
+        self.preview.report(&lost)
     }
 
     async fn named(&self, admin: &Admin) -> Result<Vec<TopicInfo>, Failure> {
@@ -59,14 +65,21 @@ impl Delete {
         Ok(topics)
     }
 
-    async fn confirmed(&self, admin: &Admin, topics: Vec<TopicInfo>) -> Result<Vec<String>, Failure> {
-        if !topics.is_empty() && !self.confirm.is_given() {
-            let lines = stream::iter(&topics).map(|topic| losses::of_deletion(admin, topic)).buffered(COUNTED_AT_ONCE);
-            lines.for_each(|line| async move { note(&line) }).await;
-            self.confirm.ask()?;
-            losses::check_not_replaced(admin, &topics).await?;
+    async fn confirmed(&self, client: &Client, topics: &[TopicInfo]) -> Result<Vec<LossView>, Failure> {
+        let Preview { dry_run, confirm, .. } = &self.preview;
+        // A pattern is confirmed on any terminal.
+        let asks = !dry_run && (confirm.will_ask() || (self.regex && !confirm.is_given()));
+        if topics.is_empty() || !(asks || self.preview.is_wanted()) {
+            return Ok(Vec::new());
         }
-        Ok(topics.into_iter().map(|topic| topic.name).collect())
+        let counted = stream::iter(topics).map(|topic| losses::of_deletion(client, topic)).buffered(COUNTED_AT_ONCE);
+        let lost: Vec<LossView> = counted.try_collect().await?;
+        lost.iter().for_each(|loss| note(&loss.description));
+        if asks {
+            confirm.ask()?;
+            losses::check_not_replaced(&client.admin(), topics).await?;
+        }
+        Ok(lost)
     }
 }
 

@@ -41,19 +41,29 @@ impl Scope<'_> {
                 if self.bounds.has_end()
                     && let Err(error @ ClientError::UnknownTopic { .. }) = self.client.topic(&known.name, false).await
                 {
-                    return Err(error.into());
+                    self.bounds.skip_deleted(&known.name, error.into())?;
                 }
                 continue;
             };
             if topic.id != known.id && !topic.id.is_zero() && !known.id.is_zero() {
                 let change = format!("topic {} was deleted and created again", topic.name);
                 if self.bounds.has_end() {
-                    return Err(Failure::failed(format!("{change}; repeat the command to read the new one")));
+                    let failure = Failure::failed(format!("{change}; repeat the command to read the new one"));
+                    self.bounds.skip_deleted(&known.name, failure)?;
+                    continue;
                 }
                 note(&format!("warning: {change}"));
             }
             is_resized |= topic.partition_count() != known.partition_count();
             known.clone_from(topic);
+        }
+
+        if self.bounds.has_end() && !self.bounds.deleted.is_empty() {
+            let is_deleted = |topic: &str| self.bounds.deleted.contains(topic);
+            self.topics.retain(|topic| !is_deleted(&topic.name));
+            for tp in consumer.assignment().iter().filter(|tp| is_deleted(tp.topic.as_str())) {
+                let _ = consumer.pause(tp);
+            }
         }
 
         let known_count = self.topics.len();
@@ -130,7 +140,9 @@ impl Scope<'_> {
     /// Whether each partition that is read has come to where it ended when we began.
     pub(super) fn is_at_end(&self, consumer: &Consumer) -> bool {
         // A group member may have nothing for a while: others are still reading.
-        self.bounds.has_end() && self.unread(consumer).next().is_none() && !consumer.assignment().is_empty()
+        self.bounds.has_end()
+            && self.unread(consumer).next().is_none()
+            && (!consumer.assignment().is_empty() || self.topics.is_empty())
     }
 
     /// This command's partitions that have not come to their end.
@@ -141,7 +153,8 @@ impl Scope<'_> {
 
     pub(super) fn has_polled_all(&self, consumer: &Consumer, tp: &TopicPartition) -> bool {
         let end = self.bounds.ends.get(tp).copied().unwrap_or(Offset::ZERO);
-        self.bounds.has_end() && !self.bounds.pending.contains_key(tp) && consumer.position(tp) >= Some(end)
+        let is_at_end = !self.bounds.pending.contains_key(tp) && consumer.position(tp) >= Some(end);
+        self.bounds.has_end() && (is_at_end || self.bounds.deleted.contains(tp.topic.as_str()))
     }
 
     /// The number of offsets before the ends, in the partitions whose positions are known.

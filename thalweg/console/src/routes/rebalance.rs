@@ -24,14 +24,15 @@ pub async fn plan(call: &mut Call) -> Result<Reply> {
 }
 
 pub async fn apply(call: &mut Call) -> Result<Reply> {
-    let plan: PlanFile = serde_json::from_value(call.parameters.value("plan"))
+    let mut plan: PlanFile = serde_json::from_value(call.parameters.value("plan"))
         .map_err(|error| ApiError::invalid(format!("plan: {error}")))?;
+    let mut notes = Notes::new();
     if !call.parameters.finish_with_dry_run()? {
-        plan.start(&call.admin()).await?;
+        plan.start(&call.admin(), &mut notes).await?;
     }
     let mut line = call.command("rebalance/apply", None);
     line.switch("--no-wait", true);
-    Ok(line.reply_empty())
+    Ok(line.reply(json!(null), notes))
 }
 
 pub async fn status(call: &mut Call) -> Result<Reply> {

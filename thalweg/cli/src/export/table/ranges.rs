@@ -11,7 +11,8 @@ use super::of_client;
 use super::plan::Mark;
 use super::topic::Topic;
 use crate::export::decoding::SAMPLES_MAX;
-use crate::export::reader::{self, SILENCE_MAX};
+use crate::export::reader;
+use crate::shared::outage::SILENCE_MAX;
 
 /// Not empty.
 #[derive(Clone, Copy, Debug)]

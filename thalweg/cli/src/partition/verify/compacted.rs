@@ -8,7 +8,7 @@ use thalweg_common::format::list;
 use thalweg_model::{NodeId, Offset, TopicPartition};
 use thalweg_wire::compaction::ReplicaCompaction;
 
-use super::Comparison;
+use super::{Comparison, Problem};
 
 impl Comparison {
     pub(super) async fn is_compacted(&self, admin: &Admin, tp: &TopicPartition) -> bool {
@@ -42,23 +42,23 @@ impl Comparison {
         tp: &TopicPartition,
         node: NodeId,
         mut from: Offset,
-    ) -> Result<u64, String> {
+    ) -> Result<u64, Problem> {
         let mut bytes = 0;
         while from < self.offsets.end {
-            let step =
-                admin.verify_replica(node, tp, from..self.offsets.end).await.map_err(|error| error.to_string())?;
+            let step = admin.verify_replica(node, tp, from..self.offsets.end).await?;
             if let Some(damage) = step.damage {
-                return Err(format!("broker {node}: {damage}"));
+                return Err(Problem::damage(node, &damage));
             }
             if step.next_offset <= from.0 {
-                return Err(format!("broker {node}: the log was truncated to offset {from} during the check"));
+                let text = format!("broker {node}: the log was truncated to offset {from} during the check");
+                return Err(Problem::Passing(text));
             }
             (from, bytes) = (Offset(step.next_offset), bytes + step.bytes);
         }
         Ok(bytes)
     }
 
-    async fn compare_keys(&mut self, admin: &Admin, tp: &TopicPartition) -> Result<(), String> {
+    async fn compare_keys(&mut self, admin: &Admin, tp: &TopicPartition) -> Result<(), Problem> {
         let statuses = self.statuses(admin, tp).await;
         let start = statuses.iter().map(|status| Offset(status.log_start_offset)).fold(self.offsets.start, Offset::max);
         let end = statuses.iter().map(|status| Offset(status.last_stable_offset)).min().unwrap_or(self.offsets.end);
@@ -66,19 +66,19 @@ impl Comparison {
         let digests = join_all(self.replicas.iter().map(|node| admin.key_digest(*node, tp, start..end))).await;
         let mut groups: BTreeMap<_, Vec<NodeId>> = BTreeMap::new();
         for (node, digest) in self.replicas.iter().zip(digests) {
-            groups.entry(digest.map_err(|error| error.to_string())?).or_default().push(*node);
+            groups.entry(digest?).or_default().push(*node);
         }
         if groups.len() <= 1 {
             return Ok(());
         }
         let sides: Vec<String> =
             groups.iter().map(|(digest, nodes)| format!("{} ({} keys)", list(nodes), digest.key_count)).collect();
-        Err(format!(
+        Err(Problem::Lasting(format!(
             "brokers {} differ in the last value of a key; replace a copy with `thalweg partition rebuild {}:{} --broker ID`",
             sides.join(" and "),
             tp.topic,
             tp.partition
-        ))
+        )))
     }
 
     /// Of the replicas that are or were compacted.

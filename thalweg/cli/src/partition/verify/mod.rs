@@ -1,5 +1,6 @@
 //! `thalweg partition verify`: reads every replica and compares their checksums, log starts and producer states.
 
+mod attempts;
 mod compacted;
 mod state;
 
@@ -9,8 +10,10 @@ use std::ops::Range;
 use clap::Args;
 use futures_util::future::join_all;
 use serde_json::json;
+use thalweg_admin::broker::obstacles::first_names;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::selection::{Selection, existing};
+use thalweg_client::ClientError;
 use thalweg_client::admin::Admin;
 use thalweg_common::format::{bytes, list};
 use thalweg_model::{NodeId, Offset, TopicPartition};
@@ -20,6 +23,7 @@ use crate::shared::output::{Output, Table, print_value};
 use crate::shared::suggest;
 
 #[derive(Debug, Args)]
+#[command(after_help = "A replica that is down or out of sync gets --timeout to return.")]
 pub struct Verify {
     /// `topic` or `topic:0,3`; by default every partition
     #[arg(value_name = "TOPIC[:PARTITIONS]")]
@@ -38,41 +42,36 @@ struct Comparison {
     bytes: u64,
     replicas: Vec<NodeId>,
     log_starts: Vec<(NodeId, Offset)>,
-    problems: Vec<String>,
+    problems: Vec<Problem>,
+}
+
+enum Problem {
+    /// Another attempt would not change it, or would hide it after a repair.
+    Lasting(String),
+    /// A replica could not be compared just then.
+    Passing(String),
 }
 
 impl Verify {
     pub async fn run(self) -> Result<(), Failure> {
-        let admin = self.connection.open().await?.admin();
+        let client = self.connection.open().await?;
+        let admin = client.admin();
         let selected = if self.selections.is_empty() { None } else { Some(existing(&admin, &self.selections).await?) };
-        let cluster = admin.cluster().await?;
-        let mut results = Vec::new();
-        for (tp, partition) in super::partitions(&cluster)? {
-            if selected.as_ref().is_some_and(|selected| !selected.contains(&tp)) {
-                continue;
-            }
-            let mut comparison = Comparison::default();
-            for node in &partition.replicas {
-                if cluster.brokers.contains_key(node) {
-                    comparison.include(&admin, &tp, *node, partition.isr.contains(node)).await;
-                } else {
-                    comparison.problems.push(format!("broker {node} is down"));
-                }
-            }
-            comparison.compare(&admin, &tp).await;
-            comparison.compare_producers(&admin, &tp).await;
-            results.push((tp, comparison));
-        }
-        state::compare_log_starts(&admin, &mut results).await;
+        let results = attempts::compare_all(&admin, selected.as_ref(), client.config().request_timeout).await?;
         self.show(&results)?;
-        match results.iter().filter(|(_, comparison)| !comparison.problems.is_empty()).count() {
-            0 => Ok(()),
-            count => Err(Failure::failed(format!(
-                "{count} of {} partitions failed the check; a damaged replica is copied from a good one automatically: \
-                 see `thalweg cluster health`",
-                results.len()
-            ))),
+
+        let failed = results.iter().filter(|(_, comparison)| !comparison.problems.is_empty());
+        let failed = Vec::from_iter(failed.map(|(tp, _)| tp.to_string()));
+        if failed.is_empty() {
+            return Ok(());
         }
+        Err(Failure::failed(format!(
+            "{} of {} partitions failed the check: {}; a damaged replica is copied from a good one automatically: \
+             see `thalweg cluster health`",
+            failed.len(),
+            results.len(),
+            first_names(&failed)
+        )))
     }
 
     fn show(&self, results: &[(TopicPartition, Comparison)]) -> Result<(), Failure> {
@@ -85,7 +84,7 @@ impl Verify {
                     "to": result.offsets.end.0,
                     "bytes": result.bytes,
                     "compared": result.replicas.iter().map(|node| node.0).collect::<Vec<_>>(),
-                    "problems": result.problems,
+                    "problems": result.problem_texts(),
                 })
             });
             return print_value(self.output.format, &entries.collect());
@@ -101,7 +100,7 @@ impl Verify {
                 if result.problems.is_empty() {
                     "ok".to_owned()
                 } else {
-                    suggest::complete(&result.problems.join("; "))
+                    suggest::complete(&result.problem_texts().join("; "))
                 },
             ]);
         }
@@ -110,15 +109,21 @@ impl Verify {
 }
 
 impl Comparison {
+    fn problem_texts(&self) -> Vec<&str> {
+        self.problems.iter().map(|(Problem::Lasting(text) | Problem::Passing(text))| text.as_str()).collect()
+    }
+
     async fn include(&mut self, admin: &Admin, tp: &TopicPartition, node: NodeId, is_in_sync: bool) {
         let extent = match admin.replica_extent(node, tp, false).await {
             Ok(extent) => extent,
-            Err(error) => return self.problems.push(error.to_string()),
+            Err(error) => return self.problems.push(error.into()),
         };
         let (start, end) = (Offset(extent.log_start_offset), Offset(extent.high_watermark));
         self.offsets = match extent.damage {
-            Some(damage) => return self.problems.push(format!("broker {node}: {damage}")),
-            None if !is_in_sync => return self.problems.push(format!("broker {node} is not in sync")),
+            Some(damage) => return self.problems.push(Problem::damage(node, &damage)),
+            None if !is_in_sync => {
+                return self.problems.push(Problem::Passing(format!("broker {node} is not in sync")));
+            }
             None if self.replicas.is_empty() => start..end,
             None => start.max(self.offsets.start)..end.min(self.offsets.end),
         };
@@ -134,8 +139,8 @@ impl Comparison {
             let mut groups: BTreeMap<_, Vec<NodeId>> = BTreeMap::new();
             for (node, step) in std::mem::take(&mut self.replicas).into_iter().zip(steps) {
                 match step.map(|step| (step.damage, (step.from, step.next_offset, step.bytes, step.checksum))) {
-                    Err(error) => self.problems.push(error.to_string()),
-                    Ok((Some(damage), _)) => self.problems.push(format!("broker {node}: {damage}")),
+                    Err(error) => self.problems.push(error.into()),
+                    Ok((Some(damage), _)) => self.problems.push(Problem::damage(node, &damage)),
                     Ok((None, key)) => {
                         groups.entry(key).or_default().push(node);
                         self.replicas.push(node);
@@ -153,18 +158,31 @@ impl Comparison {
                 return self.compare_compacted(admin, tp, from).await;
             } else if groups.len() > 1 {
                 let sides: Vec<String> = groups.values().map(list).collect();
-                return self.problems.push(format!(
+                return self.problems.push(Problem::Lasting(format!(
                     "brokers {} differ within offsets {}; replace a copy with `thalweg partition rebuild {}:{} --broker ID`",
                     sides.join(" and "),
                     super::offset_range(start, next),
                     tp.topic,
                     tp.partition
-                ));
+                )));
             } else if next <= from.0 {
-                return self.problems.push(format!("the log was truncated to offset {from} during the check"));
+                let text = format!("the log was truncated to offset {from} during the check");
+                return self.problems.push(Problem::Passing(text));
             } else {
                 (from, self.bytes) = (Offset(next), self.bytes + size);
             }
         }
+    }
+}
+
+impl Problem {
+    fn damage(node: NodeId, damage: &str) -> Problem {
+        Problem::Lasting(format!("broker {node}: {damage}"))
+    }
+}
+
+impl From<ClientError> for Problem {
+    fn from(error: ClientError) -> Problem {
+        if error.is_retriable() { Problem::Passing(error.to_string()) } else { Problem::Lasting(error.to_string()) }
     }
 }

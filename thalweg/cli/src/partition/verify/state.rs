@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use thalweg_client::admin::Admin;
 use thalweg_model::{ErrorCode, NodeId, Offset, TopicPartition};
 
-use super::Comparison;
+use super::{Comparison, Problem};
 
 impl Comparison {
     pub(super) async fn compare_producers(&mut self, admin: &Admin, tp: &TopicPartition) {
@@ -20,26 +20,30 @@ impl Comparison {
                 Ok(state) => states.push((*node, state)),
                 // A broker of an earlier release.
                 Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {}
-                Err(error) => self.problems.push(error.to_string()),
+                Err(error) => self.problems.push(error.into()),
             }
         }
         let offsets = self.offsets.start.0..self.offsets.end.0;
         let mut pairs = states.iter().flat_map(|ours| states.iter().map(move |theirs| (ours, theirs)));
         self.problems.extend(pairs.find_map(|((node, ours), (other, theirs))| {
             let producer = ours.contradicted_by(theirs, &offsets)?;
-            Some(format!(
+            Some(Problem::Lasting(format!(
                 "brokers {node} and {other} differ in the state of producer {}, which wrote offset {}; replace a copy with \
                  `thalweg partition rebuild {}:{} --broker ID`",
                 producer.id, producer.last_offset, tp.topic, tp.partition
-            ))
+            )))
         }));
     }
 
     /// Reads again the log starts that were below `start`. One that has passed it counts as equal.
     async fn poll_log_starts(&mut self, admin: &Admin, tp: &TopicPartition, start: Offset) {
         for (node, known) in self.log_starts.iter_mut().filter(|(_, known)| *known < start) {
-            if let Ok(extent) = admin.replica_extent(*node, tp, false).await {
-                *known = start.min(Offset(extent.log_start_offset));
+            match admin.replica_extent(*node, tp, false).await {
+                Ok(extent) => *known = start.min(Offset(extent.log_start_offset)),
+                Err(error) => {
+                    self.log_starts.clear();
+                    return self.problems.push(error.into());
+                }
             }
         }
     }
@@ -71,7 +75,7 @@ pub(super) async fn compare_log_starts(admin: &Admin, results: &mut [(TopicParti
     for (_, result) in pending {
         let describe = |(node, start): &(NodeId, Offset)| format!("{start} on broker {node}");
         let starts: Vec<String> = result.log_starts.iter().map(describe).collect();
-        result.problems.push(format!("the log starts differ: {}", starts.join(", ")));
+        result.problems.push(Problem::Lasting(format!("the log starts differ: {}", starts.join(", "))));
     }
 }
 

@@ -1,13 +1,16 @@
 //! Reads a partition from a given offset.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use thalweg_admin::failure::Failure;
 use thalweg_client::{
     Client, Consumer, ConsumerConfig, Isolation, Offset, OffsetReset, Record, RecordSet, StartAt, TopicPartition,
 };
 
+use crate::shared::outage::check_silence;
+
 pub struct Reader {
+    client: Client,
     consumer: Consumer,
     /// The offset after the last record that was returned, while the consumer continues from there.
     next: Option<(TopicPartition, Offset)>,
@@ -26,7 +29,8 @@ impl Reader {
             fetch_wait: Duration::from_millis(20),
             ..ConsumerConfig::default()
         };
-        Ok(Reader { consumer: Consumer::new(client, config)?, next: None, fetched: None, fetched_end: Offset::ZERO })
+        let consumer = Consumer::new(client, config)?;
+        Ok(Reader { client: client.clone(), consumer, next: None, fetched: None, fetched_end: Offset::ZERO })
     }
 
     /// The first record in `from..end`, where `end` must not exceed the end of the log. Ascending calls share fetches.
@@ -57,14 +61,18 @@ impl Reader {
             if self.fetched_end >= end {
                 return Ok(None);
             }
-            let set = self.consumer.poll(SILENCE_MAX).await?.ok_or_else(|| {
-                let seconds = SILENCE_MAX.as_secs();
-                Failure::no_cluster(format!("{tp}: no record arrived for {seconds} s; see `thalweg cluster health`"))
-            })?;
+            let began = Instant::now();
+            let set = loop {
+                if let Some(set) = self.consumer.poll(POLL_TIMEOUT).await? {
+                    break set;
+                }
+                let checked = check_silence(&self.client, tp.topic.as_str(), began).await;
+                checked.map_err(|failure| failure.at(&tp.to_string()))?;
+            };
             self.fetched_end = set.next_offset;
             self.fetched = Some(set.peekable());
         }
     }
 }
 
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
