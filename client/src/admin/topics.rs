@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{NodeId, Offset, TopicId, TopicPartition};
 use thalweg_wire::messages::create_partitions::CreatePartitionsTopic;
-use thalweg_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use thalweg_wire::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
 use thalweg_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 use thalweg_wire::messages::delete_topics::DeleteTopicState;
 use thalweg_wire::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest};
@@ -70,6 +70,16 @@ impl Admin {
     /// # Errors
     /// It exists already, or the broker does not like its name, counts or configuration.
     pub async fn create_topic(&self, topic: &NewTopic) -> Result<TopicCreated> {
+        self.create_topic_on(topic, &[]).await
+    }
+
+    /// As [`Admin::create_topic`]. `replicas` lists the brokers of each partition, in place of the two counts.
+    #[doc(hidden)]
+    pub async fn create_topic_on(&self, topic: &NewTopic, replicas: &[Vec<NodeId>]) -> Result<TopicCreated> {
+        let assignments = (0..).zip(replicas).map(|(partition_index, nodes)| CreatableReplicaAssignment {
+            partition_index,
+            broker_ids: nodes.iter().map(|node| node.0).collect(),
+        });
         let configs = topic
             .configs
             .iter()
@@ -79,7 +89,7 @@ impl Admin {
                 name: topic.name.clone(),
                 num_partitions: topic.partition_count.unwrap_or(-1),
                 replication_factor: topic.replication_factor.unwrap_or(-1),
-                assignments: Vec::new(),
+                assignments: assignments.collect(),
                 configs: configs.collect(),
             }],
             timeout_ms: self.timeout_ms(),

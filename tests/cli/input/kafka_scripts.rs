@@ -83,6 +83,36 @@ fn lines_keep_their_parts_from_the_console_producer_to_the_console_consumer() {
     );
 }
 
+#[test]
+fn the_flags_of_runbooks_have_their_effect() {
+    let Some(scripts) = Scripts::start(&[]) else { return };
+    scripts.assert_fails("topics AT --create --topic t --replica-assignment 1,7", "7");
+    scripts.out("topics AT --create --topic t --replica-assignment 1,1 --config min.insync.replicas=2");
+    let overrides = scripts.out("topics AT --describe --topic t --topics-with-overrides");
+    assert!(overrides.contains("PartitionCount: 2") && overrides.lines().count() == 1, "{overrides}");
+    assert_eq!(scripts.out("topics AT --describe --under-min-isr-partitions"), "", "its only replica is enough");
+
+    scripts.ours.ok("topic create u -p 1");
+    let produce = "console-producer AT --topic u --batch-size 1 --timeout 60000 --message-send-max-retries 5";
+    assert!(scripts.run(produce, b"odd\n\0\x07\n").err.contains("has no effect"));
+    let segment = scripts.node.data_dir().join("logs/u-0/00000000000000000000.log");
+    let log = std::fs::read(segment).unwrap();
+    assert_eq!(log[57..61], 1_i32.to_be_bytes(), "the number of records in the first batch");
+
+    let as_short = "--value-deserializer org.apache.kafka.common.serialization.ShortDeserializer";
+    let consume = "console-consumer AT --topic u --from-beginning --max-messages 2 --group peek";
+    let flags = "--skip-message-on-error --property print.offset=true --consumer-property enable.auto.commit=false";
+    for _ in 0..2 {
+        let ran = scripts.run(&format!("{consume} {as_short} {flags}"), b"");
+        assert!(ran.code == 0 && ran.out == "Offset:1\t7\n" && ran.err.contains("skipped offset 0 of u-0"), "{ran:?}");
+    }
+
+    let reset = "consumer-groups AT --reset-offsets --topic u --export --group g";
+    assert_eq!(scripts.out(&format!("{reset} --to-current --dry-run")), "u,0,2\n\n");
+    scripts.out(&format!("{reset} --to-offset 1 --execute"));
+    assert_eq!(scripts.out(&format!("{reset} --group a,b --to-current")), "g,u,0,1\n\"a,b\",u,0,2\n\n");
+}
+
 /// Tutorials start the consumer first.
 #[test]
 fn the_console_consumer_waits_for_its_topic() {

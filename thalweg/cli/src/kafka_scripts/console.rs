@@ -47,6 +47,12 @@ pub struct Producer {
     /// Send each record without waiting for others
     #[arg(long)]
     sync: bool,
+    /// The size at which a batch is sent
+    #[arg(long, value_name = "BYTES")]
+    batch_size: Option<String>,
+    /// Has no effect: a record is retried for two minutes
+    #[arg(long, value_name = "COUNT")]
+    message_send_max_retries: Option<u32>,
     /// The same as max.request.size
     #[arg(long, value_name = "SIZE")]
     max_record_bytes: Option<String>,
@@ -60,8 +66,12 @@ impl Producer {
             ("acks", self.request_required_acks),
             ("request.timeout.ms", self.request_timeout_ms),
             ("linger.ms", if self.sync { Some("0".to_owned()) } else { self.timeout }),
+            ("batch.size", self.batch_size),
             ("max.request.size", self.max_record_bytes),
         ];
+        if self.message_send_max_retries.is_some() {
+            note("--message-send-max-retries has no effect: a record is retried for two minutes");
+        }
         let mut connection = connection(&self.target, "console-producer", overridden(self.command_property, flags))?;
 
         let record_bytes_max = connection.take_property("max.request.size", values::bytes::<usize>)?;
@@ -119,6 +129,9 @@ pub struct Consumer {
     key_deserializer: Option<String>,
     #[arg(long, value_name = "CLASS")]
     value_deserializer: Option<String>,
+    /// Skip a record that a deserializer cannot read
+    #[arg(long)]
+    skip_message_on_error: bool,
 }
 
 impl Consumer {
@@ -130,7 +143,8 @@ impl Consumer {
         let properties =
             line_properties(self.formatter_config.clone(), overridden(self.formatter_property.clone(), flags))?;
         let idle_max = self.timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis);
-        let output = Output { formatter: Formatter::new(properties)?, idle_max };
+        let mut output = Output { formatter: Formatter::new(properties)?, idle_max };
+        output.formatter.skips_errors = self.skip_message_on_error;
 
         let flags = [("isolation.level", self.isolation_level.clone()), ("group.id", self.group.clone())];
         let mut connection =

@@ -3,7 +3,8 @@
 use clap::{ArgGroup, Args};
 use thalweg_admin::configs::setting;
 use thalweg_admin::failure::Failure;
-use thalweg_client::admin::{Admin, ConfigResource, ConfigSource};
+use thalweg_admin::selection::is_deleted;
+use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource, ConfigSource};
 use thalweg_client::{ClientError, NewTopic, PartitionInfo, TopicInfo};
 use thalweg_model::{ErrorCode, NodeId};
 
@@ -34,6 +35,10 @@ pub struct Topics {
     partitions: Option<i32>,
     #[arg(long, conflicts_with_all = NOT_CREATE, value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
+    /// The brokers of each partition, as in 1:2,2:3
+    #[arg(long, conflicts_with_all = NOT_CREATE, conflicts_with_all = ["partitions", "replication_factor"])]
+    #[arg(value_name = "BROKERS", value_delimiter = ',', value_parser = replicas)]
+    replica_assignment: Vec<Replicas>,
     #[arg(long, conflicts_with_all = NOT_CREATE, value_parser = setting, value_name = "KEY=VALUE")]
     config: Vec<(String, String)>,
     #[arg(long, conflicts_with_all = NOT_CREATE)]
@@ -48,7 +53,17 @@ pub struct Topics {
     /// Describe only the partitions without a leader
     #[arg(long, conflicts_with_all = NOT_DESCRIBE)]
     unavailable_partitions: bool,
+    /// Describe only the partitions that have too few in-sync replicas for acks=all
+    #[arg(long, conflicts_with_all = NOT_DESCRIBE)]
+    under_min_isr_partitions: bool,
+    /// Describe only the topics that have configurations, without their partitions
+    #[arg(long, conflicts_with_all = NOT_DESCRIBE)]
+    #[arg(conflicts_with_all = ["under_replicated_partitions", "unavailable_partitions", "under_min_isr_partitions"])]
+    topics_with_overrides: bool,
 }
+
+/// Those of one partition.
+type Replicas = Vec<NodeId>;
 
 impl Topics {
     pub async fn run(self) -> Result<(), Failure> {
@@ -76,22 +91,43 @@ impl Topics {
             return Err(Failure::failed(format!("Topic '{pattern}' does not exist as expected")));
         }
         for topic in &topics {
-            match self.partitions {
-                Some(count) => admin.add_partitions(&topic.name, count).await?,
-                None if self.delete => admin.delete_topic(&topic.name).await?,
-                None if self.under_replicated_partitions || self.unavailable_partitions => {
-                    let mut partitions = topic.partitions.iter().filter(|partition| self.is_reported(partition));
-                    partitions.try_for_each(|partition| print_line(&partition_line(&topic.name, partition)))?;
-                }
-                None => describe(&admin, topic).await?,
+            let done = match self.partitions {
+                Some(count) => admin.add_partitions(&topic.name, count).await.map(|()| Vec::new()),
+                None if self.delete => admin.delete_topic(&topic.name).await.map(|()| Vec::new()),
+                None => self.description(&admin, topic).await,
+            };
+            match done {
+                Err(error) if is_deleted(&error) && !self.alter => {}
+                lines => lines?.iter().try_for_each(|line| print_line(line))?,
             }
         }
         Ok(())
     }
 
-    fn is_reported(&self, partition: &PartitionInfo) -> bool {
-        (self.under_replicated_partitions && partition.isr.len() < partition.replicas.len())
-            || (self.unavailable_partitions && partition.leader.is_none())
+    async fn description(&self, admin: &Admin, topic: &TopicInfo) -> Result<Vec<String>, ClientError> {
+        let has_filter =
+            self.under_replicated_partitions || self.unavailable_partitions || self.under_min_isr_partitions;
+        let mut configs = Vec::new();
+        if !has_filter || self.under_min_isr_partitions {
+            configs = admin.describe_configs(&ConfigResource::Topic(topic.name.clone())).await?;
+        }
+        let min_isr = configs.iter().find(|entry| entry.name == "min.insync.replicas");
+        let min_isr = min_isr.and_then(|entry| entry.value.as_ref()?.parse().ok()).unwrap_or(1);
+        configs.retain(|entry| entry.source != ConfigSource::Default);
+        if self.topics_with_overrides {
+            return Ok(Vec::from_iter((!configs.is_empty()).then(|| topic_line(topic, configs))));
+        }
+
+        let partitions = topic.partitions.iter().filter(|one| !has_filter || self.is_reported(one, min_isr));
+        let heading = (!has_filter).then(|| topic_line(topic, configs));
+        Ok(heading.into_iter().chain(partitions.map(|one| partition_line(&topic.name, one))).collect())
+    }
+
+    fn is_reported(&self, partition: &PartitionInfo, min_isr: usize) -> bool {
+        let PartitionInfo { leader, replicas, isr, .. } = partition;
+        (self.under_replicated_partitions && isr.len() < replicas.len())
+            || (self.unavailable_partitions && leader.is_none())
+            || (self.under_min_isr_partitions && (leader.is_none() || isr.len() < min_isr.min(replicas.len())))
     }
 
     async fn create(&self, admin: &Admin, name: &str) -> Result<(), Failure> {
@@ -101,7 +137,7 @@ impl Topics {
             configs: self.config.iter().cloned().collect(),
             ..NewTopic::new(name)
         };
-        match admin.create_topic(&topic).await {
+        match admin.create_topic_on(&topic, &self.replica_assignment).await {
             Ok(_) => print_line(&format!("Created topic {name}.")),
             Err(ClientError::Broker { code: ErrorCode::TopicAlreadyExists, .. }) if self.if_not_exists => Ok(()),
             Err(ClientError::Broker { code: ErrorCode::TopicAlreadyExists, .. }) => {
@@ -120,21 +156,21 @@ impl Topics {
     }
 }
 
-async fn describe(admin: &Admin, topic: &TopicInfo) -> Result<(), Failure> {
-    let name = &topic.name;
-    let configs = admin.describe_configs(&ConfigResource::Topic(name.clone())).await?;
-    let configs = configs.into_iter().filter(|entry| entry.source != ConfigSource::Default);
-    let configs: Vec<String> =
-        configs.map(|entry| format!("{}={}", entry.name, entry.value.unwrap_or_default())).collect();
-    let mut lines = vec![format!(
-        "Topic: {name}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {}\tConfigs: {}",
+fn topic_line(topic: &TopicInfo, configs: Vec<ConfigEntry>) -> String {
+    let configs = configs.into_iter().map(|entry| format!("{}={}", entry.name, entry.value.unwrap_or_default()));
+    format!(
+        "Topic: {}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {}\tConfigs: {}",
+        topic.name,
         topic.id,
         topic.partition_count(),
         topic.partitions.first().map_or(0, |partition| partition.replicas.len()),
-        configs.join(",")
-    )];
-    lines.extend(topic.partitions.iter().map(|partition| partition_line(name, partition)));
-    print_line(&lines.join("\n"))
+        Vec::from_iter(configs).join(",")
+    )
+}
+
+fn replicas(text: &str) -> Result<Replicas, &'static str> {
+    let node = |id: &str| id.trim().parse().map(NodeId).map_err(|_| "expected broker ids, as in 1:2,2:3");
+    text.split(':').map(node).collect()
 }
 
 fn partition_line(topic: &str, partition: &PartitionInfo) -> String {
@@ -165,13 +201,16 @@ mod tests {
             offline: Vec::new(),
         };
         let partitions = [partition(Some(1), &[1, 2]), partition(Some(1), &[1]), partition(None, &[1])];
-        for (flag, expected) in
-            [("--under-replicated-partitions", [false, true, true]), ("--unavailable-partitions", [false, false, true])]
-        {
+        for (flag, min_isr, expected) in [
+            ("--under-replicated-partitions", 1, [false, true, true]),
+            ("--unavailable-partitions", 2, [false, false, true]),
+            ("--under-min-isr-partitions", 1, [false, false, true]),
+            ("--under-min-isr-partitions", 3, [false, true, true]),
+        ] {
             let words = ["script", "--bootstrap-server=a", "--describe", flag];
             let matches = Topics::augment_args(Command::new("script")).try_get_matches_from(words).unwrap();
             let script = Topics::from_arg_matches(&matches).unwrap();
-            assert_eq!(partitions.each_ref().map(|one| script.is_reported(one)), expected, "{flag}");
+            assert_eq!(partitions.each_ref().map(|one| script.is_reported(one, min_isr)), expected, "{flag}");
         }
     }
 }

@@ -6,9 +6,11 @@ use thalweg_admin::{quota, user};
 use thalweg_client::ScramMechanism;
 use thalweg_client::admin::quota::{EntityName, QuotaEntity, QuotaKey};
 use thalweg_client::admin::{Admin, ConfigChange};
+use thalweg_common::text::printable;
 
 use super::{Entity, Kind};
 use crate::kafka_scripts::print_line;
+use crate::shared::output::note;
 use crate::topic::console::java_double;
 
 pub async fn describe(admin: &Admin, entities: &[Entity]) -> Result<(), Failure> {
@@ -26,7 +28,8 @@ pub async fn describe(admin: &Admin, entities: &[Entity]) -> Result<(), Failure>
             let mut limits =
                 Vec::from_iter(limits.iter().map(|(key, value)| format!("{}={}", key.name(), java_double(*value))));
             limits.sort();
-            print_line(&format!("Quota configs for {} are {}", Vec::from_iter(parts).join(", "), limits.join(", ")))?;
+            let entity = printable(&Vec::from_iter(parts).join(", "));
+            print_line(&format!("Quota configs for {entity} are {}", limits.join(", ")))?;
         }
     }
 
@@ -38,7 +41,8 @@ pub async fn describe(admin: &Admin, entities: &[Entity]) -> Result<(), Failure>
             let credentials =
                 user.credentials.iter().map(|(kind, count)| format!("{}=iterations={count}", kind.name()));
             let credentials = Vec::from_iter(credentials).join(", ");
-            print_line(&format!("SCRAM credential configs for user-principal '{}' are {credentials}", user.name))?;
+            let name = printable(&user.name);
+            print_line(&format!("SCRAM credential configs for user-principal '{name}' are {credentials}"))?;
         }
     }
     Ok(())
@@ -72,7 +76,8 @@ pub async fn alter(admin: &Admin, entities: &[Entity], changes: &[ConfigChange])
         if limits.iter().any(|(_, value)| value.is_some()) {
             quota::check_new(&entity)?;
         }
-        return Ok(admin.alter_quota(&entity, &limits).await?);
+        quota::alter(admin, &entity, &limits).await?.iter().for_each(|line| note(line));
+        return Ok(());
     }
 
     let ([(Kind::Users, Some(EntityName::Named(name)))], true) = (entities, limits.is_empty()) else {

@@ -3,6 +3,8 @@
 use thalweg_admin::broker::live_broker;
 use thalweg_admin::configs::key_and_value;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::revert;
+use thalweg_admin::selection::is_deleted;
 use thalweg_admin::topic::change;
 use thalweg_broker::config::kafka_keys::{Support, is_needless_group_key, support};
 use thalweg_client::Client;
@@ -17,7 +19,10 @@ use crate::shared::output::{note, with_notes};
 
 pub async fn describe(client: &Client, entity: &Entity, shows_all: bool) -> Result<(), Failure> {
     for resource in resources(client, entity).await? {
-        let entries = client.admin().describe_configs_with_synonyms(&resource).await?;
+        let entries = match client.admin().describe_configs_with_synonyms(&resource).await {
+            Err(error) if entity.1.is_none() && is_deleted(&error) => continue,
+            entries => entries?,
+        };
         let heading = |name: &dyn std::fmt::Display| {
             format!("{} configs for {} {name} are:", if shows_all { "All" } else { "Dynamic" }, entity.0.noun())
         };
@@ -56,7 +61,9 @@ pub async fn alter(client: &Client, entity: &Entity, changes: &[ConfigChange]) -
                 with_notes(async |notes| change::alter(&admin, name, changes, false, notes).await).await?
             }
             ConfigResource::Group(_) | ConfigResource::Broker(_) | ConfigResource::AllBrokers => {
-                admin.alter_configs(&resource, changes, false).await?
+                let way_back = revert::of_settings(&admin, &resource, changes).await;
+                admin.alter_configs(&resource, changes, false).await?;
+                way_back.iter().for_each(|line| note(line));
             }
         }
     }

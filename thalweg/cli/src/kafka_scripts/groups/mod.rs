@@ -92,7 +92,7 @@ impl Groups {
         }
 
         if self.reset_offsets && !done.is_empty() {
-            reset::print(&moved)?;
+            self.reset.print(&moved, self.group.len() == 1)?;
         } else if self.delete && failed.is_empty() {
             print_line(&format!("Deletion of requested consumer groups ({}) was successful.", done.join(", ")))?;
         } else if self.delete && !done.is_empty() {

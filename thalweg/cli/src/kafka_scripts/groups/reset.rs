@@ -1,15 +1,17 @@
 //! `kafka-consumer-groups --reset-offsets`: translates its flags for the operation of `group seek`.
 
+use std::collections::BTreeMap;
+
 use clap::{ArgGroup, Args};
 use thalweg_admin::commands::Commands;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::group::seek::Seek;
-use thalweg_admin::position::Position;
-use thalweg_admin::selection::Selection;
-use thalweg_client::Client;
+use thalweg_admin::position::{LogOffsets, Position};
+use thalweg_admin::selection::{Selection, existing};
 use thalweg_client::admin::GroupDetails;
+use thalweg_client::{Client, Isolation};
 use thalweg_common::{time, values};
-use thalweg_model::{Offset, Timestamp};
+use thalweg_model::{Offset, Timestamp, TopicPartition};
 
 use crate::kafka_scripts::{print_line, table};
 use crate::shared::output::{note, with_notes};
@@ -41,10 +43,13 @@ pub struct Reset {
     /// Only show them, which is the default
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
+    /// Print them as CSV, which `thalweg group seek --to-file` reads
+    #[arg(long)]
+    export: bool,
 }
 
 impl Reset {
-    /// Returns the rows for [`print`]. `group` is `None` if it is new, and `topics` is empty for all with an offset.
+    /// Returns the rows for [`Reset::print`]. `group` is `None` if it is new, and `topics` is empty for all with an offset.
     pub async fn run(
         &self,
         client: &Client,
@@ -59,9 +64,13 @@ impl Reset {
             )));
         }
 
+        let has_origins = self.to_current && !topics.is_empty();
+        let origins = if has_origins { Some(current_offsets(client, group.map(|_| id), topics).await?) } else { None };
         let (to, topics) = (self.position(), topics.to_vec());
         let seek = Seek { group: id.to_owned(), to, topics, dry_run: !self.execute, live: false, share: false };
-        let moves = with_notes(async |notes| seek.run(client, &Commands::default(), notes).await).await?;
+        let moves =
+            with_notes(async |notes| seek.run_from(origins.as_ref(), client, &Commands::default(), notes).await)
+                .await?;
         if !self.execute && !self.dry_run {
             note(&format!("warning: the offsets of group {id} were not changed; add --execute"));
         }
@@ -69,6 +78,18 @@ impl Reset {
             .iter()
             .map(|(tp, step)| vec![id.to_owned(), tp.topic.to_string(), tp.partition.to_string(), step.to.to_string()]);
         Ok(rows.collect())
+    }
+
+    /// The CSV has a column for the group unless exactly one was named.
+    pub fn print(&self, rows: &[Vec<String>], is_one_group: bool) -> Result<(), Failure> {
+        if !self.export {
+            let columns = [("GROUP", 15), ("TOPIC", 15), ("PARTITION", 10), ("NEW-OFFSET", 0)];
+            return print_line(&format!("\n{}", table::render(&columns, rows, " ")));
+        }
+        for row in rows {
+            print_line(&Vec::from_iter(row.iter().skip(is_one_group.into()).map(|cell| csv_cell(cell))).join(","))?;
+        }
+        print_line("")
     }
 
     fn position(&self) -> Position {
@@ -85,7 +106,22 @@ impl Reset {
     }
 }
 
-pub fn print(rows: &[Vec<String>]) -> Result<(), Failure> {
-    let columns = [("GROUP", 15), ("TOPIC", 15), ("PARTITION", 10), ("NEW-OFFSET", 0)];
-    print_line(&format!("\n{}", table::render(&columns, rows, " ")))
+/// As in Kafka, a partition without an offset is at its end. `group` is `None` if it is new.
+async fn current_offsets(
+    client: &Client,
+    group: Option<&str>,
+    topics: &[Selection],
+) -> Result<BTreeMap<TopicPartition, Offset>, Failure> {
+    let admin = client.admin();
+    let partitions = existing(&admin, topics).await?;
+    let logs = LogOffsets::ask(client, &partitions, Position::Latest, Isolation::ReadUncommitted).await?;
+    let mut offsets = BTreeMap::from_iter(partitions.iter().filter_map(|tp| Some((tp.clone(), logs.end(tp)?))));
+    if let Some(id) = group {
+        offsets.extend(admin.group_offsets(id).await?.into_iter().map(|(tp, committed)| (tp, committed.offset)));
+    }
+    Ok(offsets)
+}
+
+fn csv_cell(text: &str) -> String {
+    if text.contains([',', '"', '\n']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text.to_owned() }
 }
