@@ -3,6 +3,8 @@
 mod codecs;
 mod keys;
 #[doc(hidden)]
+pub mod protection;
+#[doc(hidden)]
 pub mod retention_groups;
 mod schemas;
 mod tiering;
@@ -171,6 +173,7 @@ impl TopicConfig {
         SchemaValidation::from_overrides(overrides)?;
         let values = Values { overrides };
         values.read("errors.deadletterqueue.group.enable", parse_bool)?;
+        values.read(protection::KEY, parse_bool)?;
         values.read(retention_groups::KEY, retention_groups::check)?;
         let (retention_bytes_min, index_bytes_min) = if is_strict { (-1, INDEX_BYTES_MIN) } else { (i64::MIN, 4) };
         let config = TopicConfig {

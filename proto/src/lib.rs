@@ -161,6 +161,14 @@ pub const LEVEL_OF_KEY_ORDER: u32 = 15;
 #[doc(hidden)]
 pub const LEVEL_OF_PAUSES: u32 = 16;
 
+/// The level at which the coordinators store each group's last reset of offsets.
+#[doc(hidden)]
+pub const LEVEL_OF_RESETS: u32 = 16;
+
+/// The level of `deletion.protection`.
+#[doc(hidden)]
+pub const LEVEL_OF_PROTECTION: u32 = 16;
+
 /// The level of client quotas.
 pub const LEVEL_OF_QUOTAS: u32 = 11;
 

@@ -4,7 +4,9 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ShareFetchRequest, ShareGroupHeartbeatRequest};
-use thalweg_tests::{Cluster, Node, until};
+use thalweg_tests::calls::delete_topic;
+use thalweg_tests::node::free_addr;
+use thalweg_tests::{Cli, Cluster, Conn, ErrorCode, Node, until};
 
 /// Method: a move that only reorders the replicas changes the preferred leader and holds no election.
 #[test]
@@ -35,4 +37,22 @@ fn members_are_refused_if_their_protocol_is_turned_off() {
     assert_eq!(conn.call(0, &ConsumerGroupHeartbeatRequest::default()).error_code, 35);
     assert_eq!(conn.call(1, &ShareGroupHeartbeatRequest::default()).error_code, 35);
     assert_eq!(conn.call(1, &ShareFetchRequest::default()).error_code, 35);
+}
+
+/// Kafka reads the key on its controller, so a broker's file may lack it.
+#[test]
+fn a_coordinator_alone_turns_the_deletion_of_topics_off() {
+    let (folder, rpc, kafka) = (tempfile::tempdir().unwrap(), free_addr(), free_addr());
+    let start = |role: &str, flags: String| {
+        let place = format!("--data-dir {} --http {}", folder.path().join(role).display(), free_addr());
+        let mut running = Cli::nowhere().start(&format!("start --roles {role} {place} --log-level warn {flags}"));
+        assert!(running.line().contains("ready"), "{role}");
+        running
+    };
+    let _coordinator = start("coordinator", format!("--coordinator-listen {rpc} --set delete.topic.enable=false"));
+    let _broker = start("broker", format!("--listen {kafka} --coordinators {rpc}"));
+    let cli = Cli::at(&kafka);
+    cli.ok("topic create t");
+    assert_eq!(delete_topic(&mut Conn::open(&kafka), "t"), ErrorCode::TopicDeletionDisabled.code());
+    cli.ok("topic describe t");
 }

@@ -36,6 +36,7 @@ pub(super) fn remove(resource: &mut v1::ConfigResource, level: u32) -> Option<St
 fn is_topic_key(key: &str, level: u32) -> bool {
     match key {
         topic_config::retention_groups::KEY => level >= thalweg_proto::LEVEL_OF_RETENTION_GROUPS,
+        topic_config::protection::KEY => level >= thalweg_proto::LEVEL_OF_PROTECTION,
         "remote.upload.interval.ms" => level >= LEVEL_OF_TIERING,
         _ if topic_config::is_schema_key(key) => level >= thalweg_proto::LEVEL_OF_SCHEMA_VALIDATION,
         _ if topic_config::is_unlisted(key) => level >= LEVEL_OF_KAFKA_VALUES,

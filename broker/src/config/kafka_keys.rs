@@ -108,7 +108,6 @@ const RESTRICTED: &[(&str, &str, &str)] = &[
     ("zookeeper.connect", "", "Thalweg does not use ZooKeeper, so each broker would form its own cluster; remove it, and for several nodes set controller.quorum.voters"),
     ("host.name advertised.host.name advertised.port", "", "use listeners and advertised.listeners"),
     ("port", "9092", "use listeners"),
-    ("delete.topic.enable", "true", "topics can always be deleted; deny the Delete operation with an ACL instead"),
     ("remote.log.storage.system.enable confluent.tier.enable rsm.config.* rlmm.config.*", "false", "tiered storage needs no plugin; replace it with remote.storage.url (docs/operate/tiering.md)"),
     ("remote.storage.enable", "false", "it is a topic key; its default for all topics is log.remote.storage.enable"),
     ("transaction.two.phase.commit.enable", "false", "two-phase commit is not supported"),

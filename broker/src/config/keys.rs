@@ -25,6 +25,7 @@ pub const COORDINATOR_HEARTBEAT_INTERVAL_MS: Key<Duration> = Key::new("coordinat
 pub const COORDINATOR_REPLACEMENT_DELAY_MS: Key<u64> = Key::new("coordinator.replacement.delay.ms");
 pub const COORDINATOR_STORE_MEMORY_BYTES: Key<usize> = Key::new("coordinator.store.memory.bytes");
 pub const DEFAULT_REPLICATION_FACTOR: Key<i64> = Key::new("default.replication.factor");
+pub const DELETE_TOPIC_ENABLE: Key<bool> = Key::new("delete.topic.enable");
 pub(crate) const ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE: Key<bool> =
     Key::new("errors.deadletterqueue.auto.create.topics.enable");
 pub(crate) const ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX: Key<Text> =

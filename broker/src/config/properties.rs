@@ -351,12 +351,20 @@ mod tests {
     fn every_topic_key_has_a_broker_default_of_the_same_value() {
         for key in topic_config::KEYS {
             let is_of_one_topic = key.name.ends_with("throttled.replicas") || key.name.starts_with("remote.log.");
-            if is_of_one_topic || matches!(key.name, "errors.deadletterqueue.group.enable" | "retention.groups") {
+            let others = ["deletion.protection", "errors.deadletterqueue.group.enable", "retention.groups"];
+            if is_of_one_topic || others.contains(&key.name) {
                 assert!(default_of_topic_key(key.name).is_none());
                 continue;
             }
             let property = default_of_topic_key(key.name).unwrap_or_else(|| panic!("{} has no default", key.name));
             assert_eq!(property.default, key.default, "{}", key.name);
+        }
+    }
+
+    #[test]
+    fn protection_knows_the_property_of_each_of_its_keys() {
+        for (key, property) in topic_config::protection::RETENTION_KEYS {
+            assert_eq!(default_of_topic_key(key).map(|property| property.name), property);
         }
     }
 

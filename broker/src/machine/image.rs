@@ -18,7 +18,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
-use thalweg_model::topic_config::{is_tier_key, retention_groups};
+use thalweg_model::topic_config::{is_tier_key, protection, retention_groups};
 use thalweg_model::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicConfig, TopicId, TopicName, TopicPartition,
 };
@@ -301,6 +301,12 @@ impl Image {
             });
             TopicConfig::from_overrides(&overrides).unwrap_or_default()
         })
+    }
+
+    /// Whether the topic has `deletion.protection`, at a level where it can be lifted.
+    pub(crate) fn is_protected(&self, topic: &str) -> bool {
+        self.level() >= thalweg_proto::LEVEL_OF_PROTECTION
+            && protection::is_on(self.overrides(&ConfigScope::Topic(topic.to_owned())))
     }
 
     pub(crate) fn retention_groups(&self, topic: &str) -> Vec<String> {

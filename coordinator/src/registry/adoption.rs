@@ -23,6 +23,7 @@ use thalweg_proto::v1::{
 use super::context::Context;
 use super::election::Partition;
 use super::outcome::Outcome;
+use super::protection::Protection;
 use super::recovery::registries::Registry;
 use super::recovery::{must_report, unled};
 use super::state::{State, id_bytes, topic_id};
@@ -290,8 +291,8 @@ impl Draft<'_> {
 
     /// No broker follows the feed during a pending recovery, so this deletes no log.
     fn remove_topic(&mut self, name: &str) {
-        let (_, records) =
-            topics::delete_topics(&self.state, &[TopicRef { name: name.to_owned(), ..TopicRef::default() }]);
+        let topic = TopicRef { name: name.to_owned(), ..TopicRef::default() };
+        let (_, records) = topics::delete_topics(&self.state, &[topic], Protection::Waived);
         records.into_iter().filter_map(|record| record.kind).for_each(|kind| self.put(kind));
     }
 

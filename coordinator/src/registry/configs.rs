@@ -17,6 +17,7 @@ use super::context::Context;
 use super::durability::{self, DURABILITY};
 use super::min_isr::{self, MIN_ISR};
 use super::outcome::Outcome;
+use super::protection::{Protection, Review};
 use super::state::State;
 use super::{error, features, limits, ok, slow, tiering, topic_values};
 
@@ -81,14 +82,15 @@ impl<'a> Changed<'a> {
 /// Changes configurations, each resource on its own: all changes of one are made, or none.
 ///
 /// Values of topics are checked here; those of brokers and groups by the broker that took the request, which knows its keys.
-pub(crate) fn alter_configs(
+pub(super) fn alter_configs(
     state: &State,
     context: &Context,
     resources: &[ConfigResource],
+    review: Review<'_>,
 ) -> (Vec<AlteredConfig>, Vec<Record>) {
     let mut results = Vec::with_capacity(resources.len());
     let mut records = Vec::new();
-    for (resource, result) in alter_each(state, resources) {
+    for (resource, result) in alter_each(state, resources, review) {
         results.push(altered(resource, result.map(|changes| records.extend(changes))));
     }
     let consequences = [
@@ -104,9 +106,10 @@ pub(crate) fn alter_configs(
 ///
 /// # Errors
 /// The request exceeds a limit, and is refused as a whole.
-pub(super) fn precheck(state: &State, resources: &[ConfigResource]) -> Result<Option<Outcome>, KafkaError> {
+pub(super) fn precheck(state: &State, command: &AlterConfigs) -> Result<Option<Outcome>, KafkaError> {
+    let (resources, review) = (&command.resources, Review::new(state, Protection::Binds, &command.file_defaults));
     let (mut refusals, mut record_count, mut usage) = (Vec::new(), 0, state.usage());
-    for (resource, result) in alter_each(state, resources) {
+    for (resource, result) in alter_each(state, resources, review) {
         match result {
             Ok(records) => {
                 check_lengths(state, &records)?;
@@ -137,6 +140,7 @@ fn check_founding_levels(state: &State, records: &[Record]) -> Result<(), KafkaE
 fn alter_each<'a>(
     state: &State,
     resources: &'a [ConfigResource],
+    mut review: Review<'_>,
 ) -> impl Iterator<Item = (&'a ConfigResource, Result<Vec<Record>, KafkaError>)> {
     let mut mentions: BTreeMap<(i32, &str), usize> = BTreeMap::new();
     for resource in resources {
@@ -144,7 +148,7 @@ fn alter_each<'a>(
     }
     resources.iter().map(move |resource| {
         let result = if mentions.get(&(resource.kind, resource.name.as_str())) == Some(&1) {
-            alter_one(state, resource)
+            alter_one(state, resource).and_then(|records| review.admit(resource, &records).map(|()| records))
         } else {
             Err(error(ErrorCode::InvalidRequest, format!("'{}' is named more than once", resource.name)))
         };
@@ -285,7 +289,8 @@ pub(crate) fn set_missing_common(state: &State, min_isr: i32, durability: Durabi
         changes.push(set(DURABILITY, durability.to_string()));
     }
     let brokers = ConfigResource { kind: KIND_BROKER, changes, ..ConfigResource::default() };
-    (!brokers.changes.is_empty()).then(|| Kind::AlterConfigs(AlterConfigs { resources: vec![brokers] }))
+    (!brokers.changes.is_empty())
+        .then(|| Kind::AlterConfigs(AlterConfigs { resources: vec![brokers], ..Default::default() }))
 }
 
 /// Of the topic's partition that has the fewest replicas.

@@ -6,25 +6,31 @@ use thalweg_proto::metadata::command::Kind;
 
 use super::context::Context;
 use super::outcome::Outcome;
+use super::protection::{Protection, Review};
 use super::state::State;
 use super::{
     adoption, brokers, configs, consumers, coordinators, deleted_topics, durability, error, features, groups, handover,
-    isr, leaders, links, marks, offline, offsets, pauses, plans, producer_ids, reassignment, replicas, resources,
-    revocations, schemas, shares, slow, streams, tiering, tokens, topics, transactions,
+    isr, leaders, links, marks, offline, offsets, pauses, plans, producer_ids, reassignment, replicas, resets,
+    resources, revocations, schemas, shares, slow, streams, tiering, tokens, topics, transactions,
 };
 
 /// What a command comes to in this state. Changes nothing, so that "validate only" is the same code.
 #[doc(hidden)]
 pub fn decide_command(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Record>) {
+    decide(state, context, kind, Protection::Binds)
+}
+
+pub(super) fn decide(state: &State, context: &Context, kind: &Kind, protection: Protection) -> (Outcome, Vec<Record>) {
     let is_local = !matches!(kind, Kind::ChangeLink(_));
-    let (outcome, records) = dispatch(state, context, kind);
+    let (outcome, records) = dispatch(state, context, kind, protection);
     let mut records = if is_local { links::with_consequences(state, context, kind, records) } else { records };
     pauses::add_removals(state, &mut records);
+    resets::add_removals(state, &mut records);
     handover::name_successors(state, context, &mut records);
     (outcome, records)
 }
 
-fn dispatch(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Record>) {
+fn dispatch(state: &State, context: &Context, kind: &Kind, protection: Protection) -> (Outcome, Vec<Record>) {
     match kind {
         Kind::InitCluster(command) => features::init_cluster(state, command),
         Kind::RaiseLevel(command) => features::raise_level(state, command),
@@ -52,7 +58,7 @@ fn dispatch(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Reco
             (Outcome::CreatedTopics(results), records)
         }
         Kind::DeleteTopics(command) => {
-            let (results, records) = topics::delete_topics(state, &command.topics);
+            let (results, records) = topics::delete_topics(state, &command.topics, protection);
             let records = tiering::removals::remember(state, context.index, records);
             (Outcome::DeletedTopics(results), deleted_topics::remember(state, context.index, records))
         }
@@ -61,7 +67,8 @@ fn dispatch(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Reco
             (Outcome::GrownTopics(results), records)
         }
         Kind::AlterConfigs(command) => {
-            let (results, records) = configs::alter_configs(state, context, &command.resources);
+            let review = Review::new(state, protection, &command.file_defaults);
+            let (results, records) = configs::alter_configs(state, context, &command.resources, review);
             (Outcome::AlteredConfigs(results), records)
         }
         Kind::AdmitCoordinator(command) => coordinators::admit_coordinator(state, command.id, &command.identity),

@@ -14,8 +14,8 @@ use thalweg_model::limits::{CHANGES_MAX, STRING_BYTES_MAX};
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{
-    AlterConfigs, ChangePause, ConfigResource, ConsumerHeartbeat, GroupCommit, GrowTopic, JoinRequest, KafkaError,
-    NewTopic, RegisterBrokerRequest, StreamsHeartbeat,
+    AlterConfigs, ChangePause, ConsumerHeartbeat, GroupCommit, GrowTopic, JoinRequest, KafkaError, NewTopic,
+    RegisterBrokerRequest, StreamsHeartbeat,
 };
 
 use super::brokers::is_same_storage;
@@ -52,7 +52,7 @@ fn check_sizes(kind: &Kind) -> Checked {
         }
         Kind::DeleteTopics(command) => check_admin(command, command.topics.len(), "topics"),
         Kind::CreatePartitions(command) => check_admin(command, command.topics.len(), "topics"),
-        Kind::AlterConfigs(command) => check_settings(&command.resources),
+        Kind::AlterConfigs(command) => check_settings(command),
         Kind::AlterSecurity(request) => check_admin(request, security::change_count(request), "changes"),
         Kind::ElectLeaders(request) => {
             check_bytes(request, ADMIN_BYTES_MAX)?;
@@ -126,7 +126,7 @@ fn check_sizes(kind: &Kind) -> Checked {
 /// The outcome of an administrative command that is not to be proposed; `None` if it is. Includes [`check`].
 pub(crate) fn precheck(state: &State, kind: &Kind) -> Option<Outcome> {
     let checked = check(kind).and_then(|()| match kind {
-        Kind::AlterConfigs(command) => configs::precheck(state, &command.resources),
+        Kind::AlterConfigs(command) => configs::precheck(state, command),
         Kind::CreateTopics(command) => check_room_for_settings(state, &command.topics).map(|()| None),
         Kind::CreatePartitions(command) => check_growth(state, &command.topics, command.partitions_max).map(|()| None),
         _ => Ok(None),
@@ -289,9 +289,9 @@ fn check_room_for_settings(state: &State, topics: &[NewTopic]) -> Checked {
 }
 
 /// Names may be longer than a string, so that what an earlier release stored under such a name can be deleted.
-fn check_settings(resources: &[ConfigResource]) -> Checked {
+fn check_settings(AlterConfigs { resources, file_defaults }: &AlterConfigs) -> Checked {
     check_count(resources.len(), RESOURCES_MAX, "resources")?;
-    let mut bytes = 0;
+    let mut bytes: usize = file_defaults.iter().map(|(key, value)| key.len() + value.len() + 6).sum();
     for resource in resources {
         for change in &resource.changes {
             check_strings(&change.value)?;

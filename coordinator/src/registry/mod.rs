@@ -37,12 +37,14 @@ pub mod placement;
 pub mod plans;
 pub(crate) mod positions;
 pub mod producer_ids;
+mod protection;
 mod quotas;
 pub mod reassignment;
 pub(crate) mod recovery;
 #[doc(hidden)]
 pub mod refusals;
 mod replicas;
+pub(crate) mod resets;
 pub(crate) mod resources;
 #[doc(hidden)]
 pub mod retention_groups;

@@ -21,7 +21,8 @@ pub(super) fn check(
     if takes_dead_letters && state.feature_level(features::VERSION) < thalweg_proto::LEVEL_OF_ASSIGNMENT {
         return Err(not_finalized(DEAD_LETTERS, thalweg_proto::LEVEL_OF_ASSIGNMENT));
     }
-    after.keys().filter(|key| topic_config::is_schema_key(key)).try_for_each(|key| check_key(state, key))?;
+    let is_late = |key: &&String| topic_config::is_schema_key(key) || *key == topic_config::protection::KEY;
+    after.keys().filter(is_late).try_for_each(|key| check_key(state, key))?;
     if tiering::is_available(state) {
         tiering::settings::check_topic(state, topic, before, after)?;
     } else {
@@ -60,6 +61,7 @@ pub(super) fn read(state: &State, overrides: &BTreeMap<String, String>) -> Resul
 pub(super) fn check_key(state: &State, key: &str) -> Result<(), KafkaError> {
     let level = match key {
         topic_config::retention_groups::KEY => thalweg_proto::LEVEL_OF_RETENTION_GROUPS,
+        topic_config::protection::KEY => thalweg_proto::LEVEL_OF_PROTECTION,
         "remote.upload.interval.ms" => thalweg_proto::LEVEL_OF_TIERING,
         _ if topic_config::is_schema_key(key) => thalweg_proto::LEVEL_OF_SCHEMA_VALIDATION,
         _ if topic_config::is_fixed(key) || topic_config::is_tier_key(key) => LEVEL,

@@ -21,6 +21,7 @@ use super::context::{Context, Seed};
 use super::deleted_topics::first_leader_epoch;
 use super::election::Partition;
 use super::min_isr::{self, MIN_ISR};
+use super::protection::Protection;
 use super::resources::{self, ReplicaCounts};
 use super::state::{State, Topic, id_bytes, record_of_partition, topic_id};
 use super::{configs, error, features, ok, topic_values};
@@ -75,7 +76,11 @@ pub(crate) fn create_topics(
 }
 
 /// Deletes topics with all that hangs on them: partitions, configuration, every group's offsets.
-pub(crate) fn delete_topics(state: &State, topics: &[TopicRef]) -> (Vec<DeletedTopic>, Vec<Record>) {
+pub(super) fn delete_topics(
+    state: &State,
+    topics: &[TopicRef],
+    protection: Protection,
+) -> (Vec<DeletedTopic>, Vec<Record>) {
     let found = |is_by_id: bool| -> BTreeSet<TopicId> {
         let named = topics.iter().filter(|topic| topic.name.is_empty() == is_by_id);
         named.filter_map(|topic| Some(find(state, topic).ok()?.1)).collect_tree()
@@ -88,6 +93,7 @@ pub(crate) fn delete_topics(state: &State, topics: &[TopicRef]) -> (Vec<DeletedT
     let mut records = Vec::new();
     for topic in topics {
         match find(state, topic)
+            .and_then(|(name, id)| protection.check_deletion(state, name).map(|()| (name, id)))
             .and_then(|(name, id)| super::links::check_deletion(state, name, id).map(|()| (name, id)))
         {
             Ok((name, id)) if !named_both_ways.contains(&id) && gone.insert(id) => {

@@ -29,6 +29,7 @@ pub const KEYS: &[ConfigKey] = &[
     ),
     entry("compression.zstd.level", ConfigType::Int, "3", "-131072 to 22, for batches that the broker compresses"),
     entry("delete.retention.ms", ConfigType::Long, "86400000", "how long compaction keeps a tombstone"),
+    entry("deletion.protection", ConfigType::Boolean, "false", "refuse deleting, trimming and a shorter retention"),
     entry(
         "durability",
         ConfigType::String,

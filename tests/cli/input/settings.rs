@@ -110,7 +110,7 @@ fn a_kafka_setting_is_explained_and_only_a_typo_gets_a_suggestion() {
     for (change, reason) in [
         ("log.retention.ms=1d num.network.threads=3", "num.network.threads is a Kafka setting that is not needed"),
         ("--unset num.network.threads", "not needed"),
-        ("delete.topic.enable=false", "ACL"),
+        ("delete.topic.enable=false", "set it in its configuration file"),
         ("log.retention.hours=48", "set log.retention.ms, in milliseconds (3600000 times"),
     ] {
         let ran = cli.run(&format!("cluster config set {change}"));

@@ -7,6 +7,8 @@ use thalweg_tests::restore::await_restorable;
 use thalweg_tests::transaction::Producer;
 use thalweg_tests::{Batch, Cli, Cluster, Node, S3, until, until_value};
 
+use super::following::until_shown;
+
 pub fn reverse_line(at: &Cli, name: &str, from: &dyn Site) -> String {
     format!("link reverse {name} --from {} --topics .* --yes --set-aside {}", from.bootstrap(), at.home().display())
 }
@@ -79,6 +81,31 @@ fn groups_and_queues_go_on_where_the_new_primary_left_them_in_both_directions() 
     new.ok("link promote old");
     assert_eq!(read(new, "t -G workers --share -c 5"), "c d e f g");
     assert_eq!(read(new, "t -e"), "a b x y z c d e f g");
+}
+
+#[test]
+fn a_link_copies_protection_and_follows_its_source_and_a_failback_rewinds() {
+    let pair = Pair::start();
+    let (old, new) = (&pair.old, &pair.new);
+    old.ok("topic create t -c deletion.protection=true -c retention.ms=9000000");
+    write(old, "t", "a b");
+    pair.link("--topics t --follow-trims");
+    pair.until_copied("t");
+    assert!(new.run("topic trim t --to 1").err.contains("deletion.protection=true"));
+
+    old.ok("topic alter t --unset deletion.protection");
+    old.ok("topic trim t --to 1");
+    old.ok("topic alter t --set deletion.protection=true --set retention.ms=8000000");
+    new.ok("link retry old");
+    until_shown(new, "topic describe t -a", &["deletion.protection true", " retention.ms 8000000"], &[]);
+    new.run_until("topic consume t -e", |ran| ran.out == "b\n");
+
+    new.ok("link promote old");
+    write(old, "t", "c");
+    write(new, "t", "x");
+    assert_eq!(outcome(&old.json(&reverse_line(old, "back", &pair.target)), "t"), (2, "c".to_owned()));
+    old.run_until("topic consume t -e", |ran| ran.out == "b\nx\n");
+    assert!([old, new].iter().all(|at| at.run("topic delete t").err.contains("deletion.protection=true")));
 }
 
 #[test]

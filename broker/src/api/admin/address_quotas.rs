@@ -30,7 +30,11 @@ pub async fn store(services: &Services, changes: Vec<v1::ConfigChange>, validate
         return Ok(());
     }
     let resources = vec![v1::ConfigResource { kind: KIND_BROKER.into(), changes, ..Default::default() }];
-    let altered = admin_calls::alter_configs(services, v1::AlterConfigsRequest { resources, validate_only }).await?;
+    let altered = admin_calls::alter_configs(
+        services,
+        v1::AlterConfigsRequest { resources, validate_only, ..Default::default() },
+    )
+    .await?;
     altered.iter().try_for_each(|resource| admin_calls::refused(resource.error.as_ref()))
 }
 

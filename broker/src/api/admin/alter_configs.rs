@@ -3,11 +3,12 @@
 //! What is not named goes back to its default. Unknown keys and bad values are 40, a missing topic 3, a null value, a
 //! resource or key that is named twice, or a broker's fixed key 42; a refused resource stays as it was.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use thalweg_model::ErrorCode;
 use thalweg_model::limits::CHANGES_MAX;
-use thalweg_proto::v1;
+use thalweg_model::topic_config::protection::RETENTION_KEYS;
+use thalweg_proto::{LEVEL_OF_PROTECTION, v1};
 use thalweg_wire::messages::alter_configs::{AlterConfigsResource, AlterConfigsResourceResponse};
 use thalweg_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
@@ -99,6 +100,14 @@ fn is_throttle(resource: &v1::ConfigResource) -> bool {
         && resource.changes.iter().all(|change| change.key.ends_with(".replication.throttled.replicas"))
 }
 
+/// The coordinators do not know these defaults, and need them to tell whether a change shortens a protected topic's retention.
+fn retention_in_file(services: &Services) -> BTreeMap<String, String> {
+    let is_known = services.next_image().level() >= LEVEL_OF_PROTECTION;
+    let mut defaults = services.config.properties.topic_defaults();
+    defaults.retain(|name, _| is_known && RETENTION_KEYS.iter().any(|(key, _)| key == name));
+    defaults
+}
+
 /// What became of one resource.
 pub(super) struct Outcome {
     pub error_code: i16,
@@ -132,7 +141,8 @@ pub(super) async fn alter<R>(
     let altered = if resources.is_empty() {
         Ok(Vec::new())
     } else {
-        admin_calls::alter_configs(services, v1::AlterConfigsRequest { resources, validate_only }).await
+        let file_defaults = retention_in_file(services);
+        admin_calls::alter_configs(services, v1::AlterConfigsRequest { resources, validate_only, file_defaults }).await
     };
     let mut decided = match altered {
         Ok(altered) => altered.iter().map(|altered| code_and_message(altered.error.as_ref())).collect(),

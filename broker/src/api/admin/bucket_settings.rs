@@ -78,6 +78,9 @@ pub(crate) async fn propose(services: &Services, values: &[(&str, &str)]) -> Res
     };
     let changes = values.iter().map(set).collect();
     let resources = vec![v1::ConfigResource { kind: KIND_BROKER.into(), changes, ..Default::default() }];
-    let results = admin_calls::alter_configs(services, v1::AlterConfigsRequest { resources, validate_only: false });
+    let results = admin_calls::alter_configs(
+        services,
+        v1::AlterConfigsRequest { resources, validate_only: false, ..Default::default() },
+    );
     results.await?.iter().try_for_each(|result| admin_calls::refused(result.error.as_ref()))
 }

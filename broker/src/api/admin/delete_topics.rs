@@ -1,7 +1,7 @@
 //! DeleteTopics (key 20, versions 0-6): by name, or by id from version 6 on.
 //!
 //! A topic named with both name and id, or twice, is error 42; an unknown one 3 (100 by id). The answer comes when this broker
-//! has taken the topics out of sight.
+//! has taken the topics out of sight. `delete.topic.enable=false` gives 73, and `deletion.protection` 44.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -16,6 +16,7 @@ use crate::api::admin_calls::{self, ANSWER_BYTES_MAX};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
+use crate::config::keys;
 use crate::machine::api::offsets_topic::{self, NAME, READ_ONLY};
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
@@ -25,6 +26,14 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: DeleteTop
         let by_name = |name| DeleteTopicState { name: Some(name), topic_id: TopicId::ZERO };
         request.topic_names.into_iter().map(by_name).collect()
     };
+    if !services.config.properties.read(keys::DELETE_TOPIC_ENABLE) {
+        let message = format!("broker {} has delete.topic.enable=false", services.node_id());
+        let refuse = |topic: DeleteTopicState| {
+            failed(topic.name, topic.topic_id, ErrorCode::TopicDeletionDisabled, message.clone())
+        };
+        return DeleteTopicsResponse { responses: asked.into_iter().map(refuse).collect(), ..Default::default() };
+    }
+
     let image = services.next_image();
     // A topic has one identity whether the request gives its name or its id.
     let identity = |topic: &DeleteTopicState| {

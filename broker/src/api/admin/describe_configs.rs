@@ -495,7 +495,7 @@ mod tests {
         let of_one_topic = |key: &&ConfigKey| {
             key.name.ends_with("throttled.replicas")
                 || key.name.starts_with("remote.log.")
-                || key.name == "retention.groups"
+                || matches!(key.name, "deletion.protection" | "retention.groups")
         };
         for key in topic_config::KEYS.iter().filter(|key| !of_one_topic(key) && !key.name.starts_with("errors.")) {
             let property = properties::default_of_topic_key(key.name).unwrap_or_else(|| panic!("{}", key.name));

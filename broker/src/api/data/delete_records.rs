@@ -2,6 +2,7 @@
 //!
 //! -1 means the high watermark; beyond it, or below -1, is error 1. The answer names the new start, once it is durable. A topic
 //! that is only compacted keeps the last record of each key, so its records are not deleted by offset (44, as Kafka does).
+//! Nor are those of a topic with `deletion.protection`.
 //!
 //! The response also waits for the in-sync followers, so that a failover does not bring the records back. A tiered partition
 //! commits its new start through the coordinators instead (REPLICATION S3).
@@ -27,7 +28,7 @@ use crate::partition::trim::{TO_HIGH_WATERMARK, raise_log_start};
 use crate::partition::writer::PartitionWriter;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
-    // Else: 1. a topic becomes compacted, or is deleted and created again; 2. this broker has not heard; 3. it deletes the records.
+    // Else: 1. a topic becomes compacted or protected, or is deleted and created again; 2. this broker has not heard; 3. it deletes the records.
     let is_current = match services.may_lead() {
         true => services.catch_up.require().await.map_err(|(code, _)| code),
         false => Err(ErrorCode::NotLeaderOrFollower),
@@ -100,7 +101,7 @@ async fn move_start(
 ) -> Result<(Arc<Partition>, Offset), ErrorCode> {
     let partition = services.led_partition(topic, asked.partition_index, LeaderEpoch::NONE)?;
     let policy = partition.config().cleanup_policy;
-    if policy.compact && !policy.delete {
+    if (policy.compact && !policy.delete) || services.next_image().is_protected(topic) {
         return Err(ErrorCode::PolicyViolation);
     }
     let answer = Box::pin(services.answer_for(&partition, began)).await;

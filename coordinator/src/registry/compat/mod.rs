@@ -22,6 +22,7 @@ use crate::registry::configs::Changed;
 use crate::registry::context::Context;
 use crate::registry::election::Partition;
 use crate::registry::keys::Op;
+use crate::registry::protection::{NO_VALUES, Protection, Review};
 use crate::registry::state::{ReplayError, State};
 use crate::registry::{self, ApplyError, Machine};
 
@@ -93,7 +94,8 @@ pub mod configs {
     use super::*;
 
     pub fn alter(state: &State, context: &Context, resources: &[ConfigResource]) -> (Vec<AlteredConfig>, Vec<Record>) {
-        decision(registry::configs::alter_configs(state, context, resources))
+        let review = Review::new(state, Protection::Binds, &NO_VALUES);
+        decision(registry::configs::alter_configs(state, context, resources, review))
     }
 
     pub fn missing_common(state: &State, min_isr: i32, durability: Durability) -> Option<Kind> {
@@ -330,7 +332,7 @@ pub mod topics {
     }
 
     pub fn delete(state: &State, topics: &[TopicRef]) -> (Vec<DeletedTopic>, Vec<Record>) {
-        decision(registry::topics::delete_topics(state, topics))
+        decision(registry::topics::delete_topics(state, topics, Protection::Binds))
     }
 
     pub fn grow(

@@ -13,8 +13,9 @@ use thalweg_proto::v1::{
 
 use super::groups::{Mark, group_record};
 use super::{Change, Checked, Decided, has_standby, invalid, topics};
-use crate::registry::dispatch::decide_command;
+use crate::registry::dispatch::decide;
 use crate::registry::election::Partition;
+use crate::registry::protection::Protection;
 use crate::registry::state::{State, id_bytes, record_of_partition, topic_id};
 use crate::registry::{error, groups};
 
@@ -114,7 +115,7 @@ impl Change<'_> {
         if rewind.deletes_topic {
             let topics = vec![TopicRef { topic_id: id_bytes(id), ..Default::default() }];
             let deletion = command::Kind::DeleteTopics(DeleteTopics { topics });
-            self.records.extend(decide_command(state, self.context, &deletion).1);
+            self.records.extend(decide(state, self.context, &deletion, Protection::Waived).1);
             return Ok(Vec::new());
         }
 

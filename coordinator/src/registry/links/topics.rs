@@ -13,6 +13,7 @@ use thalweg_proto::v1::{
 };
 
 use super::{Change, Checked, checked, has_standby, invalid, record, shortened};
+use crate::registry::protection::{NO_VALUES, Protection, Review};
 use crate::registry::state::{State, topic_id};
 use crate::registry::{configs, error, topics};
 
@@ -113,7 +114,8 @@ impl Change<'_> {
             changes: config_changes(&stored.configs, &source.configs),
             replace_all: false,
         });
-        let (altered, records) = configs::alter_configs(self.state, self.context, &Vec::from_iter(resources));
+        let review = Review::new(self.state, Protection::Waived, &NO_VALUES);
+        let (altered, records) = configs::alter_configs(self.state, self.context, &Vec::from_iter(resources), review);
         self.records.extend(records);
         for ((position, source, stored), altered) in changed.into_iter().zip(altered) {
             if let Err(refused) = checked(altered.error) {

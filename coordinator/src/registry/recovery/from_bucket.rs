@@ -20,6 +20,7 @@ use thalweg_proto::v1::{
 
 pub use self::groups::{Groups, Position};
 use super::{Source, vacancies};
+use crate::registry::protection::Protection;
 use crate::registry::state::{State, id_bytes, topic_id};
 use crate::registry::{tokens, topics};
 
@@ -170,8 +171,8 @@ impl Merged {
 
     /// Leaves out any record of a deletion, so that the topic's objects stay.
     fn displace(&mut self, id: TopicId, name: &str) {
-        let (_, records) =
-            topics::delete_topics(&self.state, &[TopicRef { name: name.to_owned(), ..TopicRef::default() }]);
+        let topic = TopicRef { name: name.to_owned(), ..TopicRef::default() };
+        let (_, records) = topics::delete_topics(&self.state, &[topic], Protection::Waived);
         records.into_iter().filter_map(|record| record.kind).for_each(|kind| put(&mut self.state, kind));
         self.adopted.remove(&id);
         self.displaced.insert(id, name.to_owned());

@@ -54,6 +54,8 @@ pub struct Host {
     pub seed: Option<String>,
     /// If the advertised address is a guess: the machine's addresses that may replace it.
     pub candidates: Vec<IpAddr>,
+    /// `delete.topic.enable` is false.
+    pub keeps_topics: bool,
 }
 
 impl Default for CoordinatorConfig {

@@ -522,6 +522,26 @@ fn a_failback_deletes_only_a_held_topic_in_the_epochs_of_its_ends() {
 }
 
 #[test]
+fn a_link_copies_protection_and_applies_what_its_source_accepted() {
+    let mut cluster = Cluster::linked();
+    let protected = |retention| vec![source("t", 2, &[("deletion.protection", "true"), ("retention.ms", retention)])];
+    assert_eq!([cluster.follow(protected("5")), cluster.follow(protected("1"))], [[0], [0]]);
+    assert_eq!(cluster.config("t", "retention.ms"), Some("1"));
+
+    cluster.force_promotion();
+    let topic = LinkedTopicRecord { reversal_count: 1, ..cluster.linked_topic("t") };
+    cluster.link(Change::Hold(TopicsHold { topics: vec![topic.clone()], ..Default::default() })).unwrap();
+    cluster.delete_linked();
+    let partitions = [0, 1].map(|index| PartitionRewind {
+        leader_epoch: cluster.partition("t", index).leader_epoch,
+        ..Default::default()
+    });
+    let rewind = TopicRewind { topic_id: topic.topic_id, partitions: partitions.into(), deletes_topic: true };
+    cluster.link(Change::Rewind(rewind)).unwrap();
+    assert!(cluster.state().topic("t").is_none());
+}
+
+#[test]
 fn a_standby_needs_level_14() {
     for new in [LinkRecord { is_standby: true, ..link("old") }, LinkRecord { is_reversing: true, ..link("old") }] {
         assert!(Cluster::at_level(13, 1).link(Change::Create(new.clone())).unwrap_err().contains("level 14"));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::collect::CollectTree;
-use thalweg_model::topic_config::{SchemaValidation, is_schema_key};
+use thalweg_model::topic_config::{SchemaValidation, is_schema_key, protection};
 use thalweg_model::{TopicConfig, topic_config};
 use thalweg_proto::LEVEL_OF_SCHEMA_VALIDATION;
 
@@ -95,6 +95,11 @@ pub(crate) fn translate(values: &[SourceValue], defaults: &BTreeMap<String, Stri
         translation.overrides.extend(RETENTION_KEYS.map(|key| (key.to_owned(), UNLIMITED.to_owned())));
     }
     add_schema_validation(values, level, &mut translation);
+    if level < thalweg_proto::LEVEL_OF_PROTECTION
+        && translation.overrides.remove(protection::KEY).is_some_and(|value| protection::is_true(&value))
+    {
+        translation.losses.push("deletion.protection is copied after `thalweg cluster upgrade finalize`".to_owned());
+    }
     if level < thalweg_proto::LEVEL_OF_RETENTION_GROUPS
         && translation
             .overrides

@@ -411,6 +411,13 @@ fn a_copy_that_cannot_wait_for_groups_deletes_nothing_by_age() {
 }
 
 #[test]
+fn protection_is_copied_from_level_16_and_reported_as_missing_before() {
+    let translated = |level| configs::translate(&values(&["deletion.protection=true"]), &BTreeMap::new(), level);
+    let counts = [15, 16].map(translated).map(|one| (one.overrides.len(), one.losses.len()));
+    assert_eq!(counts, [(0, 1), (1, 0)]);
+}
+
+#[test]
 fn a_dead_letter_topic_is_copied_only_if_it_is_the_links() {
     let mut local = local(&[("dlq.copied", Copying)]);
     let features = [(crate::machine::image::VERSION_FEATURE.to_owned(), 15)];

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use thalweg_broker::machine::link::stays_local;
 use thalweg_model::collect::CollectTree;
+use thalweg_model::topic_config::protection;
 use thalweg_wire::link::ConfigValue;
 
 /// A topic's effective values in one cluster.
@@ -51,18 +52,11 @@ pub fn compare(here: &Values, source: &Values, changed: Option<&[String]>) -> Co
 }
 
 fn may_delete_more(key: &str, here: Option<&str>, source: Option<&str>) -> bool {
-    let limit = |value: Option<&str>| value?.parse().ok().map(|limit: i64| if limit < 0 { i64::MAX } else { limit });
-    let words = |value: Option<&str>| -> BTreeSet<String> {
-        let words = value.unwrap_or_default().split(',').map(str::trim);
-        words.filter(|word| !word.is_empty()).map(str::to_owned).collect_tree()
-    };
+    let (ours, theirs) = (here.unwrap_or_default(), source.unwrap_or_default());
     match key {
-        "retention.ms" | "retention.bytes" | "delete.retention.ms" | "min.compaction.lag.ms" => {
-            limit(source) < limit(here)
-        }
-        "cleanup.policy" => source.is_none() || !words(source).is_subset(&words(here)),
-        "retention.groups" => !words(here).is_subset(&words(source)),
-        _ => false,
+        protection::KEY => protection::is_true(ours),
+        protection::POLICY if source.is_none() => true,
+        _ => protection::keeps_less(key, ours, theirs),
     }
 }
 
