@@ -161,6 +161,41 @@ class Records(unittest.TestCase):
         page.see("1 record,", "later")
         self.assertEqual(starts(), [10, 10])
 
+    def test_dialogs_say_what_is_lost_and_a_protected_topic_refuses_it(self):
+        page, node = self.browser, self.node
+        node.cli("topic", "produce", "ledger", stdin="x\n" * 5)
+        page.open(node, "topics", "ledger")
+        page.press("Configuration")
+        page.press("Edit retention.ms")
+        page.type(value="1")
+        page.see("will lose records older than 1 ms: up to 5 record(s) now", within="dialog")
+        page.check("loss-of-records")
+        page.type(value="1000h")
+        page.see("retention.ms=1000h", within="dialog")
+        self.assertNotIn("will lose", page.text("dialog"))
+        page.confirm("Change")
+        page.press("Delete topic")
+        page.see("up to 5 record(s) in 1 partition(s)", within="dialog")
+        page.check("loss-of-topic")
+        page.keys(Keys.ESCAPE)
+
+        page.press("Edit deletion.protection")
+        page.type(value="true")
+        page.see("inherits cleanup.policy=delete, retention.bytes=-1;", within="dialog")
+        page.check("protect")
+        page.confirm("Change")
+        page.press("Delete topic")
+        page.see("refuses its deletion", within="dialog")
+        page.check("protected")
+        for route, body in [
+            ("topic/delete", {"topic": "ledger"}),
+            ("topic/trim", {"topic": "ledger", "to": "latest"}),
+            ("topic/alter", {"topic": "ledger", "unset": "retention.ms"}),
+            ("cluster/config/set", {"set": "log.retention.bytes=1"}),
+        ]:
+            self.assertIn("has deletion.protection=true", node.request(f"/api/v1/{route}", body).text)
+        self.assertEqual(node.cli("topic", "consume", "ledger", "-e"), "x\n" * 5)
+
     def test_a_compacted_topic_refuses_a_deletion_in_the_preview(self):
         self.node.cli("topic", "create", "table", "-c", "cleanup.policy=compact")
         self.assertIn("only compacted", self.node.request("/api/v1/topic/trim", {"topic": "table", "to": "latest", "dry_run": True}).text)

@@ -154,6 +154,21 @@ pub fn check_operation(resource_type: ResourceType, operation: Operation) -> Res
     }
 }
 
+/// A sentence for each ACL that denies something to all users.
+pub fn lockouts(acls: &[Acl]) -> Vec<String> {
+    let sentence = |acl: &Acl| {
+        let Acl { operation, resource_type, .. } = acl;
+        let prefix = if acl.pattern == PatternType::Prefixed { " with the prefix" } else { "" };
+        let host = if acl.host == WILDCARD { String::new() } else { format!(" at {}", acl.host) };
+        format!(
+            "This denies {operation} on {resource_type}{prefix} {} to all users{host} but super users, whatever other \
+             ACLs allow.",
+            shell_word(&acl.name)
+        )
+    };
+    acls.iter().filter(|acl| acl.permission == Permission::Deny && acl.principal == "User:*").map(sentence).collect()
+}
+
 #[derive(Serialize)]
 pub struct AclView {
     pub principal: String,

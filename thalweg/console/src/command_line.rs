@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use thalweg_admin::Notes;
 use thalweg_admin::commands::Commands;
+use thalweg_admin::topic::losses::{LossView, descriptions};
 use thalweg_common::text::shell_word;
 
 use super::call::Reply;
@@ -88,6 +89,11 @@ impl CommandLine {
 
     pub fn reply_list(&self, reports: impl Iterator<Item = impl Serialize>, notes: Notes) -> Reply {
         self.reply(reports.map(|report| json!(report)).collect(), notes)
+    }
+
+    /// The reply to the dry run of a change that may delete records.
+    pub fn reply_losses(&self, losses: &[LossView], notes: Notes) -> Reply {
+        self.reply_list(losses.iter(), [descriptions(losses), notes].concat())
     }
 
     /// The reply to a dry run that only checks the parameters.

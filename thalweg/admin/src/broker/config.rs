@@ -12,15 +12,17 @@ use crate::failure::Failure;
 
 /// The effective settings of a broker, or of any live one.
 pub async fn list(client: &Client, broker: Option<i32>) -> Result<Vec<ConfigEntry>, Failure> {
+    Ok(client.admin().describe_configs(&ConfigResource::Broker(described_broker(client, broker)?)).await?)
+}
+
+/// The named broker, or any live one.
+pub(crate) fn described_broker(client: &Client, broker: Option<i32>) -> Result<NodeId, Failure> {
+    if let Some(id) = broker {
+        return live_broker(client, NodeId(id));
+    }
     let metadata = client.metadata();
-    let node = match broker {
-        Some(id) => live_broker(client, NodeId(id))?,
-        None => {
-            let any = metadata.controller.or_else(|| metadata.brokers.keys().next().copied());
-            any.ok_or_else(|| Failure::failed("the cluster has no live broker; see `thalweg cluster health`"))?
-        }
-    };
-    Ok(client.admin().describe_configs(&ConfigResource::Broker(node)).await?)
+    let any = metadata.controller.or_else(|| metadata.brokers.keys().next().copied());
+    any.ok_or_else(|| Failure::failed("the cluster has no live broker; see `thalweg cluster health`"))
 }
 
 /// Without a `broker`, changes the default of all.
@@ -35,12 +37,16 @@ pub async fn change(
         None => ConfigResource::AllBrokers,
     };
     refuse_needless(&client.admin(), changes).await?;
+    let way_back =
+        if is_dry_run { None } else { crate::revert::of_settings(&client.admin(), &resource, changes).await };
     client.admin().alter_configs(&resource, changes, is_dry_run).await?;
     let whose = broker.map_or("all brokers".to_owned(), |id| format!("broker {id}"));
-    let done = format!("{} the configuration of {whose}", if is_dry_run { "could change" } else { "changed" });
+    let (verb, reason) = if is_dry_run { ("could change", ": --dry-run") } else { ("changed", "") };
+    let done = format!("{verb} the configuration of {whose}{reason}");
     Ok(ignored_warnings(changes)
         .chain(changes.iter().map(key_and_value).filter_map(unit_warning))
         .chain([done])
+        .chain(way_back)
         .collect())
 }
 

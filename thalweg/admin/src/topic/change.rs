@@ -8,6 +8,7 @@ use thalweg_client::{Client, ClientError, NewTopic};
 use thalweg_common::text::{last_argument, shell_word};
 use thalweg_model::{ErrorCode, TopicConfigError, topic_config};
 
+use super::protection;
 use crate::Notes;
 use crate::configs::{key_and_value, unit_warning, untiered_warning_of};
 use crate::failure::Failure;
@@ -42,6 +43,39 @@ pub async fn create(admin: &Admin, topic: &NewTopic) -> Result<Created, Failure>
     }
 }
 
+/// Warnings about the settings of a topic that was just created.
+pub async fn creation_notes(admin: &Admin, topic: &NewTopic) -> Notes {
+    let settings = Vec::from_iter(topic.configs.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    let keys = Vec::from_iter(settings.iter().map(|(key, _)| *key));
+    let untiered = untiered_warning_of(admin, &topic.name, &keys).await;
+    untiered.into_iter().chain(protection::inherited_note(admin, &topic.name, &settings).await).collect()
+}
+
+/// A warning if the topic that exists is not as `wanted`. Leaves out what the user may not see.
+pub async fn difference_warning(admin: &Admin, wanted: &NewTopic) -> Option<String> {
+    let (name, mut differences) = (&wanted.name, Vec::new());
+    let mut compare = |key: &str, found: String, asked: String| {
+        if found != asked {
+            differences.push(format!("{key}={found} instead of {asked}"));
+        }
+    };
+    let topic = admin.topic(name).await.ok()?;
+    if let Some(count) = wanted.partition_count {
+        compare("partitions", topic.partition_count().to_string(), count.to_string());
+    }
+    if let Some((factor, first)) = wanted.replication_factor.zip(topic.partitions.first()) {
+        compare("replicas", first.replicas.len().to_string(), factor.to_string());
+    }
+    if !wanted.configs.is_empty() {
+        for entry in admin.describe_configs(&ConfigResource::Topic(name.clone())).await.unwrap_or_default() {
+            if let Some((found, asked)) = entry.value.zip(wanted.configs.get(&entry.name)) {
+                compare(&entry.name, found, asked.trim().to_owned());
+            }
+        }
+    }
+    (!differences.is_empty()).then(|| format!("warning: topic {name} keeps {}", differences.join(", ")))
+}
+
 pub async fn alter(
     admin: &Admin,
     name: &str,
@@ -52,11 +86,20 @@ pub async fn alter(
     // Fails with the usual message if there is no such topic.
     admin.topic(name).await?;
     check_deleted_keys(admin, name, changes).await?;
-    admin.alter_configs(&ConfigResource::Topic(name.to_owned()), changes, is_dry_run).await?;
-    notes.push(format!("{} topic {name}", if is_dry_run { "could alter" } else { "altered" }));
+    let resource = ConfigResource::Topic(name.to_owned());
+    let way_back = if is_dry_run { None } else { crate::revert::of_settings(admin, &resource, changes).await };
+    admin.alter_configs(&resource, changes, is_dry_run).await?;
+    notes.push(if is_dry_run {
+        format!("could alter topic {name}: --dry-run")
+    } else {
+        format!("altered topic {name}")
+    });
     notes.extend(changes.iter().map(key_and_value).filter_map(unit_warning));
     let keys: Vec<&str> = changes.iter().map(|change| key_and_value(change).0).collect();
     notes.extend(untiered_warning_of(admin, name, &keys).await);
+    notes.extend(way_back);
+    let settings = changes.iter().filter(|change| matches!(change, ConfigChange::Set(..))).map(key_and_value);
+    notes.extend(protection::inherited_note(admin, name, &Vec::from_iter(settings)).await);
     Ok(())
 }
 

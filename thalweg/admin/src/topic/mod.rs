@@ -7,6 +7,7 @@ pub mod list;
 pub mod losses;
 pub mod partitioner;
 pub mod policies;
+pub mod protection;
 pub mod retention;
 pub mod tiers;
 pub mod trim;

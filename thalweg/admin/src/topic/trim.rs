@@ -1,13 +1,14 @@
 //! Deletes the records before a position.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_client::{Client, Isolation};
 use thalweg_common::time;
-use thalweg_model::{Offset, TopicPartition};
+use thalweg_model::{ErrorCode, Offset, TopicPartition};
 
+use super::protection;
 use crate::failure::Failure;
 use crate::position::{LogOffsets, Position};
 use crate::selection::{Selection, existing};
@@ -38,7 +39,27 @@ impl Trim {
 
     pub async fn apply(&self, admin: &Admin) -> Result<(), Failure> {
         let before = self.cuts.iter().filter(|(_, (start, to))| to > start).map(|(tp, (_, to))| (tp.clone(), *to));
-        admin.delete_records(&before.collect()).await?;
+        let Err(error) = admin.delete_records(&before.collect()).await else { return Ok(()) };
+        // The response has no message.
+        if error.code() == Some(ErrorCode::PolicyViolation) {
+            self.check(admin).await?;
+        }
+        Err(error.into())
+    }
+
+    /// Fails if a topic's settings refuse the trim. Passes if the user may not read them.
+    pub async fn check(&self, admin: &Admin) -> Result<(), Failure> {
+        let topics = BTreeSet::from_iter(self.cuts.keys().map(|tp| tp.topic.as_str()));
+        for (topic, policy) in admin.describe_topics_config(topics, "cleanup.policy").await? {
+            protection::check(admin, &topic, "a trim").await?;
+            if policy.value.as_deref() == Some("compact") {
+                let message = format!(
+                    "topic {topic} is only compacted; produce a null value to delete a key, or set cleanup.policy to \
+                     compact,delete, which also applies the topic's retention"
+                );
+                return Err(Failure::failed(message).with_error_code(ErrorCode::PolicyViolation));
+            }
+        }
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! Connections, output, prompts and options that several nouns use.
 
+pub mod accepted_outage;
 pub mod configs;
 pub mod confirm;
 pub mod connection;
@@ -10,6 +11,7 @@ pub mod outage;
 pub mod output;
 pub mod own_node;
 pub mod patterns;
+pub mod preview;
 pub mod producer_options;
 pub mod record_format;
 pub mod registry;

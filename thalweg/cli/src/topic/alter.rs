@@ -3,12 +3,11 @@
 use clap::Args;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::topic::{change, losses};
-use thalweg_client::admin::ConfigResource;
 
 use crate::shared::configs::{Changes, warn_of_ignored_changes};
-use crate::shared::confirm::Confirm;
 use crate::shared::connection::Connection;
 use crate::shared::output::with_notes;
+use crate::shared::preview::Preview;
 
 #[derive(Debug, Args)]
 pub struct Alter {
@@ -16,11 +15,8 @@ pub struct Alter {
     topics: Vec<String>,
     #[command(flatten)]
     changes: Changes,
-    /// Validate the request and change nothing
-    #[arg(short = 'd', long)]
-    dry_run: bool,
     #[command(flatten)]
-    confirm: Confirm,
+    preview: Preview,
     #[command(flatten)]
     connection: Connection,
 }
@@ -28,20 +24,19 @@ pub struct Alter {
 impl Alter {
     pub async fn run(self) -> Result<(), Failure> {
         let changes = self.changes.list();
-        let admin = self.connection.open().await?.admin();
-        if !self.dry_run && self.confirm.will_ask() {
-            let mut lost = Vec::new();
+        let client = self.connection.open().await?;
+        let (admin, is_dry_run, mut lost) = (client.admin(), self.preview.dry_run, Vec::new());
+        if self.preview.is_wanted() {
             for name in &self.topics {
                 change::alter(&admin, name, &changes, true, &mut Vec::new()).await?;
-                let current = admin.describe_configs(&ConfigResource::Topic(name.clone())).await?;
-                lost.extend(losses::of_settings(&format!("topic {name}"), &current, &changes));
+                lost.extend(losses::of_alteration(&client, name, &changes).await?);
             }
-            self.confirm.ask_if_typed(&lost)?;
+            self.preview.show(&lost)?;
         }
         for name in &self.topics {
-            with_notes(async |notes| change::alter(&admin, name, &changes, self.dry_run, notes).await).await?;
+            with_notes(async |notes| change::alter(&admin, name, &changes, is_dry_run, notes).await).await?;
         }
         warn_of_ignored_changes(&changes);
-        Ok(())
+        self.preview.report(&lost)
     }
 }

@@ -1,7 +1,7 @@
 //! `thalweg topic create`.
 
 use clap::Args;
-use thalweg_admin::configs::{setting, unit_warning, untiered_warning_of};
+use thalweg_admin::configs::{setting, unit_warning};
 use thalweg_admin::failure::Failure;
 use thalweg_admin::topic::change;
 use thalweg_client::NewTopic;
@@ -41,22 +41,28 @@ impl Create {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let mut table = Table::new(&["TOPIC", "PARTITIONS", "REPLICAS", "ID"]);
-        let mut created = Vec::new();
+        let (mut created, mut warnings) = (Vec::new(), Vec::new());
         for name in &self.topics {
-            let topic = NewTopic {
+            let wanted = NewTopic {
                 partition_count: self.partitions,
                 replication_factor: self.replicas,
                 configs: self.configs.iter().cloned().collect(),
                 validate_only: self.dry_run,
                 ..NewTopic::new(name)
             };
-            let topic = match change::create(&admin, &topic).await {
+            let topic = match change::create(&admin, &wanted).await {
                 Err(failure) if self.if_not_exists && failure.error_code() == Some(ErrorCode::TopicAlreadyExists) => {
                     note(&format!("topic {name} exists already"));
+                    change::difference_warning(&admin, &wanted).await.iter().for_each(|warning| note(warning));
                     continue;
                 }
                 result => result?,
             };
+            for warning in change::creation_notes(&admin, &wanted).await {
+                if !warnings.contains(&warning) {
+                    warnings.push(warning);
+                }
+            }
             let text = |count: Option<String>| count.unwrap_or_else(|| "-".to_owned());
             table.row(vec![
                 name.clone(),
@@ -68,10 +74,7 @@ impl Create {
         }
         self.configs.iter().for_each(|(key, value)| warn_if_ignored(key, value));
         self.configs.iter().filter_map(|(key, value)| unit_warning((key, value))).for_each(|warning| note(&warning));
-        if let Some(first) = created.first() {
-            let keys: Vec<&str> = self.configs.iter().map(|(key, _)| key.as_str()).collect();
-            untiered_warning_of(&admin, &first.topic, &keys).await.iter().for_each(|warning| note(warning));
-        }
+        warnings.iter().for_each(|warning| note(warning));
         if self.dry_run {
             note("nothing was created: --dry-run");
         }

@@ -49,6 +49,9 @@ impl Trim {
     pub async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let plan = Plan::plan(&client, &self.topics, self.to).await?;
+        if self.dry_run || self.confirm.will_ask() {
+            plan.check(&client.admin()).await?;
+        }
         if !self.dry_run {
             if self.confirm.will_ask() {
                 self.ask(&client, &plan.cuts).await?;

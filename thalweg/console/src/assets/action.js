@@ -88,6 +88,9 @@ export function act(route, { title, verb, content, parameters, isDestructive, ha
   dryRun();
 }
 
+/** The preview of a change whose dry run says in its notes what is lost. */
+export const notesOnly = () => null;
+
 /** @param {string | undefined} text */
 export const lines = (text) => text?.split("\n").filter((line) => line.trim());
 

@@ -15,7 +15,7 @@ export function settings(table, configs, edit) {
 }
 
 /** Whether a change can delete records. @param {string} name */
-export const affectsRecords = (name) => /retention|cleanup|unclean|remote\.(storage|log)/.test(name);
+export const affectsRecords = (name) => /retention|cleanup|protection|compaction|unclean|remote\.(storage|log)/.test(name);
 
 /** The parameters for a form with the fields `value` and `unset`. @param {string} name @param {Record<string, string | undefined>} form */
 export const change = (name, form) => (form.unset ? { unset: name } : { set: `${name}=${form.value ?? ""}` });

@@ -7,6 +7,7 @@ use thalweg_admin::broker::config;
 use thalweg_admin::configs::ConfigView;
 use thalweg_admin::health::examine;
 use thalweg_admin::health::quorum::survey_quorum;
+use thalweg_admin::topic::losses;
 use thalweg_admin::{Notes, figures};
 use thalweg_broker::Advertised;
 use thalweg_client::admin::ConfigChange;
@@ -106,8 +107,13 @@ pub async fn set_config(call: &mut Call) -> Result<Reply> {
     line.option("--set", set);
     line.option("--unset", unset);
     line.option("--broker", broker);
-    if is_dry_run {
-        return Ok(line.reply_empty());
+    // A dialog sends a dry run for each unfinished value, and validating a bucket's URL would contact it.
+    if is_dry_run && !losses::concerns_defaults(&changes) {
+        return Ok(line.reply_losses(&[], Notes::new()));
     }
-    Ok(line.reply(Value::Null, config::change(&call.link.client, broker, &changes, false).await?))
+    let notes = config::change(&call.link.client, broker, &changes, is_dry_run).await?;
+    if !is_dry_run {
+        return Ok(line.reply(Value::Null, notes));
+    }
+    Ok(line.reply_losses(&losses::of_defaults(&call.link.client, broker, &changes).await?, notes))
 }

@@ -142,7 +142,7 @@ pub async fn delete(call: &mut Call) -> Result<Reply> {
     let name = call.parameters.required("group")?;
     let line = call.command("group/delete", Some(&name));
     if call.parameters.finish_with_dry_run()? {
-        return Ok(line.reply_empty());
+        return Ok(line.reply(Value::Null, Vec::from_iter(group::deletion_loss(&call.admin(), &name, false).await?)));
     }
     Ok(line.reply(Value::Null, group::delete(&call.admin(), &name, false).await?))
 }

@@ -1,7 +1,7 @@
 //! The routes `topic/*`, except those for records.
 
 use serde_json::{Value, json};
-use thalweg_admin::configs::{ignored_warning, ignored_warnings, setting, unit_warning, untiered_warning_of};
+use thalweg_admin::configs::{ignored_warning, ignored_warnings, setting, unit_warning};
 use thalweg_admin::failure::Failure;
 use thalweg_admin::gaps::{Gaps, NOT_READ};
 use thalweg_admin::position::Position;
@@ -9,9 +9,9 @@ use thalweg_admin::selection::Selection;
 use thalweg_admin::topic::describe::TopicDetails;
 use thalweg_admin::topic::retention::Retention;
 use thalweg_admin::topic::trim::Trim;
-use thalweg_admin::topic::{change, list, policies};
+use thalweg_admin::topic::{change, list, losses, policies};
 use thalweg_admin::{Notes, figures};
-use thalweg_client::{NewTopic, Offset};
+use thalweg_client::{ErrorCode, NewTopic, Offset};
 
 use super::records::parse_cursor;
 use super::{flags, live_brokers};
@@ -80,8 +80,7 @@ pub async fn create(call: &mut Call) -> Result<Reply> {
         ..NewTopic::new(&name)
     };
     let created = change::create(&call.admin(), &topic).await?;
-    let keys: Vec<&str> = topic.configs.keys().map(String::as_str).collect();
-    notes.extend(untiered_warning_of(&call.admin(), &name, &keys).await);
+    notes.extend(change::creation_notes(&call.admin(), &topic).await);
     Ok(line.reply(json!([created]), notes))
 }
 
@@ -93,11 +92,12 @@ pub async fn alter(call: &mut Call) -> Result<Reply> {
     let (mut line, mut notes) = (call.command("topic/alter", Some(&topic)), Notes::new());
     line.option("--set", set);
     line.option("--unset", unset);
+    change::alter(&call.admin(), &topic, &changes, is_dry_run, &mut notes).await?;
+    notes.extend(ignored_warnings(&changes));
     if !is_dry_run {
-        change::alter(&call.admin(), &topic, &changes, false, &mut notes).await?;
-        notes.extend(ignored_warnings(&changes));
+        return Ok(line.reply(Value::Null, notes));
     }
-    Ok(line.reply(Value::Null, notes))
+    Ok(line.reply_losses(&losses::of_alteration(&call.link.client, &topic, &changes).await?, notes))
 }
 
 pub async fn add_partitions(call: &mut Call) -> Result<Reply> {
@@ -123,14 +123,11 @@ pub async fn trim(call: &mut Call) -> Result<Reply> {
     let is_dry_run = parameters.finish_with_dry_run()?;
     let selection = flags::value("<TOPIC>", &topic, str::parse::<Selection>)?;
     let position = flags::value("--to <POSITION>", &to, str::parse::<Position>)?;
-    let policies = call.admin().describe_topics_config([selection.topic.as_str()], "cleanup.policy").await?;
-    if policies.values().any(|policy| policy.value.as_deref() == Some("compact")) {
-        return Err(ApiError::invalid(
-            "this topic is only compacted; produce a null value to delete a key, or set cleanup.policy to \
-             compact,delete, which also applies the topic's retention",
-        ));
-    }
     let mut trim = Trim::plan(&call.link.client, std::slice::from_ref(&selection), position).await?;
+    trim.check(&call.admin()).await.map_err(|failure| match failure.error_code() {
+        Some(ErrorCode::PolicyViolation) => ApiError::invalid(failure.message()),
+        _ => failure.into(),
+    })?;
     if let Some(id) = topic_id
         && call.admin().topic(&selection.topic).await?.id.to_string() != id
     {
@@ -151,8 +148,11 @@ pub async fn trim(call: &mut Call) -> Result<Reply> {
 
 pub async fn delete(call: &mut Call) -> Result<Reply> {
     let (topic, mut notes) = (call.parameters.required("topic")?, Notes::new());
-    if !call.parameters.finish_with_dry_run()? {
-        change::delete(&call.admin(), &topic, false, &mut notes).await?;
+    let line = call.command("topic/delete", Some(&topic));
+    if call.parameters.finish_with_dry_run()? {
+        let info = call.admin().topic(&topic).await?;
+        return Ok(line.reply_losses(&[losses::of_deletion(&call.link.client, &info).await?], notes));
     }
-    Ok(call.command("topic/delete", Some(&topic)).reply(Value::Null, notes))
+    change::delete(&call.admin(), &topic, false, &mut notes).await?;
+    Ok(line.reply(Value::Null, notes))
 }

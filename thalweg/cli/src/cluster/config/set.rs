@@ -8,9 +8,9 @@ use thalweg_admin::topic::losses;
 use thalweg_client::admin::ConfigChange;
 
 use crate::shared::configs::Changes;
-use crate::shared::confirm::Confirm;
 use crate::shared::connection::Connection;
 use crate::shared::output::note;
+use crate::shared::preview::Preview;
 
 #[derive(Debug, Args)]
 pub struct Set {
@@ -22,11 +22,8 @@ pub struct Set {
     /// Change only this broker [default: all brokers]
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
-    /// Validate the request and change nothing
-    #[arg(short = 'd', long)]
-    dry_run: bool,
     #[command(flatten)]
-    confirm: Confirm,
+    preview: Preview,
     #[command(flatten)]
     connection: Connection,
 }
@@ -43,13 +40,14 @@ impl Set {
             changes.push(ConfigChange::Set(key, value));
         }
         let client = self.connection.open().await?;
-        if !self.dry_run && self.confirm.will_ask() {
+        let mut lost = Vec::new();
+        if self.preview.is_wanted() && losses::concerns_defaults(&changes) {
             config::change(&client, self.broker, &changes, true).await?;
-            let current = config::list(&client, self.broker).await?;
-            self.confirm.ask_if_typed(&losses::of_settings("every topic without its own value", &current, &changes))?;
+            lost = losses::of_defaults(&client, self.broker, &changes).await?;
+            self.preview.show(&lost)?;
         }
-        config::change(&client, self.broker, &changes, self.dry_run).await?.iter().for_each(|line| note(line));
-        Ok(())
+        config::change(&client, self.broker, &changes, self.preview.dry_run).await?.iter().for_each(|line| note(line));
+        self.preview.report(&lost)
     }
 }
 

@@ -65,7 +65,7 @@ export function addAcls() {
       return { ...shared, [role.value.toLowerCase()]: true, topic: form.topic, group: form.group, transactional_id: form.transactional_id };
     },
     preview: (rows) => [
-      rows[0].permission === "Deny" && notices(["A Deny overrides every Allow, and can lock out all but super users."]),
+      rows[0].permission === "Deny" && rows[0].principal !== "User:*" && notices(["A Deny overrides every Allow, and can lock out all but super users."]),
       table.show(rows, COLUMNS),
     ],
   });

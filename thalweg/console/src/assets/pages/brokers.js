@@ -1,6 +1,6 @@
 // The list of brokers, and one broker's configuration.
 
-import { act } from "../action.js";
+import { act, notesOnly } from "../action.js";
 import { badge, checkbox, field, h, heading, input, link, mono, select } from "../dom.js";
 import { NONE, bytes, sentence } from "../format.js";
 import { Feed, panel } from "../panel.js";
@@ -53,8 +53,8 @@ function edit(broker, { name, value, source }) {
         field("Applies to", select("scope", [all, one], source === "broker" ? one : all), "A broker's own value overrides the one for all"),
       ]),
       checkbox("unset", "Remove the value that was set at run time"),
-      affectsRecords(name) && h("p", "notice warn", "Changing this setting can delete records of every topic that does not override it."),
     ],
     parameters: (form) => ({ ...change(name, form), broker: form.scope === one ? broker : undefined }),
+    preview: notesOnly,
   });
 }

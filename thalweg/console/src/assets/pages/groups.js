@@ -1,6 +1,6 @@
 // The list of groups, and one group's diagnosis, lag, members, rebalances and timeline.
 
-import { act } from "../action.js";
+import { act, notesOnly } from "../action.js";
 import { address, badge, button, checkbox, empty, fault, field, fill, h, heading, input, link, muted, notices, prose, select, stats, toast } from "../dom.js";
 import { NONE, compact, count, plural, rate, sentence, span } from "../format.js";
 import { Feed, card, panel } from "../panel.js";
@@ -288,8 +288,9 @@ function remove(group) {
     title: `Delete ${group}?`,
     verb: "Delete",
     isDestructive: true,
-    content: h("p", "", "This deletes the group's offsets, and cannot be undone. A consumer that joins later may skip or reread records."),
+    content: h("p", "", "This cannot be undone."),
     parameters: () => ({ group }),
+    preview: notesOnly,
     done: () => location.assign(address("groups")),
   });
 }

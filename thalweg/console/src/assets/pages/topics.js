@@ -1,6 +1,6 @@
 // The list of topics, and one topic's partitions, consumers, configuration and retention.
 
-import { act, lines, typedName } from "../action.js";
+import { act, lines, notesOnly, typedName } from "../action.js";
 import { get } from "../api.js";
 import { address, badge, button, checkbox, empty, field, fill, h, heading, input, link, muted, prose, stats } from "../dom.js";
 import { NONE, bytes, count, plural, rate, sentence, span, time } from "../format.js";
@@ -169,17 +169,13 @@ function create() {
 
 /** @param {string} topic @param {Config} config */
 function edit(topic, { name, value }) {
-  const isDestructive = affectsRecords(name);
   act("topic/alter", {
     title: `Change ${name}`,
     verb: "Change",
-    isDestructive,
-    content: [
-      field("Value", input("value", { value: value ?? "" })),
-      checkbox("unset", "Use the cluster default"),
-      isDestructive && h("p", "notice warn", "Changing this setting can delete records."),
-    ],
+    isDestructive: affectsRecords(name),
+    content: [field("Value", input("value", { value: value ?? "" })), checkbox("unset", "Use the cluster default")],
     parameters: (form) => ({ topic, ...change(name, form) }),
+    preview: notesOnly,
   });
 }
 
@@ -205,8 +201,9 @@ function remove(topic) {
     title: `Delete ${topic}?`,
     verb: "Delete",
     isDestructive: true,
-    content: [h("p", "", "This deletes every record of the topic, and cannot be undone."), typedName(topic)],
+    content: [h("p", "", "This cannot be undone."), typedName(topic)],
     parameters: () => ({ topic }),
+    preview: notesOnly,
     done: () => location.assign(address("topics")),
   });
 }
