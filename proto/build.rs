@@ -23,6 +23,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "rebalancing",
         "recovery",
         "replicas",
+        "reset",
         "retention",
         "schema",
         "security",
@@ -66,6 +67,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "DescribePausesResponse",
         "DescribedPause",
         "PauseHolder",
+        "GroupReset",
+        "GroupResetRecord",
+        "ResetTopic",
+        "ResetPartition",
+        "DescribeResetRequest",
+        "DescribeResetResponse",
         "ProbeVotersRequest",
         "ProbeVotersResponse",
         "ExpiredOffsets",
@@ -98,6 +105,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".thalweg.v1.ConsumerHeartbeatResults.streams")
         .client_attribute("GroupDiagnoses", "#[doc(hidden)]")
         .client_attribute("GroupPauses", "#[doc(hidden)]")
+        .client_attribute("GroupResets", "#[doc(hidden)]")
         .client_attribute("Reachability", "#[doc(hidden)]")
         .client_attribute("RetentionGroups", "#[doc(hidden)]")
         .boxed(".thalweg.v1.CommandExtension.kind.change_link")
@@ -115,10 +123,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .codec_path("crate::codec::ServerCodec")
         .server_attribute("GroupDiagnoses", "#[doc(hidden)]")
         .server_attribute("GroupPauses", "#[doc(hidden)]")
+        .server_attribute("GroupResets", "#[doc(hidden)]")
         .server_attribute("Reachability", "#[doc(hidden)]")
         .server_attribute("RetentionGroups", "#[doc(hidden)]")
         .trait_attribute("GroupDiagnoses", "#[doc(hidden)]")
         .trait_attribute("GroupPauses", "#[doc(hidden)]")
+        .trait_attribute("GroupResets", "#[doc(hidden)]")
         .trait_attribute("Reachability", "#[doc(hidden)]")
         .trait_attribute("RetentionGroups", "#[doc(hidden)]")
         .out_dir(servers)

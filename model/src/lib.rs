@@ -3,6 +3,8 @@
 //! This crate uses no I/O, async code, clock or randomness.
 
 pub mod acl;
+#[doc(hidden)]
+pub mod audit;
 mod backoff;
 pub mod clock;
 #[doc(hidden)]
@@ -15,6 +17,8 @@ pub mod group;
 pub mod growing_timeout;
 pub mod ids;
 pub mod invariant;
+#[doc(hidden)]
+pub mod lasting;
 pub mod limits;
 pub mod mutant;
 pub mod offset;

@@ -42,6 +42,8 @@ pub mod queues;
 pub mod re2;
 pub mod records;
 pub mod replicas;
+#[doc(hidden)]
+pub mod reset;
 pub mod tiering;
 
 #[doc(hidden)]

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use crate::messages::InspectRequest;
 use crate::{
     access, clocks, diagnosis, exposure, group_rebalance, health, history, holds, inspect, link, obstacles, paths,
-    pause, placement, queues, tiering,
+    pause, placement, queues, reset, tiering,
 };
 
 /// A question whose answer has one type. The client and the broker both take that type from here.
@@ -129,6 +129,8 @@ questions! {
     ChangePause = 114 => pause::PauseOutcome,
     /// The subject is a group id. Returns `null` below the feature level of pauses.
     Pause = 115 => Option<pause::PauseStatus>,
+    /// The subject is a group id. Returns `null` if no reset of its offsets is stored.
+    LastReset = 116 => Option<reset::LastReset>,
     /// The subject is a share group's id. Any broker reports on all partitions.
     Queues = 119 => Vec<queues::QueueReport>,
     /// Between brokers. As `Queues`, for the partitions that the broker leads.

@@ -100,6 +100,11 @@ impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
     /// # Errors
     /// That of the call, the same for every item of it.
     pub async fn submit(&self, item: T) -> Result<R, CoordinatorError> {
+        self.begin(item).await
+    }
+
+    /// As [`Batcher::submit`], but queues the item at once. Any task may await the result.
+    pub(crate) fn begin(&self, item: T) -> impl Future<Output = Result<R, CoordinatorError>> + use<T, R> {
         let (answer, answered) = oneshot::channel();
         {
             let mut state = self.shared.state();
@@ -113,7 +118,7 @@ impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
             }
         }
         let lost = || CoordinatorError::Unknown { reason: "the broker is stopping".to_owned() };
-        answered.await.unwrap_or_else(|_| Err(lost()))
+        async move { answered.await.unwrap_or_else(|_| Err(lost())) }
     }
 
     /// Sends the submitted items without waiting for the pace, because a caller needs their results.

@@ -7,6 +7,7 @@ use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_proto::v1::consumer_groups_client::ConsumerGroupsClient;
 use thalweg_proto::v1::group_pauses_client::GroupPausesClient;
+use thalweg_proto::v1::group_resets_client::GroupResetsClient;
 use thalweg_proto::v1::streams_groups_client::StreamsGroupsClient;
 use tonic::{Request, Response, Status};
 
@@ -77,6 +78,12 @@ impl ConsumerCalls {
         call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
     }
 
+    pub async fn describe_reset(&self, group_id: String) -> Result<v1::DescribeResetResponse, ErrorCode> {
+        let send = |channel, request| async move { resets(channel).describe(request).await };
+        let request = v1::DescribeResetRequest { group_id };
+        call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
+    }
+
     pub async fn report_load(&self, report: v1::LoadReport) -> Result<v1::LoadReportResponse, ErrorCode> {
         let send = |channel, request| async move { consumers(channel).report_load(request).await };
         call(&self.coordinators, Lane::Groups, report, send).await.map_err(|error| to_client(&error))
@@ -113,6 +120,10 @@ fn consumers(channel: StampedChannel) -> ConsumerGroupsClient<StampedChannel> {
 
 fn pauses(channel: StampedChannel) -> GroupPausesClient<StampedChannel> {
     GroupPausesClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+}
+
+fn resets(channel: StampedChannel) -> GroupResetsClient<StampedChannel> {
+    GroupResetsClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
 }
 
 fn streams(channel: StampedChannel) -> StreamsGroupsClient<StampedChannel> {

@@ -9,7 +9,6 @@ use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_proto::v1::group_client::GroupClient;
 use tonic::{Request, Response, Status};
-use tracing::{debug, warn};
 
 use super::call_batcher::{Batcher, Pace};
 use super::context::ClusterContext;
@@ -106,7 +105,15 @@ impl GroupCalls {
     /// # Errors
     /// See [`GroupCalls`]; whether the offsets are committed is then unknown.
     pub async fn commit(&self, commit: v1::GroupCommit) -> Result<v1::GroupCommitResult, ErrorCode> {
-        self.commits.submit(commit).await.map_err(|error| to_client(&error))
+        self.begin_commit(commit).await
+    }
+
+    /// As [`GroupCalls::commit`], but queues the commit at once. Any task may await the result.
+    pub(crate) fn begin_commit(
+        &self,
+        commit: v1::GroupCommit,
+    ) -> impl Future<Output = Result<v1::GroupCommitResult, ErrorCode>> + use<> {
+        self.commits.begin(commit).map(|result| result.map_err(|error| to_client(&error)))
     }
 
     /// # Errors
@@ -226,11 +233,7 @@ where
 }
 
 pub(super) fn to_client(error: &CoordinatorError) -> ErrorCode {
-    match error {
-        CoordinatorError::Refused { .. } | CoordinatorError::Foreign { .. } => warn!(%error, "group call failed"),
-        // Clients retry, and the outage itself is logged elsewhere, once.
-        CoordinatorError::Unavailable { .. } | CoordinatorError::Unknown { .. } => debug!(%error, "group call failed"),
-    }
+    error.log("group");
     error.group_code()
 }
 

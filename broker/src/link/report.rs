@@ -48,7 +48,7 @@ pub(crate) fn of_topic(image: &Image, name: &str) -> Option<TopicLink> {
     Some(TopicLink { link: image.link(&record.link_id)?.name.clone(), state: state(record) })
 }
 
-pub(super) fn summary(link: &LinkRecord) -> LinkSummary {
+pub(crate) fn summary(link: &LinkRecord) -> LinkSummary {
     let LinkRecord { name, bootstrap, source_cluster_id, topics, excluded_topics, groups, .. } = link.clone();
     let LinkRecord {
         copies_acls,

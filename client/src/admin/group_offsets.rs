@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 use thalweg_wire::messages::leave_group::MemberIdentity;
 use thalweg_wire::messages::{LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest, OffsetCommitResponse};
+use thalweg_wire::reset::{LastReset, SEEK_GENERATION};
+use thalweg_wire::typed;
 
 use super::Admin;
 use super::groups::GroupMember;
@@ -48,6 +50,40 @@ impl Admin {
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<usize> {
         let commit = commit_request(group_id, offsets.iter().map(|(tp, offset)| (tp, *offset, "")));
+        self.commit_live(group_id, &commit).await
+    }
+
+    /// As [`Admin::commit_group_offsets_with`], and the cluster takes it as a reset in any group.
+    ///
+    /// # Errors
+    /// As there.
+    #[doc(hidden)]
+    pub async fn seek_group(&self, group_id: &str, offsets: &[(&TopicPartition, Offset, &str)]) -> Result<()> {
+        let request = commit_request(group_id, offsets.iter().copied());
+        let request = OffsetCommitRequest { generation_id_or_member_epoch: SEEK_GENERATION, ..request };
+        let (_, answer) = self.call_coordinator(group_id, &request, COMMIT_VERSION_WITH_NAMES).await?;
+        check_commit(group_id, &answer)
+    }
+
+    /// As [`Admin::commit_group_offsets_live`], with the application's text beside each offset.
+    ///
+    /// # Errors
+    /// As there.
+    #[doc(hidden)]
+    pub async fn seek_group_live(&self, group_id: &str, offsets: &[(&TopicPartition, Offset, &str)]) -> Result<usize> {
+        self.commit_live(group_id, &commit_request(group_id, offsets.iter().copied())).await
+    }
+
+    /// `None` if the cluster has stored no reset of the group's offsets.
+    ///
+    /// # Errors
+    /// Error 69 if there is no such group, 35 until the feature level stores resets, and 42 from an older broker.
+    #[doc(hidden)]
+    pub async fn last_group_reset(&self, group_id: &str) -> Result<Option<LastReset>> {
+        self.inspect_group::<typed::LastReset>(group_id).await
+    }
+
+    async fn commit_live(&self, group_id: &str, commit: &OffsetCommitRequest) -> Result<usize> {
         let deadline = Instant::now() + self.timeout();
         let mut backoff = self.client.backoff();
         let mut expelled_count = 0;
@@ -57,7 +93,7 @@ impl Admin {
                 Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) => Vec::new(),
                 group => group?.members,
             };
-            let (expelled, committed) = self.expel_and_commit(group_id, &members, &commit).await?;
+            let (expelled, committed) = self.expel_and_commit(group_id, &members, commit).await?;
             expelled_count = expelled_count.max(expelled);
             match committed {
                 // One was faster: it joined between the two.

@@ -123,6 +123,15 @@ pub(super) fn member_count(state: &State, group_id: &str) -> usize {
     state.streams.get(group_id).map_or(count, |group| group.members.len())
 }
 
+/// The groups of any type that the records remove.
+pub(super) fn removed_ids(records: &[Record]) -> impl Iterator<Item = &String> {
+    records.iter().filter_map(|record| match &record.kind {
+        Some(Kind::GroupRemoved(group)) => Some(&group.group_id),
+        Some(Kind::ShareGroup(group)) if group.removed => Some(&group.group_id),
+        _ => None,
+    })
+}
+
 pub(crate) fn group_removal(group_id: &str) -> Record {
     Record { kind: Some(Kind::GroupRemoved(GroupRemoved { group_id: group_id.to_owned() })) }
 }

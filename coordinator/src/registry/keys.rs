@@ -75,6 +75,10 @@ pub(crate) fn store_ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, Rep
             let key = Key::new(GROUP_PAUSE).rest(&record.group_id);
             vec![if is_removal(record) { Op::Delete { key } } else { put(key) }]
         }
+        Kind::GroupReset(record) => {
+            let key = Key::new(GROUP_RESET).rest(&record.group_id);
+            vec![if record.reset.is_some() { put(key) } else { Op::Delete { key } }]
+        }
         Kind::ConsumerMember(record) => {
             let key = Key::new(CONSUMER_MEMBER).text(&record.group_id).rest(&record.member_id);
             vec![if record.member.is_some() { put(key) } else { Op::Delete { key } }]
@@ -270,6 +274,7 @@ const CONSUMER_MEMBER: u8 = 112;
 const CONSUMER_SUBSCRIPTION: u8 = 113;
 const STREAMS_GROUP: u8 = 114;
 const GROUP_PAUSE: u8 = 117;
+const GROUP_RESET: u8 = 118;
 const SHARE_GROUP: u8 = 119;
 const SHARE_MEMBER: u8 = 120;
 const SHARE_PARTITION: u8 = 121;

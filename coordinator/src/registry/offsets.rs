@@ -17,7 +17,7 @@ use super::groups::{find_member, group_removal, record_of_group};
 use super::outcome::Outcome;
 use super::retention_groups::keeps_offsets;
 use super::state::{CommittedOffset, State, id_bytes};
-use super::{consumers, error, ok, pauses};
+use super::{consumers, error, ok, pauses, resets};
 
 /// Commits offsets of one group. The member and its generation must be the stored ones; without a member, the group must
 /// be empty or new, or the partitions paused.
@@ -26,16 +26,18 @@ pub(crate) fn commit_offsets(state: &State, context: &Context, commit: &GroupCom
         && !pauses::is_seek(state, commit)
     {
         let errors = commit.offsets.iter().map(|_| refused.clone()).collect();
-        return (Outcome::Committed(GroupCommitResult { errors }), Vec::new());
+        return (Outcome::Committed(GroupCommitResult { errors, reset: Vec::new() }), Vec::new());
     }
 
     let (result, mut records) = commit_records(state, context, commit);
+    let (reset, remembered) = resets::of_commit(state, context, commit, &records);
+    records.extend(remembered);
     records.extend(pauses::after_commit(state, &commit.group_id, !super::transactions::names_member(commit), &records));
     // A transaction that commits later must not replace this offset with one that it staged earlier.
     let named = commit.offsets.iter().filter(|offset| pauses::fence(state, commit, offset).is_none());
     let named = named.map(|offset| (offset.topic.as_str(), offset.partition));
     records.extend(staged_removals(state, &commit.group_id, named));
-    (Outcome::Committed(result), records)
+    (Outcome::Committed(GroupCommitResult { reset, ..result }), records)
 }
 
 /// The offsets of existing partitions, preceded by the group if it is new.
@@ -82,7 +84,7 @@ pub(super) fn commit_records(
         };
         records.insert(0, record_of_group(group));
     }
-    (GroupCommitResult { errors }, records)
+    (GroupCommitResult { errors, reset: Vec::new() }, records)
 }
 
 /// Deletes single offsets of a group.

@@ -23,6 +23,10 @@ impl Quotas {
         Ok(())
     }
 
+    pub fn value(&self, named: &QuotaRecord) -> Option<f64> {
+        self.0.get(&(named.entity(), QuotaKey::from_name(&named.key)?)).copied()
+    }
+
     pub fn records(&self) -> impl Iterator<Item = Kind> {
         self.0.iter().map(|((entity, key), value)| Kind::Quota(QuotaRecord::new(entity, *key, Some(*value))))
     }

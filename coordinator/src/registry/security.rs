@@ -9,13 +9,13 @@ use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::alter_security_request::Change;
 use thalweg_proto::v1::{
-    self, AclRecord, AlterSecurityRequest, AlterUsers, DecoyKeyRecord, KafkaError, ScramCredentialRecord,
+    self, AclRecord, AlterSecurityRequest, AlterUsers, DecoyKeyRecord, KafkaError, QuotaRecord, ScramCredentialRecord,
     SecurityResult,
 };
 
 use super::outcome::Outcome;
 use super::quotas::Quotas;
-use super::state::ReplayError;
+use super::state::{ReplayError, State};
 use super::{error, limits};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,6 +28,18 @@ pub(super) struct Security {
 }
 
 type Decided = Result<(Vec<SecurityResult>, Vec<Kind>), KafkaError>;
+
+impl State {
+    /// What the request would store.
+    pub(crate) fn security_records(&self, request: &AlterSecurityRequest) -> Vec<Record> {
+        self.security.decide(request).1
+    }
+
+    /// The stored value of the quota that the record names.
+    pub(crate) fn quota(&self, named: &QuotaRecord) -> Option<f64> {
+        self.security.quotas.value(named)
+    }
+}
 
 impl Security {
     pub fn replay_acl(&mut self, record: &AclRecord) -> Result<(), ReplayError> {

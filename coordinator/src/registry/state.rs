@@ -35,6 +35,7 @@ use super::election::Partition;
 use super::links::table::LinkTable;
 use super::pauses::table::Pauses;
 use super::persistent::{Map, shrink, upsert};
+use super::resets::Resets;
 use super::schemas::table::SchemaTable;
 use super::security::Security;
 use super::shares::table::ShareTable;
@@ -58,6 +59,7 @@ pub struct State {
     pub(crate) consumers: ConsumerGroups,
     pub(crate) streams: StreamsGroups,
     pub(crate) pauses: Pauses,
+    pub(super) resets: Resets,
     offsets: OffsetTable,
     subscribers: Subscribers,
     next_producer_id: i64,
@@ -324,6 +326,7 @@ impl State {
             }
             Kind::Streams(record) => self.streams.replay(record.clone())?,
             Kind::GroupPause(record) => self.pauses.replay(record),
+            Kind::GroupReset(record) => self.resets.replay(record),
             Kind::AutomaticPlans(plans) => self.automatic_plans = Arc::new(plans.clone()),
             Kind::BucketHead(head) => self.tiering.replay_head(head.clone())?,
             Kind::Bucket(bucket) => self.tiering.bucket = *bucket,

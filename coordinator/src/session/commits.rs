@@ -5,7 +5,7 @@ use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::{
     CommitRequest, CommitResponse, DeleteGroup, DeleteOffsets, DeleteOffsetsRequest, DeleteOffsetsResponse,
-    DeleteRequest, DeleteResponse, DeletedGroup, DeletedOffset, GroupCommit, GroupCommitResult, KafkaError,
+    DeleteRequest, DeleteResponse, DeletedGroup, DeletedOffset, GroupCommit, GroupCommitResult, KafkaError, ResetTopic,
 };
 
 use super::brokers::refusal;
@@ -24,8 +24,8 @@ pub(super) struct Gathered {
 }
 
 enum Parts {
-    /// The result of each offset, by group. The command's outcome fills in each `None`, in order.
-    Commit(Vec<Vec<Option<KafkaError>>>),
+    /// By group: the result of each offset, and what was reset. The command's outcome fills in each `None`, in order.
+    Commit(Vec<(Vec<Option<KafkaError>>, Vec<ResetTopic>)>),
     Delete(Vec<DeletedGroup>),
 }
 
@@ -46,7 +46,8 @@ impl Session {
             if let Err(refused) = self.check_commit(now, state, &commit) {
                 // Only the first carries the message, which may quote long ids.
                 let rest = std::iter::repeat(KafkaError { code: refused.code, message: String::new() });
-                parts.push(std::iter::once(refused).chain(rest).take(commit.offsets.len()).map(Some).collect());
+                let errors = std::iter::once(refused).chain(rest).take(commit.offsets.len());
+                parts.push((errors.map(Some).collect(), Vec::new()));
                 continue;
             }
 
@@ -55,7 +56,7 @@ impl Session {
                 self.note_commit(now, state, &commit);
                 proposed.push((position, commit));
             }
-            parts.push(known);
+            parts.push((known, Vec::new()));
         }
 
         self.gathered.insert(ticket, Gathered { missing: proposed.len(), parts: Parts::Commit(parts) });
@@ -181,10 +182,11 @@ impl Session {
 
         match &mut gathered.parts {
             Parts::Commit(parts) => {
-                let Some(offsets) = parts.get_mut(position) else { return };
+                let Some((offsets, reset_topics)) = parts.get_mut(position) else { return };
                 let open = offsets.iter_mut().filter(|known| known.is_none());
                 match outcome {
-                    Outcome::Committed(GroupCommitResult { errors }) => {
+                    Outcome::Committed(GroupCommitResult { errors, reset }) => {
+                        *reset_topics = reset;
                         open.zip(errors).for_each(|(open, outcome)| *open = Some(outcome));
                     }
                     other => {
@@ -209,8 +211,9 @@ impl Session {
         let Some(gathered) = self.gathered.remove(&call) else { return };
         let reply = match gathered.parts {
             Parts::Commit(parts) => {
-                let groups = parts.into_iter().map(|offsets| GroupCommitResult {
+                let groups = parts.into_iter().map(|(offsets, reset)| GroupCommitResult {
                     errors: offsets.into_iter().map(Option::unwrap_or_default).collect(),
+                    reset,
                 });
                 Reply::Commit(CommitResponse { groups: groups.collect() })
             }

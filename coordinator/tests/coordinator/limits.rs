@@ -43,7 +43,7 @@ fn apply(machine: &mut Machine, kind: Kind) -> Outcome {
 
 /// The error code, and the length of the list afterwards.
 fn edit(machine: &mut Machine, op: Op, value: &str) -> (i32, usize) {
-    let kind = Kind::AlterConfigs(AlterConfigs { resources: vec![change("list", op, value)] });
+    let kind = Kind::AlterConfigs(AlterConfigs { resources: vec![change("list", op, value)], ..Default::default() });
     let Outcome::AlteredConfigs(results) = apply(machine, kind) else { panic!("another outcome") };
     let stored = machine.state().config(config_record::Resource::Broker, "1");
     (code(&results[0].error), stored.map_or(0, |stored| stored["list"].len()))
@@ -72,7 +72,7 @@ async fn start() -> (Coordinator, Channel) {
 }
 
 async fn alter(channel: &Channel, resources: Vec<ConfigResource>) -> i32 {
-    let request = AlterConfigsRequest { resources, validate_only: false };
+    let request = AlterConfigsRequest { resources, validate_only: false, ..Default::default() };
     code(&AdminClient::new(channel.clone()).alter_configs(request).await.unwrap().get_ref().resources[0].error)
 }
 

@@ -222,6 +222,7 @@ fn more_replicas_for_a_while_do_not_raise_what_a_write_needs() {
             changes: vec![ConfigChange { key: "min.insync.replicas".into(), op: 0, value: Some("3".into()) }],
             ..ConfigResource::default()
         }],
+        ..Default::default()
     }));
     world.move_to(&[1, 2, 3]);
     assert_eq!(world.partition().factor(), 1);
@@ -338,7 +339,7 @@ fn a_lower_minimum_starts_the_handover_of_a_waiting_move() {
 
     let changes = vec![ConfigChange { key: "min.insync.replicas".into(), op: 0, value: Some("1".into()) }];
     let resources = vec![ConfigResource { kind: 2, name: "t".into(), changes, ..ConfigResource::default() }];
-    world.apply(Kind::AlterConfigs(AlterConfigs { resources }));
+    world.apply(Kind::AlterConfigs(AlterConfigs { resources, ..Default::default() }));
     assert_eq!((world.seen().4, world.successor()), (1, Some(2)));
 }
 

@@ -20,6 +20,7 @@ macro_rules! request {
     }};
 }
 
+mod audit;
 mod consumers;
 mod dead_letters;
 mod outbound;
@@ -110,7 +111,7 @@ fn a_denied_topic_is_not_listed_changed_or_distinguishable_from_a_missing_one() 
     assert_eq!(["mine", "secret"].map(is_changed), [true, false]);
     let created = calls::create_topic(alice, "new", 1, &[]);
     assert_eq!((created.error_code, created.topic_config_error_code, created.configs), (0, 29, Some(Vec::new())));
-    assert!(server.log().contains("Topic mine: retention.ms") && !server.log().contains("987654321"));
+    assert!(server.log().contains("topic mine: retention.ms") && !server.log().contains("topic secret: retention.ms"));
 }
 
 #[test]
@@ -244,22 +245,6 @@ fn the_command_line_manages_users_and_acls_and_they_survive_a_crash() {
             .any(|line| ["\"denied\"", "User:alice", "Produce", "app-audit"].iter().all(|part| line.contains(part)))
     );
     assert!(log.contains("delete mechanism 1 of alice") && !log.contains(password.trim()));
-}
-
-#[test]
-fn audit_lines_describe_each_change_in_words() {
-    let server = Server::start(&[]);
-    server.cli.ok_with("topic produce t", b"a\nb\n");
-    for (line, logged) in [
-        ("topic trim t --to 1", r#"change="t partitions 0 before 1""#),
-        ("topic add-partitions t --to 3", r#"change="t to 3 partitions""#),
-        ("quota set --user alice --produce 1KiB", r#"change="user alice: producer_byte_rate=1024""#),
-        ("topic create t", r#"errors={"TOPIC_ALREADY_EXISTS": 1}"#),
-        ("topic create sasl.password=hunter2", r#"change="sasl.password=(hidden)""#),
-    ] {
-        server.cli.run(line);
-        assert!(server.log().contains(logged), "{line}: {}", server.log());
-    }
 }
 
 #[test]

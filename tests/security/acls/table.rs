@@ -320,6 +320,7 @@ impl Probe<'_> {
             "diagnosis" => (113, "g"),
             "diagnoses" => (113, ""),
             "pause" => (115, "g"),
+            "reset" => (116, "g"),
             "queues" => (119, "g"),
             "group-plan" => (111, "g"),
             "group-rebalance" => (112, "g"),

@@ -43,7 +43,9 @@ fn every_verb_works_with_the_generated_profile() {
     until("the broker's removal", || cli.run("broker remove 3").code == 0);
     until("the coordinator's removal", || cli.run("coordinator remove 3").code == 0);
     // The harness checks the audit lines of each node that is stopped.
-    stop(first);
+    let log = stop(first);
+    let is_token = |line: &&str| line.contains("api=CreateToken") && line.contains("create a join token");
+    assert!(log.lines().find(is_token).is_some_and(|line| line.contains("principal=\"admin")), "{log}");
 }
 
 const VERBS: &str = "\

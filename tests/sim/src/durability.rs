@@ -46,7 +46,8 @@ impl World {
         let change = v1::ConfigChange { key: KEY.to_owned(), value: Some(wanted.to_string()), ..Default::default() };
         let (kind, name, changes) = (TOPIC_KIND, TOPIC.to_owned(), vec![change]);
         let topic = v1::ConfigResource { kind, name, changes, ..v1::ConfigResource::default() };
-        let is_asked = self.ask_coordinator(Kind::AlterConfigs(v1::AlterConfigs { resources: vec![topic] }));
+        let is_asked =
+            self.ask_coordinator(Kind::AlterConfigs(v1::AlterConfigs { resources: vec![topic], ..Default::default() }));
         if is_asked {
             self.checker.durability = self.promised_durability();
             self.tell(|_| format!("FAULT durability is to be {wanted}"));

@@ -210,6 +210,7 @@ impl World {
             member_id: this.id.clone(),
             instance_id: this.instance.clone(),
             offsets: offsets.iter().map(|(partition, offset)| committed(*partition, *offset)).collect(),
+            ..Default::default()
         };
         (session(Call::Commit(v1::CommitRequest { groups: vec![commit] })), Wanted::Commit(offsets))
     }

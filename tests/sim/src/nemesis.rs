@@ -403,7 +403,7 @@ impl World {
             changes: vec![change],
             ..v1::ConfigResource::default()
         };
-        let request = v1::AlterConfigs { resources: vec![topic] };
+        let request = v1::AlterConfigs { resources: vec![topic], ..Default::default() };
         let is_asked = self.ask_coordinator(Kind::AlterConfigs(request));
         if is_asked {
             self.tell(|_| format!("FAULT min.insync.replicas is to be {min_isr}"));

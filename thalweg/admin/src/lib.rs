@@ -20,6 +20,7 @@ pub mod position;
 pub mod quota;
 pub mod rebalance;
 pub mod restore;
+pub mod revert;
 pub mod selection;
 pub mod topic;
 pub mod traffic;

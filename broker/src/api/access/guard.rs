@@ -9,7 +9,7 @@ use thalweg_wire::messages::{
 };
 
 use super::Access;
-use super::audit::{self, Audited};
+use super::audit::{Audited, Author};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
@@ -27,7 +27,8 @@ pub type Admission<R> = ControlFlow<R, R>;
 
 /// An admitted request while its handler runs.
 pub struct Admitted<R: Request> {
-    denied: R::Response,
+    /// `None` where nothing is authorized.
+    denied: Option<R::Response>,
     is_audited: bool,
 }
 
@@ -37,12 +38,17 @@ pub fn begin<R: Guarded + Audited>(
     cx: &RequestContext,
     request: &mut R,
 ) -> ControlFlow<R::Response, Option<Box<Admitted<R>>>> {
-    let Some(access) = Access::of(services, cx) else { return Continue(None) };
-    let denied = request.admit(&access)?;
+    let denied = match Access::of(services, cx) {
+        Some(access) => Some(request.admit(&access)?),
+        None => None,
+    };
     // Logged first, because a client that disconnects cancels the handler but not the change.
-    let changes = request.changes(&access.image);
-    audit::requested(&access, &changes);
-    Continue(Some(Box::new(Admitted { denied, is_audited: !changes.is_empty() })))
+    let changes = request.changes(services);
+    let is_audited = !changes.lines.is_empty();
+    if is_audited {
+        Author::of(cx).log(&changes);
+    }
+    Continue((is_audited || denied.is_some()).then(|| Box::new(Admitted { denied, is_audited })))
 }
 
 pub fn finish<R: Guarded + Audited>(
@@ -52,11 +58,14 @@ pub fn finish<R: Guarded + Audited>(
     response: &mut R::Response,
 ) {
     let Some(admitted) = admitted else { return };
-    let Some(access) = Access::of(services, cx) else { return };
     if admitted.is_audited {
-        audit::finished(&access, &R::error_codes(response));
+        let author = Author::of(cx);
+        author.log(&R::effects(response));
+        author.log_result(&R::error_codes(response));
     }
-    R::complete(&access, response, admitted.denied);
+    if let Some((denied, access)) = admitted.denied.zip(Access::of(services, cx)) {
+        R::complete(&access, response, denied);
+    }
 }
 
 /// Admits or refuses a request as a whole. `refuse` gets the error code.

@@ -2,20 +2,25 @@
 
 use std::ops::ControlFlow::{Break, Continue};
 
+use serde_json::json;
 use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
-use thalweg_model::{ErrorCode, TopicId};
+use thalweg_model::audit::{Change, NONE, by_partition, list, shortened};
+use thalweg_model::{ErrorCode, NodeId, TopicId};
 use thalweg_wire::compaction::CompactionRequest;
 use thalweg_wire::holds::GroupHold;
 use thalweg_wire::inspect::GroupReport;
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
 use thalweg_wire::obstacles::RefusedRequests;
 use thalweg_wire::pause::PauseOrder;
+use thalweg_wire::placement::Order;
 use thalweg_wire::replicas::ReplicaRequest;
 use thalweg_wire::{Api, Question, link};
 
 use super::Access;
 use super::guard::{Admission, Guarded, whole};
 use super::table::{Action, Row};
+use crate::link::report;
+use crate::machine::image::Image;
 
 impl Guarded for InspectRequest {
     fn admit(&mut self, access: &Access<'_>) -> Admission<InspectResponse> {
@@ -86,14 +91,65 @@ impl Access<'_> {
     }
 }
 
-/// The request as the audit log shows it, if it changes something.
-pub(super) fn change(request: &InspectRequest) -> Option<String> {
+/// The request as the audit log shows it, and the values that it replaces. Empty unless it changes something.
+pub(super) fn changes(image: &Image, request: &InspectRequest) -> Vec<Change> {
+    let Some(order) = change(request) else { return Vec::new() };
+    let replaced = match Question::from_code(request.kind) {
+        Some(Question::Order) => serde_json::from_str(&request.subject).ok().and_then(|one| of_order(image, &one)),
+        Some(Question::LinkOrder) => serde_json::from_str(&request.subject).ok().and_then(|one| of_link(image, &one)),
+        Some(_) | None => None,
+    };
+    replaced.into_iter().flatten().chain([order.into()]).collect()
+}
+
+fn of_order(image: &Image, order: &Order) -> Option<Vec<Change>> {
+    match order {
+        Order::Mark { broker, cordoned, draining } => {
+            let known = image.brokers.get(&NodeId(*broker))?;
+            let marks = [("cordoned", known.cordoned, cordoned), ("draining", known.draining, draining)];
+            let lines = marks.into_iter().filter_map(|(mark, before, after)| {
+                Some(Change::from(format!("broker {broker}: {mark}")).before(before).after((*after)?))
+            });
+            Some(lines.collect())
+        }
+        Order::Start { steps } => {
+            let lines = steps.chunk_by(|a, b| a.topic == b.topic).flat_map(|run| {
+                let rows = run.iter().map(|step| (step.partition, list(&step.from), list(&step.to)));
+                by_partition(format!("{:.255}: replicas", run[0].topic), rows)
+            });
+            Some(lines.collect())
+        }
+        Order::End { .. } => None,
+    }
+}
+
+/// One line for each setting that an update names, or that a deleted link had.
+fn of_link(image: &Image, order: &link::LinkOrder) -> Option<Vec<Change>> {
+    let (name, changes) = match order {
+        link::LinkOrder::Update { name, changes, .. } => (name, Some(json!(changes))),
+        link::LinkOrder::Delete { name } => (name, None),
+        _ => return None,
+    };
+    let stored = report::summary(image.links().find(|link| link.name == *name)?);
+    let mut before = json!(stored.settings);
+    before["is_paused"] = stored.is_paused.into();
+    let lines = before.as_object()?.iter().filter_map(|(key, before)| {
+        let change = Change::from(format!("link {name}: {key}")).before(before);
+        match &changes {
+            Some(changes) => Some(change.after(changes.get(key).filter(|after| !after.is_null())?)),
+            None => Some(change.after(NONE)),
+        }
+    });
+    Some(lines.collect())
+}
+
+fn change(request: &InspectRequest) -> Option<String> {
     let Need::Permission { row, .. } = classify(request)? else { return None };
     let question = Question::from_code(request.kind)?;
     let is_change = Row::of(Action::Inspect(row))?.is_explicit || question == Question::GroupRebalance;
     if question == Question::ChangePause {
         let PauseOrder { group, is_resume, topics, dry_run, .. } = serde_json::from_str(&request.subject).ok()?;
-        let order = serde_json::json!({"group": group, "is_resume": is_resume, "topics": topics});
+        let order = json!({"group": group, "is_resume": is_resume, "topics": topics});
         return (!dry_run).then(|| format!("{row} {order}"));
     }
     if question == Question::LinkOrder {
@@ -104,7 +160,7 @@ pub(super) fn change(request: &InspectRequest) -> Option<String> {
         }
         return Some(format!("{row} {order}"));
     }
-    is_change.then(|| format!("{row} {}", request.subject))
+    is_change.then(|| format!("{row} {}", shortened(&request.subject)))
 }
 
 /// What the caller of a question needs.
@@ -132,7 +188,7 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::Traffic => on_cluster("traffic"),
         Question::Throughput | Question::Lags => on_cluster("traffic"),
         Question::Diagnoses if subject.is_empty() => Need::EachItem,
-        Question::LagHistory | Question::Diagnoses | Question::Pause => {
+        Question::LagHistory | Question::Diagnoses | Question::Pause | Question::LastReset => {
             on("group", ResourceType::Group, subject.clone())
         }
         Question::Queues => on("queues", ResourceType::Group, subject.clone()),

@@ -45,7 +45,7 @@ pub struct Access<'a> {
 }
 
 impl<'a> Access<'a> {
-    /// `None` if nothing is checked or audited: the authorizer is off and the listener is PLAINTEXT.
+    /// `None` if nothing is checked: the authorizer is off and the listener is PLAINTEXT.
     pub fn of(services: &'a Services, cx: &'a RequestContext) -> Option<Access<'a>> {
         let caller = cx.caller();
         (services.authorizer.is_enabled || caller.is_secured).then(|| Access {

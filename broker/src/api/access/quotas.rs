@@ -1,15 +1,19 @@
 //! Authorization and audit of the quota APIs.
 
 use thalweg_model::acl::ResourceType::Cluster;
-use thalweg_wire::messages::alter_client_quotas::{QuotaAlteration, QuotaAlterationResult};
+use thalweg_model::audit::{Change, Changes, NONE, joined, shortened};
+use thalweg_model::quota::{QuotaEntity, QuotaKey};
+use thalweg_wire::messages::alter_client_quotas::{EntityData, QuotaAlteration, QuotaAlterationResult};
 use thalweg_wire::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
 };
 
 use super::Access;
-use super::audit::{Audited, joined};
+use super::audit::Audited;
 use super::guard::{Admission, Guarded, whole};
-use crate::machine::image::Image;
+use crate::api::services::Services;
+use crate::config::connections::{ADDRESS_RATE, address_key, parse_address};
+use crate::machine::image::{ConfigScope, Image};
 
 impl Guarded for DescribeClientQuotasRequest {
     fn admit(&mut self, access: &Access<'_>) -> Admission<Self::Response> {
@@ -38,8 +42,9 @@ impl Guarded for AlterClientQuotasRequest {
 }
 
 impl Audited for AlterClientQuotasRequest {
-    fn changes(&self, _: &Image) -> Vec<String> {
-        self.entries.iter().filter(|_| !self.validate_only).map(change).collect()
+    fn changes(&self, services: &Services) -> Changes {
+        let image = services.next_image();
+        self.entries.iter().filter(|_| !self.validate_only).flat_map(|entry| changes(&image, entry)).collect()
     }
 
     fn error_codes(response: &Self::Response) -> Vec<i16> {
@@ -47,14 +52,27 @@ impl Audited for AlterClientQuotasRequest {
     }
 }
 
-fn change(entry: &QuotaAlteration) -> String {
-    let entity = entry.entity.iter().map(|part| match &part.entity_name {
-        Some(name) => format!("{} {name}", part.entity_type),
+fn changes<'a>(image: &'a Image, entry: &'a QuotaAlteration) -> impl Iterator<Item = Change> {
+    let parts = entry.entity.iter().map(|part| match &part.entity_name {
+        Some(name) => format!("{} {name:.255}", part.entity_type),
         None => format!("the default {}", part.entity_type),
     });
-    let limits = entry.ops.iter().map(|op| match op.remove {
-        true => format!("remove {}", op.key),
-        false => format!("{}={}", op.key, op.value),
-    });
-    format!("{}: {}", joined(entity, " and "), joined(limits, ", "))
+    let entity = shortened(&joined(parts, " and ")).to_owned();
+    entry.ops.iter().map(move |op| {
+        let before = stored(image, &entry.entity, &op.key).unwrap_or_else(|| NONE.to_owned());
+        let after = if op.remove { NONE.to_owned() } else { op.value.to_string() };
+        Change::from(format!("{entity}: {}", op.key)).before(before).after(after)
+    })
+}
+
+fn stored(image: &Image, entity: &[EntityData], key: &str) -> Option<String> {
+    if let [only] = entity
+        && only.entity_type == "ip"
+    {
+        let address = only.entity_name.as_deref().map(parse_address).transpose().ok()?;
+        let setting = address.map_or_else(|| ADDRESS_RATE.to_owned(), address_key);
+        return image.overrides(&ConfigScope::BrokerDefault).get(&setting).cloned();
+    }
+    let entity = QuotaEntity::from_parts(entity.iter().map(EntityData::pair)).ok()?;
+    Some(image.quotas.as_ref()?.value(&entity, QuotaKey::from_name(key)?)?.to_string())
 }

@@ -4,10 +4,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
+use thalweg_model::audit::shortened;
 use thalweg_security::scram::Mechanism;
 use tracing::info;
 
-use super::audit::shortened;
 use super::table::{Action, Row};
 use crate::api::caller::Caller;
 use crate::api::services::Services;

@@ -22,7 +22,6 @@ use thalweg_wire::messages::metadata::{
 };
 use thalweg_wire::messages::{MetadataRequest, MetadataResponse};
 use thalweg_wire::obstacles::RefusalCause;
-use tracing::warn;
 
 use crate::api::access::{Access, audit};
 use crate::api::admin_calls::ANSWER_BYTES_MAX;
@@ -134,8 +133,8 @@ async fn create_missing(
     let (mut allowed, denied): (BTreeSet<&str>, BTreeSet<&str>) =
         missing.into_iter().partition(|name| access.is_none_or(|access| access.may_create(name)));
     remove_standby_names(&image, &mut allowed);
-    if let Some(access) = access {
-        audit::requested(access, &Vec::from_iter(allowed.iter().map(|name| format!("create {name}"))));
+    if access.is_some() {
+        audit::Author::of(cx).log(&allowed.iter().map(|name| format!("create {name}")).collect());
     }
     let mut failed = create(services, cx, allowed).await;
     failed.extend(denied.into_iter().map(|name| (name.to_owned(), ErrorCode::TopicAuthorizationFailed)));
@@ -175,7 +174,7 @@ async fn create(services: &Services, cx: &RequestContext, missing: BTreeSet<&str
             refused.iter().map(|topic| (topic.name.clone(), code(topic))).collect()
         }
         Err(error) => {
-            warn!(%error, count = missing.len(), first = missing.first(), "topics could not be created on demand");
+            error.log("topic creation");
             missing.into_iter().map(|name| (name.to_owned(), ErrorCode::LeaderNotAvailable)).collect()
         }
     }

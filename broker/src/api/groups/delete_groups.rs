@@ -6,11 +6,16 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::delete_groups::DeletableGroupResult;
 use thalweg_wire::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
+use crate::api::access::audit;
 use crate::api::group_gateway::code_and_message;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
-pub async fn handle(services: &Services, _: &RequestContext, mut request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+pub async fn handle(
+    services: &Services,
+    cx: &RequestContext,
+    mut request: DeleteGroupsRequest,
+) -> DeleteGroupsResponse {
     // Each mention would become a command in the Raft log.
     let mut seen = HashSet::new();
     request.groups_names.retain(|id| seen.insert(id.clone()));
@@ -18,7 +23,11 @@ pub async fn handle(services: &Services, _: &RequestContext, mut request: Delete
         return DeleteGroupsResponse::default();
     }
     let forwarded = v1::DeleteRequest { group_ids: request.groups_names.clone() };
-    let results = match services.groups.delete(forwarded).await {
+    let deleted = async {
+        audit::offsets::before_deleting_groups(services, cx, &request.groups_names).await?;
+        services.groups.delete(forwarded).await
+    };
+    let results = match deleted.await {
         Ok(deleted) => deleted.groups.into_iter().map(answer).collect(),
         Err(code) => {
             let names = request.groups_names.into_iter();

@@ -11,8 +11,10 @@ use thalweg_wire::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use thalweg_wire::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use thalweg_wire::reset::SEEK_GENERATION;
 
 use super::member_request::MemberRequest;
+use crate::api::access::audit;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
@@ -24,7 +26,11 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetCom
     let commit = forwarded(request, &topics);
     if !commit.offsets.is_empty() {
         let count = commit.offsets.len();
-        let codes = match services.groups.commit(commit).await {
+        let result = match commit.generation_id < 0 {
+            true => audit::offsets::commit(services, cx, commit).await,
+            false => services.groups.commit(commit).await,
+        };
+        let codes = match result {
             Ok(result) if result.errors.len() == count => {
                 result.errors.iter().map(|error| for_client(services, cx, kafka_code(Some(error)))).collect()
             }
@@ -72,12 +78,15 @@ fn forwarded(request: OffsetCommitRequest, outline: &[OffsetCommitResponseTopic]
         offsets.extend(undecided.map(|(asked, _)| offset(&topic.name, asked)));
     }
 
+    let is_seek = request.generation_id_or_member_epoch == SEEK_GENERATION;
     v1::GroupCommit {
         group_id: request.group_id,
-        generation_id: request.generation_id_or_member_epoch,
+        generation_id: if is_seek { -1 } else { request.generation_id_or_member_epoch },
         member_id: request.member_id,
         instance_id: request.group_instance_id,
         offsets,
+        user: None,
+        is_seek,
     }
 }
 

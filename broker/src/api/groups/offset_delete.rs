@@ -8,19 +8,23 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::offset_delete::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use thalweg_wire::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
+use crate::api::access::audit;
 use crate::api::group_gateway::by_topic;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::machine::image::Image;
 
-pub async fn handle(services: &Services, _: &RequestContext, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     if request.group_id.is_empty() {
         return failed(ErrorCode::InvalidGroupId);
     }
     let (forwarded, missing) = split(&services.next_image(), request);
     if forwarded.topics.is_empty() {
         return OffsetDeleteResponse { topics: topics(missing), ..Default::default() };
+    }
+    if let Err(code) = audit::offsets::before_deleting(services, cx, &forwarded).await {
+        return failed(code);
     }
     let deleted = match services.groups.delete_offsets(forwarded).await {
         Ok(deleted) => deleted,

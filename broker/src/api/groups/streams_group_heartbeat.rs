@@ -211,7 +211,7 @@ async fn create_topics(
             }
             is_allowed
         });
-        audit::requested(&access, &Vec::from_iter(topics.iter().map(|topic| format!("create {}", topic.name))));
+        audit::Author::of(cx).log(&topics.iter().map(|topic| format!("create {}", topic.name)).collect());
     }
     let Some(first) = topics.first() else { return outcome };
     // As in CreateTopics, spaces around a value are ignored.

@@ -17,6 +17,7 @@ mod paths;
 mod pauses;
 mod placement;
 mod replicas;
+mod resets;
 mod schemas;
 mod tier;
 
@@ -97,6 +98,7 @@ async fn answer(
             Diagnoses => Box::pin(diagnoses::report(services, cx, subject)).await.map_err(explained)?,
             ChangePause => Box::pin(pauses::change(services, cx, &subject)).await?,
             Pause => Box::pin(pauses::status(services, cx, subject)).await?,
+            LastReset => Box::pin(resets::last(services, cx, subject)).await?,
             Traffic => traffic(services),
             Throughput => services.history.lock().throughput().iter().copied().collect(),
             LagHistory => history::lag_history(services, cx, &subject).await?,

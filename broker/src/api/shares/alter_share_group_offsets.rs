@@ -7,6 +7,7 @@ use thalweg_wire::messages::alter_share_group_offsets::{
 };
 use thalweg_wire::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 
+use crate::api::access::audit;
 use crate::api::group_gateway::code_and_message;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -14,13 +15,14 @@ use crate::cluster::share_client;
 
 pub async fn handle(
     services: &Services,
-    _: &RequestContext,
+    cx: &RequestContext,
     request: AlterShareGroupOffsetsRequest,
 ) -> AlterShareGroupOffsetsResponse {
     if request.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>() > PARTITIONS_MAX {
         return refused(ErrorCode::InvalidRequest, format!("name at most {PARTITIONS_MAX} partitions in one request"));
     }
-    let mut reset = v1::ShareReset { group_id: request.group_id, ..Default::default() };
+    let user = Some(cx.caller().principal.clone());
+    let mut reset = v1::ShareReset { group_id: request.group_id, user, ..Default::default() };
     for topic in &request.topics {
         // The name is copied for each partition, and an invalid one may be long.
         let name = TopicName::new(&topic.topic_name).map(|name| name.to_string()).unwrap_or_default();
@@ -29,6 +31,9 @@ pub async fn handle(
             partition: partition.partition_index,
             start_offset: partition.start_offset,
         }));
+    }
+    if let Err(code) = audit::offsets::before_share_reset(services, cx, &reset).await {
+        return refused(code, code.message().to_owned());
     }
     let mut results = match share_client::reset(services, reset).await {
         Ok(response) => response.results.into_iter(),

@@ -34,6 +34,7 @@ pub async fn handle(
             member_id: request.member_id,
             instance_id: request.group_instance_id,
             offsets,
+            ..Default::default()
         }),
         adds_group: cx.version() >= 5,
     };

@@ -142,13 +142,14 @@ fn of_share(action: &ShareAction) -> usize {
         ShareAction::Write(request) => most(&request.partitions, |partition| of_key(&partition.key)),
         ShareAction::Reset(reset) => {
             let topics = reset.offsets.iter().map(|offset| &offset.topic).chain(&reset.deleted_topics);
-            most(topics, |topic| [topic.len()]).max(reset.group_id.len())
+            most(topics, |topic| [topic.len()]).max(reset.group_id.len()).max(reset.user().len())
         }
     }
 }
 
 fn of_commit(commit: &GroupCommit) -> usize {
-    most(&commit.offsets, |offset| [offset.topic.len()]).max(commit.member_id.len()).max(commit.instance_id().len())
+    let sender = commit.member_id.len().max(commit.instance_id().len()).max(commit.user().len());
+    most(&commit.offsets, |offset| [offset.topic.len()]).max(sender)
 }
 
 fn of_topics(topics: &[TopicPartitions]) -> usize {

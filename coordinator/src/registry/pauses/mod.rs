@@ -280,12 +280,7 @@ pub(super) fn after_commit(state: &State, id: &str, may_be_seek: bool, stored: &
 
 /// A group that is removed takes its pause with it.
 pub(super) fn add_removals(state: &State, records: &mut Vec<Record>) {
-    let removed = records.iter().filter_map(|record| match &record.kind {
-        Some(Kind::GroupRemoved(group)) => Some(&group.group_id),
-        Some(Kind::ShareGroup(group)) if group.removed => Some(&group.group_id),
-        _ => None,
-    });
-    let paused = removed.filter(|id| state.pauses.record(id).is_some());
+    let paused = groups::removed_ids(records).filter(|id| state.pauses.record(id).is_some());
     let removals: Vec<_> =
         paused.map(|id| record(GroupPauseRecord { group_id: id.clone(), ..Default::default() })).collect();
     records.extend(removals);

@@ -136,7 +136,7 @@ impl Registry {
             Kind::ProducerIds(_) | Kind::NodeIds(_) | Kind::Recovery(_) => Registry::Counters,
             Kind::Cluster(_) | Kind::Feature(_) => Registry::Cluster,
             Kind::Streams(record) if matches!(record.part, Some(Part::Member(_))) => Registry::Members,
-            Kind::Streams(_) | Kind::GroupPause(_) => Registry::Groups,
+            Kind::Streams(_) | Kind::GroupPause(_) | Kind::GroupReset(_) => Registry::Groups,
             Kind::AutomaticPlans(_) => Registry::Plan,
             Kind::BucketHead(_) | Kind::Bucket(_) => Registry::Bucket,
             Kind::Link(_)

@@ -69,6 +69,7 @@ fn filled(mut kind: Kind) -> Option<Kind> {
             entry.kind = Some(thalweg_proto::v1::schema_entry::Kind::Version(Default::default()));
         }
         Kind::GroupPause(record) => record.pause = Some(Default::default()),
+        Kind::GroupReset(record) => record.reset = Some(Default::default()),
         Kind::SchemaHead(head) => head.last_id = 1,
         Kind::Bucket(bucket) => bucket.owner = 1,
         Kind::BucketTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),

@@ -20,7 +20,7 @@ use self::table::ShareGroup;
 use super::context::Context;
 use super::outcome::Outcome;
 use super::state::{State, id_bytes, topic_id};
-use super::{error, features};
+use super::{error, features, resets};
 
 pub(super) fn decide(state: &State, context: &Context, command: &ShareCommand) -> (Outcome, Vec<Record>) {
     let mut out = Vec::new();
@@ -255,6 +255,7 @@ fn reset(
             ..Default::default()
         }));
     }
+    out.extend(resets::of_share_group(state, context, command, &results));
     Ok(results)
 }
 

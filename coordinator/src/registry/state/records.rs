@@ -32,6 +32,7 @@ impl State {
             consumers,
             streams,
             pauses,
+            resets,
             offsets,
             next_producer_id,
             coordinators,
@@ -63,6 +64,7 @@ impl State {
             .chain(consumers.records())
             .chain(streams.records())
             .chain(pauses.records())
+            .chain(resets.records())
             .chain(offsets.records())
             .chain(coordinators.values().cloned().map(Kind::Coordinator));
         let after_plan = (tokens.values().cloned().map(Kind::Token))
@@ -159,6 +161,7 @@ pub fn is_for_brokers(record: &Record) -> bool {
             | Kind::Recovery(_)
             | Kind::Streams(_)
             | Kind::GroupPause(_)
+            | Kind::GroupReset(_)
             | Kind::LinkedGroup(_)
             | Kind::SchemaEntry(_)
             | Kind::SchemaHead(_)

@@ -103,6 +103,7 @@ impl Eager {
             member_id: self.id.clone(),
             instance_id: self.instance_id.clone(),
             offsets: offsets.iter().map(offset).collect(),
+            ..Default::default()
         }
     }
 

@@ -132,7 +132,7 @@ fn a_broker_that_has_synced_a_topic_since_it_became_flushed_is_remembered_once()
         let changes =
             vec![ConfigChange { key: "durability".into(), value: Some(value.into()), ..ConfigChange::default() }];
         let topic = ConfigResource { kind: 2, name: "t".into(), changes, ..ConfigResource::default() };
-        command(command::Kind::AlterConfigs(AlterConfigs { resources: vec![topic] }))
+        command(command::Kind::AlterConfigs(AlterConfigs { resources: vec![topic], ..Default::default() }))
     };
     leader.apply(&set("replicated"));
     let before = BrokerHeartbeatRequest { metadata_index: leader.index, synced: true, ..one };

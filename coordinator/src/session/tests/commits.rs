@@ -15,8 +15,8 @@ impl Leader {
             group_id: GROUP.to_owned(),
             generation_id,
             member_id: member_id.to_owned(),
-            instance_id: None,
             offsets: offsets.collect(),
+            ..Default::default()
         };
         let ticket = self.call(Call::Commit(CommitRequest { groups: vec![commit] }));
         match self.reply(ticket) {
@@ -108,8 +108,8 @@ fn a_commit_that_raft_overtakes_by_a_generation_does_not_count() {
         group_id: GROUP.into(),
         generation_id: 1,
         member_id: one.member_id.clone(),
-        instance_id: None,
         offsets: vec![CommitOffset { topic: "t".into(), offset: 4, ..CommitOffset::default() }],
+        ..Default::default()
     };
     let ticket = leader.call(Call::Commit(CommitRequest { groups: vec![commit] }));
     leader.release();

@@ -54,7 +54,10 @@ impl Leader {
     fn set(&mut self, key: &str, value: &str) {
         let change = ConfigChange { key: key.into(), op: 0, value: Some(value.into()) };
         let resource = ConfigResource { kind: KIND_BROKER, changes: vec![change], ..ConfigResource::default() };
-        self.apply(&command(command::Kind::AlterConfigs(AlterConfigs { resources: vec![resource] })));
+        self.apply(&command(command::Kind::AlterConfigs(AlterConfigs {
+            resources: vec![resource],
+            ..Default::default()
+        })));
     }
 
     fn growing(default_replication_factor: i32) -> Leader {

@@ -130,8 +130,10 @@ fn a_pause_is_refused_with_the_reason() {
     let changes =
         vec![ConfigChange { key: "group.classic.assignment".into(), op: 0, value: Some("coordinator".into()) }];
     let resources = vec![ConfigResource { kind: 4, changes, ..ConfigResource::default() }];
-    let outcome =
-        crate::registry::limits::precheck(early.machine.state(), &Kind::AlterConfigs(AlterConfigs { resources }));
+    let outcome = crate::registry::limits::precheck(
+        early.machine.state(),
+        &Kind::AlterConfigs(AlterConfigs { resources, ..Default::default() }),
+    );
     assert!(matches!(outcome, Some(Outcome::Refused(_))), "{outcome:?}");
 }
 

@@ -111,7 +111,7 @@ impl Leader {
             member_id: member_id.into(),
             generation_id,
             offsets,
-            instance_id: None,
+            ..Default::default()
         };
         let Outcome::Committed(result) = self.apply(&command(Kind::CommitOffsets(commit))) else { panic!() };
         result.errors[0].code

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::stream::{self, Stream};
 use thalweg_world::descriptors::{BudgetedListener, ConnectionSlot, Purpose};
+use thalweg_world::net::canonical;
 use thalweg_world::sync::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
@@ -30,11 +32,15 @@ pub struct Tracked {
 
 /// Goes with every request that came over it.
 #[derive(Clone)]
-pub struct Connection(CancellationToken, Option<Arc<Caller>>);
+pub struct Connection(CancellationToken, Option<Arc<Caller>>, Option<SocketAddr>);
 
 impl Connection {
     pub(super) fn with_caller(self, caller: Arc<Caller>) -> Connection {
-        Connection(self.0, Some(caller))
+        Connection(self.0, Some(caller), self.2)
+    }
+
+    pub(super) fn peer(&self) -> Option<SocketAddr> {
+        self.2
     }
 
     /// `None` if this node has no identity.
@@ -60,7 +66,7 @@ impl Connections {
     /// This life of a broker was heard over `connection`; its sessions are told when that ends, unless it was heard over
     /// another one meanwhile.
     pub fn heard(&self, life: Life, connection: Option<&Connection>) {
-        let Some(Connection(ended, _)) = connection else { return };
+        let Some(Connection(ended, ..)) = connection else { return };
         let mut heard = self.heard.lock();
         let is_known = |(epoch, known): &(i64, CancellationToken)| *epoch == life.epoch && same(known, ended);
         if heard.get(&life.id.0).is_some_and(is_known) {
@@ -94,7 +100,8 @@ fn same(one: &CancellationToken, other: &CancellationToken) -> bool {
 impl Tracked {
     pub fn new(stream: TcpStream) -> Tracked {
         let ended = CancellationToken::new();
-        Tracked { stream, connection: Connection(ended.clone(), None), _ended: ended.drop_guard(), _slot: None }
+        let connection = Connection(ended.clone(), None, stream.peer_addr().ok().map(canonical));
+        Tracked { stream, connection, _ended: ended.drop_guard(), _slot: None }
     }
 
     pub(super) fn tcp(&self) -> &TcpStream {

@@ -20,6 +20,7 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Group", &["Commit", "Heartbeat", "Join", "Sync", "Leave", "FetchOffsets", "Describe", "List", "Explain", "Delete", "DeleteOffsets"], BROKER),
     ("GroupDiagnoses", &["Report", "Diagnose"], BROKER),
     ("GroupPauses", &["Change", "Describe"], BROKER),
+    ("GroupResets", &["Describe"], BROKER),
     ("Lags", &["FetchPositions"], BROKER),
     ("RetentionGroups", &["FetchReadOffsets"], BROKER),
     ("GroupChanges", &["Follow"], BROKER),

@@ -11,6 +11,7 @@ use thalweg_proto::v1::consumer_groups_server::ConsumerGroupsServer;
 use thalweg_proto::v1::group_changes_server::GroupChangesServer;
 use thalweg_proto::v1::group_diagnoses_server::GroupDiagnosesServer;
 use thalweg_proto::v1::group_pauses_server::GroupPausesServer;
+use thalweg_proto::v1::group_resets_server::GroupResetsServer;
 use thalweg_proto::v1::group_server::GroupServer;
 use thalweg_proto::v1::lags_server::LagsServer;
 use thalweg_proto::v1::links_server::LinksServer;
@@ -53,7 +54,7 @@ pub async fn serve(
     stop: CancellationToken,
 ) {
     let limit = MESSAGE_BYTES_MAX;
-    let me = Arc::clone(&peers.me);
+    let (me, shared) = (Arc::clone(&peers.me), Arc::clone(&services.shared));
     let incoming = handshakes::incoming(listener, tls, Arc::clone(&me));
     let served = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -65,7 +66,7 @@ pub async fn serve(
         // Closes connections whose peer has vanished, and withdraws their waiting requests.
         .http2_keepalive_interval(Some(PING_INTERVAL))
         .http2_keepalive_timeout(Some(PING_INTERVAL))
-        .layer(tower::layer::layer_fn(Authorized))
+        .layer(tower::layer::layer_fn(move |inner| Authorized(inner, Arc::clone(&shared))))
         .layer(tower::layer::layer_fn(move |inner| SameCluster { inner, me: Arc::clone(&me) }))
         .layer(tower::layer::layer_fn(Stamped))
         .add_service(RaftServer::new(peers).max_decoding_message_size(RAFT_BYTES_MAX))
@@ -82,6 +83,7 @@ pub async fn serve(
         .add_service(StreamsGroupsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupPausesServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(GroupResetsServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(GroupChangesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(RetentionGroupsServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(

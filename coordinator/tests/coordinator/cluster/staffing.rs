@@ -49,7 +49,7 @@ async fn join_and_start(nodes: &mut Nodes, token: &str) -> u64 {
 async fn want(nodes: &Nodes, key: &str, value: &str, broker: &str) -> KafkaError {
     let change = ConfigChange { key: key.to_owned(), op: 0, value: Some(value.to_owned()) };
     let resource = ConfigResource { kind: 4, name: broker.to_owned(), changes: vec![change], replace_all: false };
-    let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
+    let request = AlterConfigsRequest { resources: vec![resource], validate_only: false, ..Default::default() };
     let alter = |channel| {
         let request = request.clone();
         async move { AdminClient::new(channel).alter_configs(request).await }

@@ -2,8 +2,10 @@
 
 mod added_partitions;
 mod links;
+mod protection;
 mod racks;
 mod recreation;
+mod resets;
 mod retention_groups;
 mod tiering;
 
@@ -81,7 +83,7 @@ impl Cluster {
     }
 
     fn alter(&mut self, resources: Vec<ConfigResource>) -> Vec<(i32, String)> {
-        match self.apply(Kind::AlterConfigs(AlterConfigs { resources })).0 {
+        match self.apply(Kind::AlterConfigs(AlterConfigs { resources, ..Default::default() })).0 {
             Outcome::AlteredConfigs(altered) => altered.into_iter().map(|one| told(one.error)).collect(),
             other => panic!("{other:?}"),
         }
@@ -101,7 +103,10 @@ impl Cluster {
         let offsets = vec![CommitOffset { topic: "t".into(), offset, leader_epoch: -1, ..CommitOffset::default() }];
         let commit = GroupCommit { group_id: group_id.into(), generation_id: -1, offsets, ..GroupCommit::default() };
         let (outcome, _) = self.apply(Kind::CommitOffsets(commit));
-        assert_eq!(outcome, Outcome::Committed(GroupCommitResult { errors: vec![KafkaError::default()] }));
+        assert_eq!(
+            outcome,
+            Outcome::Committed(GroupCommitResult { errors: vec![KafkaError::default()], reset: Vec::new() })
+        );
     }
 
     fn expire(&mut self, group_ids: &[&str], retention_ms: i64) {

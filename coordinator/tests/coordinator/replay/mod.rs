@@ -3,6 +3,7 @@
 mod handovers;
 mod links;
 mod pauses;
+mod protection;
 mod racks;
 mod recreation;
 mod released;
@@ -124,7 +125,7 @@ fn topics() -> impl Strategy<Value = Kind> {
         }),
         2 => (name(), any::<bool>(), settings).prop_map(|(name, replace_all, (key, value))| {
             let changes = vec![ConfigChange { key: key.into(), op: 0, value: Some(value.into()) }];
-            Kind::AlterConfigs(AlterConfigs { resources: vec![ConfigResource { kind: 2, name, changes, replace_all }] })
+            Kind::AlterConfigs(AlterConfigs { resources: vec![ConfigResource { kind: 2, name, changes, replace_all }], ..Default::default() })
         }),
     ]
 }
@@ -150,6 +151,8 @@ fn groups() -> impl Strategy<Value = Kind> {
                     group_id,
                     generation_id,
                     member_id: if generation_id < 0 { String::new() } else { "m".into() },
+                    user: (generation_id < 0).then(|| "User:a".into()),
+                    is_seek: offsets.len() % 2 == 1,
                     offsets,
                     ..GroupCommit::default()
                 })
@@ -181,7 +184,7 @@ fn consumer_groups() -> impl Strategy<Value = Kind> {
         }),
         1 => (id(), 0..2i32).prop_map(|(name, op)| {
             let changes = vec![ConfigChange { key: "consumer.assignor".into(), op, value: Some("load".into()) }];
-            Kind::AlterConfigs(AlterConfigs { resources: vec![ConfigResource { kind: 32, name, changes, replace_all: false }] })
+            Kind::AlterConfigs(AlterConfigs { resources: vec![ConfigResource { kind: 32, name, changes, replace_all: false }], ..Default::default() })
         }),
     ]
 }
@@ -265,7 +268,7 @@ fn nodes() -> impl Strategy<Value = Kind> {
             .prop_map(|(key, value)| {
                 let changes = vec![ConfigChange { key: key.into(), op: 0, value: Some(value.into()) }];
                 let resource = ConfigResource { kind: 4, changes, ..ConfigResource::default() };
-                Kind::AlterConfigs(AlterConfigs { resources: vec![resource] })
+                Kind::AlterConfigs(AlterConfigs { resources: vec![resource], ..Default::default() })
             }),
     ]
 }
@@ -338,7 +341,7 @@ fn shares() -> impl Strategy<Value = Kind> {
                 removed_member_ids: ["0", "1", "2"].map(String::from).into(),
                 ..update
             }),
-            2 => Action::Reset(ShareReset { group_id, offsets, deleted_topics: Vec::new() }),
+            2 => Action::Reset(ShareReset { group_id, offsets, user: Some("User:a".into()), ..Default::default() }),
             3 => Action::Reset(ShareReset { group_id, ..Default::default() }),
             4 => Action::Claim(ShareClaims { claims: vec![ShareClaim { key: None, leader_epoch: number as i32 / 2 }] }),
             5 => return Kind::DeleteGroup(DeleteGroup { group_id }),
@@ -726,13 +729,14 @@ fn record_commands() {
     let mut machine = Machine::default();
     let mut bytes = Vec::new();
     let mut batches = Vec::new();
-    for i in 0..RECREATION_AT + recreation::STEP_COUNT {
+    for i in 0..PROTECTION_AT + protection::STEP_COUNT {
         // Schemas depend on no other registry.
         let commands = if i < 2_000 { kind().boxed() } else { schemas::commands().boxed() };
         let kind = commands.new_tree(&mut runner).unwrap().current();
         let kind = match i {
             0 => features::founding_at([5; 16], features::LEVEL - 1),
             RAISED_AT => raise(machine.state()),
+            PROTECTION_AT.. => protection::command_at(i - PROTECTION_AT),
             RECREATION_AT.. => recreation::command_at(machine.state(), i - RECREATION_AT),
             2_320.. => standby::command_at(machine.state(), i - 2_320),
             2_200..2_320 => handovers::command_at(machine.state(), i as usize - 2_200),
@@ -773,4 +777,5 @@ fn raise(state: &State) -> Kind {
 
 const RAISED_AT: u64 = 150;
 const RECREATION_AT: u64 = 2_320 + standby::STEP_COUNT;
+const PROTECTION_AT: u64 = RECREATION_AT + recreation::STEP_COUNT;
 const RELEASED_LEVELS: std::ops::RangeInclusive<u32> = 1..=15;

@@ -64,7 +64,7 @@ fn preparation(step: u64) -> Kind {
             let (key, value) = (thalweg_proto::BUCKET_URL_KEY.into(), Some("file:///bucket".into()));
             let resource =
                 ConfigResource { kind: 4, changes: vec![ConfigChange { key, op: 0, value }], ..Default::default() };
-            Kind::AlterConfigs(AlterConfigs { resources: vec![resource] })
+            Kind::AlterConfigs(AlterConfigs { resources: vec![resource], ..Default::default() })
         }
         1 => {
             let configs = vec![ConfigEntry { key: "remote.storage.enable".into(), value: Some("true".into()) }];

@@ -13,7 +13,7 @@ pub fn commands() -> impl Strategy<Value = Kind> {
     let setting = |kind, name, op, key: &str, value: &str| {
         let changes = vec![ConfigChange { key: key.into(), op, value: Some(value.into()) }];
         let resources = vec![ConfigResource { kind, name, changes, replace_all: false }];
-        Kind::AlterConfigs(AlterConfigs { resources })
+        Kind::AlterConfigs(AlterConfigs { resources, ..Default::default() })
     };
     let of_cluster = prop::sample::select(vec![(BUCKET_URL_KEY, URL), ("log.remote.storage.enable", "true")]);
     let of_topic = prop::sample::select(vec![

@@ -134,7 +134,7 @@ async fn where_topics_do_not_grow_the_number_of_replicas_fits_the_brokers_unless
         assert_eq!(create(&channel, &["grows"]).await.topics[0].error, Some(KafkaError::default()));
         let change = ConfigChange { key: "auto.grow.replicas.enable".into(), op: 0, value: Some("false".into()) };
         let resource = ConfigResource { kind: 4, changes: vec![change], ..ConfigResource::default() };
-        let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let request = AlterConfigsRequest { resources: vec![resource], validate_only: false, ..Default::default() };
         AdminClient::new(channel.clone()).alter_configs(request).await.unwrap();
         let created = create(&channel, &["fixed"]).await;
         assert_eq!(created.topics[0].error.as_ref().map(|error| error.code), Some(i32::from(code)), "{created:?}");
@@ -154,7 +154,7 @@ async fn values_are_stored_without_spaces_around_them() {
     assert_eq!(admin.create_topics(request).await.unwrap().into_inner().topics[0].error, Some(KafkaError::default()));
     let change = ConfigChange { key: "retention.ms".into(), op: 0, value: Some("7 ".into()) };
     let resource = ConfigResource { kind: 2, name: "t".into(), changes: vec![change], ..ConfigResource::default() };
-    let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
+    let request = AlterConfigsRequest { resources: vec![resource], validate_only: false, ..Default::default() };
     let index = admin.alter_configs(request).await.unwrap().into_inner().index;
     let items = read_feed(&channel, 0, index).await;
     let of_topic = items.iter().flat_map(|item| &item.records).filter_map(|record| match &record.kind {
@@ -349,7 +349,6 @@ async fn committed(channel: &Channel) -> JoinResponse {
         group_id: "g".into(),
         generation_id: joined.generation_id,
         member_id: joined.member_id.clone(),
-        instance_id: None,
         offsets: vec![CommitOffset {
             topic: "t".into(),
             partition: 0,
@@ -357,6 +356,7 @@ async fn committed(channel: &Channel) -> JoinResponse {
             leader_epoch: 2,
             metadata: "one".into(),
         }],
+        ..Default::default()
     };
     let answer = group.commit(CommitRequest { groups: vec![commit] }).await.unwrap().into_inner();
     assert_eq!(answer.groups[0].errors, [KafkaError::default()]);

@@ -13,7 +13,7 @@ async fn set_bucket(channel: &Channel) -> KafkaError {
     let set = |(key, value): (&str, &str)| ConfigChange { key: key.into(), op: 0, value: Some(value.into()) };
     let changes = [(BUCKET_URL_KEY, URL), ("log.remote.storage.enable", "true")].map(set).into();
     let resources = vec![ConfigResource { kind: 4, changes, ..Default::default() }];
-    let request = AlterConfigsRequest { resources, validate_only: false };
+    let request = AlterConfigsRequest { resources, validate_only: false, ..Default::default() };
     let response = AdminClient::new(channel.clone()).alter_configs(request).await.unwrap();
     response.into_inner().resources.remove(0).error.unwrap()
 }

@@ -186,6 +186,7 @@ fn audit(job: &Job, outcome: &Outcome, is_confirmed: bool) {
         [only] => Some(only.to_string()),
         [first, .., last] => Some(format!("{first} to {last}")),
     };
+    let before = matches!(job.write, Write::Configure(_)).then(|| outcome.previous.to_string());
     info!(
         target: "audit",
         event = "schema_change",
@@ -194,6 +195,7 @@ fn audit(job: &Job, outcome: &Outcome, is_confirmed: bool) {
         api = %"SchemaRegistry",
         change = job.write.action(),
         subject = Some(job.write.subject()).filter(|subject| !subject.is_empty()),
+        before,
         versions,
         id = outcome.id,
         error = (!is_confirmed).then_some("the outcome is unknown"),

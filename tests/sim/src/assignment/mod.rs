@@ -238,8 +238,8 @@ impl<'a> Scenario<'a> {
                         group_id: GROUP.to_owned(),
                         member_id: client.id.clone(),
                         generation_id: client.epoch,
-                        instance_id: None,
                         offsets: vec![offset],
+                        ..Default::default()
                     });
                 }
             }

@@ -108,7 +108,7 @@ fn change(coordinator: &Coordinator, is_resume: bool, rng: &mut Rng) -> Call {
 
 fn commit(member_id: &str, generation_id: i32, tp: Tp, metadata: String) -> Call {
     let (group_id, member_id, offsets) = (GROUP.to_owned(), member_id.to_owned(), vec![offset(tp, metadata)]);
-    let commit = GroupCommit { group_id, member_id, generation_id, instance_id: None, offsets };
+    let commit = GroupCommit { group_id, member_id, generation_id, offsets, ..Default::default() };
     Call::Commit(v1::CommitRequest { groups: vec![commit] })
 }
 

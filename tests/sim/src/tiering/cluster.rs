@@ -78,7 +78,7 @@ impl Registry {
         };
         let changes = values.iter().map(set).collect();
         let resources = vec![v1::ConfigResource { kind: 2, name: TOPIC.to_owned(), changes, replace_all: false }];
-        let outcome = self.apply(&command::Kind::AlterConfigs(v1::AlterConfigs { resources }));
+        let outcome = self.apply(&command::Kind::AlterConfigs(v1::AlterConfigs { resources, ..Default::default() }));
         let stored = self.state.config(Resource::Topic, TOPIC);
         let is_true = |key: &str| stored.and_then(|stored| stored.get(key)).is_some_and(|value| value == "true");
         assert!(values.iter().all(|(key, value)| is_true(key) == *value), "{outcome:?}");

@@ -13,12 +13,14 @@ pub mod progress;
 pub mod queues;
 pub mod removal;
 pub mod seek;
+mod undo;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use thalweg_client::admin::{Admin, GroupListing};
 use thalweg_client::{ClientError, ErrorCode};
+use thalweg_common::format;
 use thalweg_common::text::{last_argument, shell_word};
 use thalweg_model::group::Condition;
 
@@ -122,6 +124,19 @@ pub async fn with_problems(admin: &Admin, commands: &Commands, count_max: usize)
     Ok(ProblemsView { total: problems.len(), groups: first.collect() })
 }
 
+/// What [`delete`] loses. `None` if there is no such group.
+pub async fn deletion_loss(admin: &Admin, group: &str, may_be_missing: bool) -> Result<Option<String>, Failure> {
+    let kind = match admin.group_details(group).await {
+        Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if may_be_missing => return Ok(None),
+        details => details?.kind,
+    };
+    // A group whose offsets cannot be read can still be deleted.
+    let offsets = progress::Progress::stored(admin, group, kind).await.unwrap_or_default().committed;
+    let topics = BTreeSet::from_iter(offsets.keys().map(|tp| tp.topic.as_str()));
+    let place = if topics.is_empty() { String::new() } else { format!(" in {}", format::list(topics)) };
+    Ok(Some(format!("This deletes group {} and its offsets{place}. {PLACE_LOST}", shell_word(group))))
+}
+
 pub async fn delete(admin: &Admin, group: &str, may_be_missing: bool) -> Result<Notes, Failure> {
     let name = shell_word(group);
     let note = match admin.delete_group(group).await {
@@ -138,3 +153,5 @@ pub async fn delete(admin: &Admin, group: &str, may_be_missing: bool) -> Result<
     };
     Ok(vec![note])
 }
+
+pub const PLACE_LOST: &str = "Its consumers then skip or repeat records.";

@@ -16,6 +16,7 @@ use super::history::GroupHistory;
 use super::intent::Intent;
 use super::pause;
 use super::progress::Progress;
+use super::undo::{self, Former};
 use crate::Notes;
 use crate::commands::Commands;
 use crate::failure::Failure;
@@ -40,7 +41,22 @@ pub type Moves = BTreeMap<TopicPartition, Move>;
 #[derive(Debug, PartialEq, Eq)]
 pub struct Move {
     pub from: Option<Offset>,
+    /// [`Offset::NONE`] if an undo leaves the partition without an offset.
     pub to: Offset,
+}
+
+impl Move {
+    /// `None` unless the partition has an offset before and after.
+    pub fn delta(&self) -> Option<i64> {
+        self.from.filter(|_| self.to != Offset::NONE).map(|from| self.to.since(from))
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Target<'a> {
+    /// The position. A relative one counts from these offsets, or else from the group's own.
+    Position(Option<&'a BTreeMap<TopicPartition, Offset>>),
+    Former(&'a BTreeMap<TopicPartition, Former>),
 }
 
 impl Seek {
@@ -52,6 +68,22 @@ impl Seek {
     pub async fn run_from(
         &self,
         origins: Option<&BTreeMap<TopicPartition, Offset>>,
+        client: &Client,
+        commands: &Commands,
+        notes: &mut Notes,
+    ) -> Result<Moves, Failure> {
+        self.move_to(Target::Position(origins), client, commands, notes).await
+    }
+
+    /// Restores the offsets from before the group's last reset. It ignores `to` and `topics`.
+    pub async fn undo(&self, client: &Client, commands: &Commands, notes: &mut Notes) -> Result<Moves, Failure> {
+        let former = undo::former_offsets(&client.admin(), &self.group, notes).await?;
+        self.move_to(Target::Former(&former), client, commands, notes).await
+    }
+
+    async fn move_to(
+        &self,
+        target: Target<'_>,
         client: &Client,
         commands: &Commands,
         notes: &mut Notes,
@@ -89,7 +121,10 @@ impl Seek {
             Some(_) => Progress::stored(&admin, &self.group, kind).await?.committed,
             None => BTreeMap::new(),
         };
-        let moves = self.plan(client, &admin, &committed, origins, notes).await?;
+        let moves = match target {
+            Target::Position(origins) => self.plan(client, &admin, &committed, origins, notes).await?,
+            Target::Former(former) => plan_undo(client, &committed, former, notes).await?,
+        };
         let (is_withheld, holders) = status.map_or((false, Vec::new()), |status| withheld(status, &moves));
         match refusal {
             Some(refusal) if !is_withheld => return Err(refusal),
@@ -102,19 +137,34 @@ impl Seek {
             }
             Some(_) | None => {}
         }
-        if !self.dry_run {
+        if self.dry_run {
+            return Ok(moves);
+        }
+
+        let had_members = group.is_some_and(|group| !group.protocol_type.is_empty());
+        let history = GroupHistory { had_members, offsets: &committed };
+        let offsets = Vec::from_iter(moves.iter().map(|(tp, step)| {
+            let former = match target {
+                Target::Former(former) => former.get(tp).filter(|one| one.offset == Some(step.to)),
+                Target::Position(_) => None,
+            };
+            (
+                tp,
+                step.to,
+                former.and_then(|one| one.metadata.as_deref()).unwrap_or_else(|| history.metadata_after_seek(tp)),
+            )
+        }));
+        if kind == GroupKind::Share {
             let offsets = moves.iter().map(|(tp, step)| (tp.clone(), step.to)).collect();
-            if kind == GroupKind::Share {
-                admin.set_share_offsets(&self.group, &offsets).await?;
-            } else if member_count > 0 && !(is_withheld && holders.is_empty()) {
-                let fenced = admin.commit_group_offsets_live(&self.group, &offsets).await?;
-                notes.push(format!("fenced {fenced} member(s); they rejoin and resume from the new offsets"));
-            } else {
-                let had_members = group.is_some_and(|group| !group.protocol_type.is_empty());
-                let history = GroupHistory { had_members, offsets: &committed };
-                let offsets = moves.iter().map(|(tp, step)| (tp, step.to, history.metadata_after_seek(tp)));
-                admin.commit_group_offsets_with(&self.group, offsets).await?;
-            }
+            admin.set_share_offsets(&self.group, &offsets).await?;
+        } else if member_count > 0 && !(is_withheld && holders.is_empty()) {
+            let fenced = admin.seek_group_live(&self.group, &offsets).await?;
+            notes.push(format!("fenced {fenced} member(s); they rejoin and resume from the new offsets"));
+        } else {
+            admin.seek_group(&self.group, &offsets).await?;
+        }
+        if moves.values().any(|step| step.from != Some(step.to)) {
+            notes.extend(undo::note(&admin, &self.group).await);
         }
         Ok(moves)
     }
@@ -171,6 +221,33 @@ impl Seek {
     }
 }
 
+/// Moves each partition to its former offset, as far as the records still exist.
+async fn plan_undo(
+    client: &Client,
+    committed: &BTreeMap<TopicPartition, CommittedOffset>,
+    former: &BTreeMap<TopicPartition, Former>,
+    notes: &mut Notes,
+) -> Result<Moves, Failure> {
+    let partitions = former.iter().filter(|(_, one)| one.offset.is_some()).map(|(tp, _)| tp.clone()).collect_tree();
+    let logs = LogOffsets::ask(client, &partitions, Position::By(0), Isolation::ReadUncommitted).await?;
+    let mut moves = Moves::new();
+    for (tp, Former { offset, .. }) in former {
+        let to = match *offset {
+            None => Offset::NONE,
+            Some(offset) => {
+                let unknown = || Failure::failed(format!("the offsets of {tp} are unknown; nothing was changed"));
+                let to = logs.resolve(tp, Some(offset)).ok_or_else(unknown)?;
+                if to != offset {
+                    notes.push(format!("warning: {tp} no longer has its former offset {offset}; using {to}"));
+                }
+                to
+            }
+        };
+        moves.insert(tp.clone(), Move { from: committed.get(tp).map(|committed| committed.offset), to });
+    }
+    Ok(moves)
+}
+
 /// Whether all partitions of `moves` are paused, and the members that have not released one.
 fn withheld(mut status: PauseStatus, moves: &Moves) -> (bool, Vec<Holder>) {
     let mut topics = Topics::new();
@@ -208,7 +285,7 @@ pub fn views(moves: &Moves) -> impl Iterator<Item = MoveView<'_>> {
         partition: tp.partition.0,
         from: step.from.map(|from| from.0),
         to: step.to.0,
-        delta: step.from.map(|from| step.to.since(from)),
+        delta: step.delta(),
     })
 }
 

@@ -65,5 +65,3 @@ pub async fn run(command: GroupCommand) -> Result<(), Failure> {
         GroupCommand::OffsetDelete(verb) => verb.run().await,
     }
 }
-
-const PLACE_LOST: &str = "Its consumers then skip or repeat records.";

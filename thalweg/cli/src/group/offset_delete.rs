@@ -2,13 +2,13 @@
 
 use clap::Args;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::group::PLACE_LOST;
 use thalweg_admin::selection::{Selection, among};
 use thalweg_client::ClientError;
 use thalweg_client::admin::GroupKind;
 use thalweg_common::text::shell_word;
 use thalweg_model::{ErrorCode, TopicPartition};
 
-use super::PLACE_LOST;
 use crate::shared::confirm::Confirm;
 use crate::shared::connection::Connection;
 use crate::shared::output::note;

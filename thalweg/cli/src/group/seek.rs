@@ -7,6 +7,7 @@ use thalweg_admin::failure::Failure;
 use thalweg_admin::group::seek;
 use thalweg_admin::position::Position;
 use thalweg_admin::selection::Selection;
+use thalweg_model::Offset;
 
 use super::given_offsets;
 use crate::shared::connection::Connection;
@@ -15,7 +16,7 @@ use crate::shared::output::{Output, Table, note, print_reports, with_notes};
 #[derive(Debug, Args)]
 #[command(after_help = "Without --topic, resets every partition with a committed offset. A position outside the log\n\
                         is clamped. An offset beyond the end that looks like a date or a Unix time is refused.")]
-#[command(group(ArgGroup::new("target").required(true).args(["to", "to_group", "to_file"])))]
+#[command(group(ArgGroup::new("target").required(true).args(["to", "to_group", "to_file", "undo"])))]
 pub struct Seek {
     group: String,
     /// earliest, latest, an offset, +10 or -10 from the committed offset, a time (2026-01-31T12:00 in UTC, or
@@ -29,6 +30,9 @@ pub struct Seek {
     /// of TOPIC PARTITION OFFSET, or from a CSV file with these columns
     #[arg(long, value_name = "FILE")]
     to_file: Option<PathBuf>,
+    /// Restore the offsets from before the group's last reset, whichever tool made it. A second undo reverts the first
+    #[arg(long, conflicts_with_all = ["topics", "share"])]
+    undo: bool,
     /// A topic, or topic:partition,partition; may be repeated
     #[arg(long = "topic", short = 't', value_name = "TOPIC")]
     topics: Vec<Selection>,
@@ -50,7 +54,7 @@ pub struct Seek {
 
 impl Seek {
     pub async fn run(self) -> Result<(), Failure> {
-        let Seek { group, to, to_group, to_file, mut topics, dry_run, live, share, connection, output } = self;
+        let Seek { group, to, to_group, to_file, undo, mut topics, dry_run, live, share, connection, output } = self;
         let client = connection.open().await?;
         let given = match to_group {
             Some(other) => Some(given_offsets::of_group(&client.admin(), &other).await?),
@@ -61,7 +65,11 @@ impl Seek {
         }
         let request = seek::Seek { group, to: to.unwrap_or(Position::By(0)), topics, dry_run, live, share };
         let commands = connection.commands();
-        let moves = with_notes(async |notes| request.run_from(given.as_ref(), &client, &commands, notes).await).await?;
+        let moves = with_notes(async |notes| match undo {
+            true => request.undo(&client, &commands, notes).await,
+            false => request.run_from(given.as_ref(), &client, &commands, notes).await,
+        });
+        let moves = moves.await?;
         if output.format.is_data() {
             print_reports(output.format, seek::views(&moves))?;
         } else {
@@ -81,8 +89,8 @@ fn print(moves: &seek::Moves) -> Result<(), Failure> {
             tp.topic.to_string(),
             tp.partition.to_string(),
             step.from.map_or("-".to_owned(), |from| from.to_string()),
-            step.to.to_string(),
-            step.from.map_or("-".to_owned(), |from| format!("{:+}", step.to.since(from))),
+            if step.to == Offset::NONE { "-".to_owned() } else { step.to.to_string() },
+            step.delta().map_or("-".to_owned(), |delta| format!("{delta:+}")),
         ]);
     }
     table.print()

@@ -66,7 +66,10 @@ fn adoption_of(broker_id: i32, name: &str, topic: TopicId, partition: i32) -> Co
 
 fn set_url() -> Command {
     let changes = vec![ConfigChange { key: BUCKET_URL_KEY.into(), op: 0, value: Some(URL.into()) }];
-    Command::AlterConfigs(AlterConfigs { resources: vec![ConfigResource { kind: 4, changes, ..Default::default() }] })
+    Command::AlterConfigs(AlterConfigs {
+        resources: vec![ConfigResource { kind: 4, changes, ..Default::default() }],
+        ..Default::default()
+    })
 }
 
 #[test]

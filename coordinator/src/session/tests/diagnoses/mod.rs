@@ -127,8 +127,8 @@ impl Scene {
             group_id: GROUP.into(),
             generation_id,
             member_id: member_id.into(),
-            instance_id: None,
             offsets: offsets.into_iter().map(offset).collect(),
+            ..Default::default()
         };
         let ticket = self.leader.call(Call::Commit(CommitRequest { groups: vec![commit] }));
         let Reply::Commit(response) = self.leader.reply(ticket) else { panic!() };

@@ -35,6 +35,7 @@ impl Admin for Services {
         &self,
         request: Request<CreateTopicsRequest>,
     ) -> Result<Response<CreateTopicsResponse>, Status> {
+        self.audit(&request, "CreateTopics");
         let CreateTopicsRequest { topics, validate_only, timeout_ms: _ } = request.into_inner();
         let topics: Vec<NewTopic> = topics.into_iter().map(|topic| self.resolved(topic)).collect();
         let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
@@ -55,9 +56,17 @@ impl Admin for Services {
         &self,
         request: Request<DeleteTopicsRequest>,
     ) -> Result<Response<DeleteTopicsResponse>, Status> {
+        self.audit(&request, "DeleteTopics");
         let DeleteTopicsRequest { topics } = request.into_inner();
         let named = topics.clone();
-        let (outcome, index) = self.decided(Kind::DeleteTopics(v1::DeleteTopics { topics }), false).await?;
+        let (outcome, index) = if self.keeps_topics {
+            // Only the leader's file counts, as only the active controller's does in Kafka.
+            self.barrier().await?;
+            let message = format!("coordinator {} has delete.topic.enable=false", self.node_id);
+            (Outcome::Refused(error(ErrorCode::TopicDeletionDisabled, message)), 0)
+        } else {
+            self.decided(Kind::DeleteTopics(v1::DeleteTopics { topics }), false).await?
+        };
         let topics = match outcome {
             Outcome::DeletedTopics(topics) => topics,
             other => {
@@ -77,6 +86,7 @@ impl Admin for Services {
         &self,
         request: Request<CreatePartitionsRequest>,
     ) -> Result<Response<CreatePartitionsResponse>, Status> {
+        self.audit(&request, "CreatePartitions");
         let CreatePartitionsRequest { topics, validate_only } = request.into_inner();
         let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
         let command = v1::CreatePartitions { topics, partitions_max: self.settings.partitions_per_topic_max };
@@ -95,10 +105,12 @@ impl Admin for Services {
         &self,
         request: Request<AlterConfigsRequest>,
     ) -> Result<Response<AlterConfigsResponse>, Status> {
-        let AlterConfigsRequest { mut resources, validate_only } = request.into_inner();
+        self.audit(&request, "AlterConfigs");
+        let AlterConfigsRequest { mut resources, validate_only, file_defaults } = request.into_inner();
         resources.iter_mut().flat_map(|one| &mut one.changes).for_each(|change| trim(&mut change.value));
         let named: Vec<(i32, String)> = resources.iter().map(|one| (one.kind, one.name.clone())).collect();
-        let (outcome, index) = self.decided(Kind::AlterConfigs(v1::AlterConfigs { resources }), validate_only).await?;
+        let command = v1::AlterConfigs { resources, file_defaults };
+        let (outcome, index) = self.decided(Kind::AlterConfigs(command), validate_only).await?;
         let resources = match outcome {
             Outcome::AlteredConfigs(resources) => resources,
             other => {
@@ -114,6 +126,7 @@ impl Admin for Services {
         &self,
         request: Request<ElectLeadersRequest>,
     ) -> Result<Response<ElectLeadersResponse>, Status> {
+        self.audit(&request, "ElectLeaders");
         let is_preferred = request.get_ref().election() == v1::elect_leaders_request::Election::Preferred;
         let (outcome, index) = self.decided(Kind::ElectLeaders(request.into_inner()), false).await?;
         Ok(Response::new(match outcome {
@@ -129,6 +142,7 @@ impl Admin for Services {
         &self,
         request: Request<AlterReassignmentsRequest>,
     ) -> Result<Response<AlterReassignmentsResponse>, Status> {
+        self.audit(&request, "AlterReassignments");
         let _turn = self.shared.turns.placement.lock().await;
         let (outcome, index) = self.decided(Kind::AlterReassignments(request.into_inner()), false).await?;
         Ok(Response::new(match outcome {
@@ -142,6 +156,7 @@ impl Admin for Services {
     }
 
     async fn operate(&self, request: Request<OperateRequest>) -> Result<Response<OperateResponse>, Status> {
+        self.audit(&request, "Operate");
         let kind = match request.into_inner().kind {
             Some(operate_request::Kind::StartPlan(command)) => Kind::StartPlan(command),
             Some(operate_request::Kind::EndPlan(command)) => Kind::EndPlan(command),
@@ -227,6 +242,7 @@ impl Admin for Services {
         &self,
         request: Request<AddCoordinatorRequest>,
     ) -> Result<Response<AddCoordinatorResponse>, Status> {
+        self.audit(&request, "AddCoordinator");
         if !Caller::of(&request).is_some_and(|caller| caller.is_admin()) {
             require_coordinator(&request, request.get_ref().id)?;
         }
@@ -244,6 +260,7 @@ impl Admin for Services {
         &self,
         request: Request<RemoveCoordinatorRequest>,
     ) -> Result<Response<RemoveCoordinatorResponse>, Status> {
+        self.audit(&request, "RemoveCoordinator");
         self.barrier().await?;
         let error = self.told(removal::remove_coordinator(&self.members, request.into_inner().id).await)?;
         Ok(Response::new(RemoveCoordinatorResponse { error: Some(error.unwrap_or_else(ok)) }))
@@ -263,10 +280,15 @@ impl Admin for Services {
         Ok(Response::new(DescribeLevelsResponse { level, leader, nodes }))
     }
 
-    async fn raise_level(&self, request: Request<RaiseLevelRequest>) -> Result<Response<RaiseLevelResponse>, Status> {
-        let RaiseLevelRequest { level, validate_only } = request.into_inner();
+    async fn raise_level(
+        &self,
+        mut request: Request<RaiseLevelRequest>,
+    ) -> Result<Response<RaiseLevelResponse>, Status> {
+        let RaiseLevelRequest { level, validate_only } = *request.get_ref();
         let described = self.describe_levels(Request::new(DescribeLevelsRequest {})).await?.into_inner();
         let level = if level == 0 { highest(&described) } else { level };
+        request.get_mut().level = level;
+        self.audit(&request, "RaiseLevel");
         if let Some(reason) = incapable(&described, self.members.levels, level) {
             let error = Some(error(ErrorCode::InvalidUpdateVersion, reason));
             return Ok(Response::new(RaiseLevelResponse { error, level: described.level, index: 0 }));
@@ -281,6 +303,7 @@ impl Admin for Services {
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
+        self.audit(&request, "TransferLeader");
         self.barrier().await?;
         let to = Some(request.into_inner().to).filter(|to| *to != 0);
         let moved = self.members.transfer_leader(to).await;

@@ -80,6 +80,7 @@ impl Clocks for ClockService {
         &self,
         request: Request<AcceptClocksRequest>,
     ) -> Result<Response<AcceptClocksResponse>, Status> {
+        self.services.audit(&request, "AcceptClocks");
         let mut table = self.table();
         for named in &request.get_ref().doubts {
             if let Some((doubt, is_accepted)) = named.node.and_then(|node| table.doubts.get_mut(&Key::of(node))) {

@@ -3,6 +3,7 @@
 mod admin;
 mod admission;
 mod certificates;
+mod changes;
 pub(crate) mod clocks;
 mod consumers;
 pub(crate) mod diagnoses;
@@ -22,6 +23,7 @@ mod rebalancing;
 pub(crate) mod recovery;
 mod registry;
 mod replicas;
+mod resets;
 mod retention_groups;
 mod schemas;
 mod security;
@@ -61,6 +63,8 @@ pub struct Services {
     pub members: Members,
     pub connections: Connections,
     pub settings: Arc<CoordinatorSettings>,
+    /// `delete.topic.enable` is false.
+    pub keeps_topics: bool,
     pub clock: Clock,
 }
 

@@ -28,6 +28,7 @@ impl Nodes for Services {
         &self,
         request: Request<CreateTokenRequest>,
     ) -> Result<Response<CreateTokenResponse>, Status> {
+        self.audit(&request, "CreateToken");
         let keys = Caller::of(&request).map(|caller| caller.tls.keys());
         let ttl_ms = request.into_inner().ttl_ms;
         self.barrier().await?;
@@ -67,6 +68,7 @@ impl Nodes for Services {
         &self,
         request: Request<RevokeTokenRequest>,
     ) -> Result<Response<RevokeTokenResponse>, Status> {
+        self.audit(&request, "RevokeToken");
         let command = RevokeToken { id: request.into_inner().id };
         let error = match self.propose(Kind::RevokeToken(command)).await?.outcome {
             Outcome::Done => ok(),

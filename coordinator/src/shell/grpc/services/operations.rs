@@ -13,6 +13,7 @@ impl NodeOperations for Services {
         &self,
         request: Request<RemoveNodesRequest>,
     ) -> Result<Response<RemoveNodesResponse>, Status> {
+        self.audit(&request, "RemoveNodes");
         self.barrier().await?;
         Ok(Response::new(match removal::remove(&self.members, request.into_inner()).await {
             Ok(response) => response,

@@ -15,6 +15,7 @@ impl Security for Services {
         &self,
         request: Request<AlterSecurityRequest>,
     ) -> Result<Response<AlterSecurityResponse>, Status> {
+        self.audit(&request, "AlterSecurity");
         let settled = self.propose(Kind::AlterSecurity(request.into_inner())).await?;
         let (error, results) = match settled.outcome {
             Outcome::AlteredSecurity(results) => (ok(), results),

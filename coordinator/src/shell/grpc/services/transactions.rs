@@ -47,7 +47,10 @@ impl Transactions for Services {
                 // Only the first carries the message, which may quote a long group id.
                 let first = refusal(other);
                 let rest = std::iter::repeat(KafkaError { code: first.code, message: String::new() });
-                GroupCommitResult { errors: std::iter::once(first).chain(rest).take(count).collect() }
+                GroupCommitResult {
+                    errors: std::iter::once(first).chain(rest).take(count).collect(),
+                    reset: Vec::new(),
+                }
             }
         }))
     }

@@ -159,6 +159,14 @@ impl Configuration {
     }
 }
 
+impl fmt::Display for Settings {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (level, mode) = (self.level.map_or("default", Level::name), self.mode.map_or("default", Mode::name));
+        let normalize = self.normalize.map_or_else(|| "default".to_owned(), |normalize| normalize.to_string());
+        write!(formatter, "compatibility={level} normalize={normalize} mode={mode}")
+    }
+}
+
 impl fmt::Display for Setting {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -145,8 +145,8 @@ impl Scenario<'_> {
                         group_id: GROUP.to_owned(),
                         member_id: thread.id.clone(),
                         generation_id: thread.epoch,
-                        instance_id: None,
                         offsets: vec![CommitOffset { topic, partition: task.1, offset: *count, ..Default::default() }],
+                        ..Default::default()
                     });
                 }
             }

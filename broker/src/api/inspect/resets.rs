@@ -1,0 +1,51 @@
+//! The Inspect request of `thalweg group seek --undo`, without the topics that OffsetFetch would hide.
+
+use thalweg_model::ErrorCode;
+use thalweg_model::acl::ResourceType;
+use thalweg_proto::{LEVEL_OF_RESETS, v1};
+use thalweg_wire::Api;
+use thalweg_wire::reset::{LastReset, ResetPartition};
+
+use super::Refused;
+use crate::api::access::Access;
+use crate::api::access::table::Action;
+use crate::api::group_gateway::code_and_message;
+use crate::api::request::RequestContext;
+use crate::api::services::Services;
+
+pub(super) async fn last(
+    services: &Services,
+    cx: &RequestContext,
+    group_id: String,
+) -> Result<Option<LastReset>, Refused> {
+    if services.image().level() < LEVEL_OF_RESETS {
+        let message = "resets are stored from a newer thalweg.version on; run: thalweg cluster upgrade finalize";
+        return Err((ErrorCode::UnsupportedVersion, Some(message.to_owned())));
+    }
+    let response = services.consumers.describe_reset(group_id).await.map_err(|code| (code, None))?;
+    let (code, message) = code_and_message(response.error.as_ref());
+    if code.is_error() {
+        return Err((code, message));
+    }
+    let Some(v1::GroupReset { user, reset_at_ms, mut topics, is_too_large, lacks_metadata }) = response.reset else {
+        return Ok(None);
+    };
+
+    let (access, count) =
+        (Access::of(services, cx).map(|access| access.to(Action::Api(Api::OffsetFetch))), topics.len());
+    topics.retain(|topic| access.as_ref().is_none_or(|access| access.allows(ResourceType::Topic, &topic.name)));
+    let hidden_count = count - topics.len();
+    let partitions = topics.into_iter().flat_map(|v1::ResetTopic { name, partitions, .. }| {
+        partitions.into_iter().map(move |v1::ResetPartition { partition, former_offset, offset, former_metadata }| {
+            ResetPartition { topic: name.clone(), partition, former_offset, offset, former_metadata }
+        })
+    });
+    Ok(Some(LastReset {
+        user,
+        reset_at_ms,
+        partitions: partitions.collect(),
+        hidden_count,
+        is_too_large,
+        lacks_metadata,
+    }))
+}

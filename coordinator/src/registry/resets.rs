@@ -1,0 +1,169 @@
+//! Resets of offsets. From level 16, each group keeps the offsets from before its last one.
+//!
+//! A reset is `group seek`, a client's change of a share group's start offsets, or a client's commit without a member in a group
+//! that has had members. Only such commands name a user: those of members, transactions and links do not.
+
+use std::collections::BTreeMap;
+
+use thalweg_model::limits::prefix;
+use thalweg_proto::LEVEL_OF_RESETS;
+use thalweg_proto::metadata::Record;
+use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::{
+    GroupCommit, GroupReset, GroupResetRecord, ResetPartition, ResetTopic, ShareReset, ShareResult,
+};
+
+use super::context::Context;
+use super::persistent::Map;
+use super::state::{State, id_bytes};
+use super::{features, groups, shares};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Resets(Map<String, GroupReset>);
+
+/// By topic and partition.
+type Moves<'a> = BTreeMap<&'a str, BTreeMap<i32, Move<'a>>>;
+
+struct Move<'a> {
+    /// -1 for none.
+    former_offset: i64,
+    former_metadata: &'a str,
+    offset: i64,
+}
+
+impl Resets {
+    pub(super) fn replay(&mut self, record: &GroupResetRecord) {
+        match &record.reset {
+            Some(reset) => self.0.insert_mut(record.group_id.clone(), detached(reset)),
+            None => drop(self.0.remove_mut(&record.group_id)),
+        }
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = Kind> {
+        self.0.iter().map(|(id, reset)| kind(id, Some(reset.clone())))
+    }
+}
+
+/// The group's last reset, without the topics that were deleted since.
+pub(crate) fn last(state: &State, group_id: &str) -> Option<GroupReset> {
+    let mut reset = state.resets.0.get(group_id)?.clone();
+    reset.topics.retain(|one| exists(state, one));
+    Some(reset)
+}
+
+/// What a commit has reset, for the audit log, and the record that keeps it. `stored` are the commit's records.
+pub(super) fn of_commit(
+    state: &State,
+    context: &Context,
+    commit: &GroupCommit,
+    stored: &[Record],
+) -> (Vec<ResetTopic>, Option<Record>) {
+    let id = &commit.group_id;
+    let had_members = || state.group(id).is_some_and(|group| !group.protocol_type.is_empty());
+    let Some(user) = commit.user.as_ref().filter(|_| commit.is_seek || had_members()) else { return (vec![], None) };
+
+    let mut moves = Moves::new();
+    for record in stored {
+        let Some(Kind::Offset(new)) = &record.kind else { continue };
+        let former = state.offset(id, &new.topic, new.partition);
+        let (former_offset, former_metadata) = former.map_or((-1, ""), |one| (one.offset, one.metadata.as_str()));
+        let step = Move { former_offset, former_metadata, offset: new.offset };
+        moves.entry(&new.topic).or_default().insert(new.partition, step);
+    }
+    let record = remembered(state, context, id, user, &moves).map(|kind| Record { kind: Some(kind) });
+    (topics(state, &moves, false), record)
+}
+
+/// `results` are those of the command's offsets.
+pub(super) fn of_share_group(
+    state: &State,
+    context: &Context,
+    command: &ShareReset,
+    results: &[ShareResult],
+) -> Option<Kind> {
+    let (id, user) = (&command.group_id, command.user.as_ref()?);
+    let mut moves = Moves::new();
+    for (new, _) in command.offsets.iter().zip(results).filter(|(_, result)| result.error.is_none()) {
+        let former = state.topic(&new.topic).zip(state.shares.group(id));
+        let former = former.and_then(|(topic, group)| group.partitions.get(&(topic.id, new.partition)));
+        let former_offset = former.and_then(shares::start_offset).unwrap_or(-1);
+        let step = Move { former_offset, former_metadata: "", offset: new.start_offset };
+        moves.entry(&new.topic).or_default().insert(new.partition, step);
+    }
+    remembered(state, context, id, user, &moves)
+}
+
+/// A group that is removed takes its reset with it.
+pub(super) fn add_removals(state: &State, records: &mut Vec<Record>) {
+    let reset = groups::removed_ids(records).filter(|id| state.resets.0.contains_key(*id));
+    let removals = Vec::from_iter(reset.map(|id| Record { kind: Some(kind(id, None)) }));
+    records.extend(removals);
+}
+
+fn remembered(state: &State, context: &Context, id: &str, user: &str, moves: &Moves<'_>) -> Option<Kind> {
+    if moves.is_empty() || state.feature_level(features::VERSION) < LEVEL_OF_RESETS || is_repeated(state, id, moves) {
+        return None;
+    }
+    let steps = || moves.values().flat_map(BTreeMap::values);
+    let count = steps().count();
+    let metadata_bytes: usize = steps().map(|step| step.former_metadata.len()).sum();
+    let lacks_metadata = metadata_bytes > METADATA_BYTES_MAX.min(count.saturating_mul(METADATA_BYTES_PER_PARTITION));
+    // It still replaces the earlier reset, which would otherwise be undone in its place.
+    let is_too_large = count > PARTITIONS_MAX;
+    let reset = GroupReset {
+        user: prefix(user, USER_BYTES_MAX).to_owned(),
+        reset_at_ms: context.time.0,
+        topics: if is_too_large { Vec::new() } else { topics(state, moves, !lacks_metadata) },
+        is_too_large,
+        lacks_metadata,
+    };
+    Some(kind(id, Some(reset)))
+}
+
+/// Whether the command only repeats the stored reset, as a client does after a timeout. Storing it would lose the former offsets.
+fn is_repeated(state: &State, id: &str, moves: &Moves<'_>) -> bool {
+    let Some(stored) = state.resets.0.get(id) else { return false };
+    moves.iter().all(|(name, steps)| {
+        let found = stored.topics.binary_search_by(|one| one.name.as_str().cmp(name)).map(|at| &stored.topics[at]);
+        let Some(topic) = found.ok().filter(|topic| exists(state, topic)) else { return false };
+        steps.iter().all(|(index, step)| {
+            let found = topic.partitions.binary_search_by_key(index, |one| one.partition);
+            step.former_offset == step.offset && found.is_ok_and(|at| topic.partitions[at].offset == step.offset)
+        })
+    })
+}
+
+fn topics(state: &State, moves: &Moves<'_>, has_metadata: bool) -> Vec<ResetTopic> {
+    let partition = |(index, step): (&i32, &Move<'_>)| ResetPartition {
+        partition: *index,
+        former_offset: step.former_offset,
+        offset: step.offset,
+        former_metadata: if has_metadata { step.former_metadata.to_owned() } else { String::new() },
+    };
+    let topics = moves.iter().filter_map(|(name, steps)| {
+        let (topic_id, partitions) = (id_bytes(state.topic(name)?.id), steps.iter().map(partition).collect());
+        Some(ResetTopic { name: (*name).to_owned(), topic_id, partitions })
+    });
+    topics.collect()
+}
+
+fn exists(state: &State, reset: &ResetTopic) -> bool {
+    state.topic(&reset.name).is_some_and(|topic| topic.id.0[..] == reset.topic_id)
+}
+
+/// A decoded topic id would keep the whole buffer of its snapshot in memory.
+fn detached(reset: &GroupReset) -> GroupReset {
+    let mut reset = reset.clone();
+    reset.topics.iter_mut().for_each(|topic| topic.topic_id = topic.topic_id.to_vec().into());
+    reset
+}
+
+fn kind(group_id: &str, reset: Option<GroupReset>) -> Kind {
+    Kind::GroupReset(GroupResetRecord { group_id: group_id.to_owned(), reset })
+}
+
+const PARTITIONS_MAX: usize = 100_000;
+const METADATA_BYTES_MAX: usize = 1 << 20;
+/// On average. It keeps a reset about as small as the group's offsets, whose metadata counts against the cluster's limit.
+const METADATA_BYTES_PER_PARTITION: usize = 512;
+const USER_BYTES_MAX: usize = 256;
