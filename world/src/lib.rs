@@ -11,6 +11,8 @@ pub mod disk;
 #[doc(hidden)]
 pub mod fs;
 #[doc(hidden)]
+pub mod lasting;
+#[doc(hidden)]
 pub mod names;
 pub mod net;
 #[doc(hidden)]

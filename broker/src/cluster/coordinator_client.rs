@@ -1,6 +1,6 @@
 //! Calls the leading coordinator, and follows redirects to it.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -9,11 +9,12 @@ use thalweg_model::{Backoff, ErrorCode, jittered};
 use thalweg_node_tls::{NodeTls, REVOKED_KEY};
 use thalweg_proto::headers;
 use thalweg_proto::stamp::read_fencing_index;
+use thalweg_world::lasting::Lasting;
 use thiserror::Error;
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
-use tracing::{trace, warn};
+use tracing::{debug, info, trace, warn};
 
 use super::rpc::{confirm_leader, in_time};
 use super::stamp::{FencingIndex, StampedChannel};
@@ -41,7 +42,7 @@ struct State {
     /// Sent with every call, so that the coordinators of another cluster carry out none.
     cluster_id: Option<String>,
     /// Addresses whose last response came from another cluster.
-    strangers: BTreeSet<String>,
+    strangers: BTreeMap<String, Lasting>,
 }
 
 /// Each lane has its own connection, so that a backlog or a failure in one does not affect the others.
@@ -83,6 +84,16 @@ pub enum CoordinatorError {
 }
 
 impl CoordinatorError {
+    /// Logs the failure of a call for a client, who gets the error. The heartbeats report all other causes than a refusal.
+    pub(crate) fn log(&self, call: &'static str) {
+        static REFUSALS: Lasting = Lasting::new();
+        if matches!(self, CoordinatorError::Refused { .. }) && REFUSALS.failed_as(call, Duration::ZERO).is_some() {
+            warn!(error = %self, "{call} call failed");
+        } else {
+            debug!(error = %self, "{call} call failed");
+        }
+    }
+
     /// What a client that asked for an admin operation is told.
     pub fn admin_code(&self) -> ErrorCode {
         match self {
@@ -238,13 +249,15 @@ impl CoordinatorClient {
     fn note_stranger(&self, address: &str, is_stranger: bool) -> bool {
         let mut state = self.state.lock().expect("no code panics while it holds this lock");
         if !is_stranger {
-            state.strangers.remove(address);
+            if let Some(lasted_seconds) = state.strangers.remove(address).and_then(|stranger| stranger.ended()) {
+                info!(address, lasted_seconds, "no other cluster responds at this address any more");
+            }
             return false;
         }
-        if state.strangers.insert(address.to_owned()) {
-            warn!(address, "the coordinator at this address belongs to another cluster");
+        if let Some(lasted_seconds) = state.strangers.entry(address.to_owned()).or_default().failed() {
+            warn!(address, lasted_seconds, "the coordinator at this address belongs to another cluster");
         }
-        self.seeds.iter().chain(&state.others).all(|address| state.strangers.contains(address))
+        self.seeds.iter().chain(&state.others).all(|address| state.strangers.contains_key(address))
     }
 
     /// Every address that a coordinator is known or configured to have.

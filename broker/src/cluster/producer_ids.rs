@@ -6,8 +6,9 @@ use std::time::Duration;
 use thalweg_model::{ErrorCode, ProducerId};
 use thalweg_proto::v1::registry_client::RegistryClient;
 use thalweg_proto::{LEVEL_OF_OWN_PRODUCER_IDS, OWN_PRODUCER_ID_MIN, SKIPPED_PRODUCER_ID_COUNT, v1};
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::sync::Mutex;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::context::ClusterContext;
 use super::rpc::kafka_code;
@@ -63,14 +64,22 @@ async fn allocate(cluster: &ClusterContext) -> Result<Range<i64>, ErrorCode> {
         .coordinators
         .call(PATIENCE, |channel| async move { RegistryClient::new(channel).allocate_producer_ids(request).await });
     let block = tokio::time::timeout(PATIENCE, call).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
-    let block = block.map_err(|error| {
-        warn!(%error, "no block of producer ids");
-        error.group_code()
-    })?;
+    static FAILURES: Lasting = Lasting::new();
+    let log = |error: &dyn std::fmt::Display| {
+        if let Some(lasted_seconds) = FAILURES.failed_for(LEADER_CHANGE) {
+            warn!(%error, lasted_seconds, "no block of producer ids");
+        }
+    };
+    let block = block.inspect_err(|error| log(error)).map_err(|error| error.group_code())?;
     match kafka_code(block.error.as_ref()) {
-        ErrorCode::None => Ok(block.first..block.first.saturating_add(i64::from(block.count))),
+        ErrorCode::None => {
+            if let Some(lasted_seconds) = FAILURES.ended() {
+                info!(lasted_seconds, "producer ids are available again");
+            }
+            Ok(block.first..block.first.saturating_add(i64::from(block.count)))
+        }
         code => {
-            warn!(%code, "no block of producer ids");
+            log(&code);
             Err(ErrorCode::CoordinatorNotAvailable)
         }
     }

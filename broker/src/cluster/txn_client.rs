@@ -6,7 +6,6 @@ use thalweg_model::{ErrorCode, PartitionIndex, TopicId};
 use thalweg_proto::v1::transactions_client::TransactionsClient;
 use thalweg_proto::{LEVEL_OF_TRANSACTIONS, v1};
 use tonic::Streaming;
-use tracing::{debug, warn};
 
 use super::context::ClusterContext;
 use super::coordinator_client::{CoordinatorError, Lane};
@@ -56,12 +55,7 @@ pub(crate) fn partition(topic_id: TopicId, index: PartitionIndex) -> v1::Transac
 }
 
 fn to_client(error: &CoordinatorError) -> ErrorCode {
-    match error {
-        CoordinatorError::Refused { .. } | CoordinatorError::Foreign { .. } => warn!(%error, "transaction call failed"),
-        CoordinatorError::Unavailable { .. } | CoordinatorError::Unknown { .. } => {
-            debug!(%error, "transaction call failed")
-        }
-    }
+    error.log("transaction");
     error.group_code()
 }
 

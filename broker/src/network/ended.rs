@@ -7,7 +7,7 @@ use thalweg_wire::frame::FrameError;
 use thalweg_wire::header::HeaderError;
 use thalweg_wire::obstacles::RefusalCause;
 use thiserror::Error;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use crate::api::request::{CloseReason, ConnectionInfo};
 use crate::api::services::Services;
@@ -63,6 +63,8 @@ impl Ended {
             Ended::Withdrawn | Ended::Busy | Ended::Left | Ended::Idle(_) | Ended::Input(InputError::Cut) => {
                 return debug!(%peer, %cause, "connection closed");
             }
+            // An operator has revoked the certificate, or removed its broker.
+            Ended::Revoked => info!(%peer, local = %info.local, client, %cause, "connection closed"),
             // Such a client reconnects without end, and learns nothing from the closed connection.
             Ended::Request(HeaderError::UnknownApi { .. } | HeaderError::UnsupportedVersion { .. }) => {
                 services.note_refusal(RefusalCause::Version, "", client, &cause.to_string());
@@ -74,8 +76,7 @@ impl Ended {
             | Ended::Stalled(_)
             | Ended::Reclaimed
             | Ended::ConversionUnread
-            | Ended::SessionExpired
-            | Ended::Revoked => {
+            | Ended::SessionExpired => {
                 warn!(%peer, local = %info.local, client, %cause, "connection closed");
                 if matches!(self, Ended::Close(CloseReason::Malformed { .. })) {
                     services.note_refusal(RefusalCause::Malformed, "", client, &cause.to_string());

@@ -8,14 +8,15 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
 use rustix::net::{RecvFlags, recv};
-use socket2::{Domain, Protocol, Socket, Type};
 use thalweg_model::Backoff;
 use thalweg_proto::stamp::Stamp;
 use thalweg_wire::Api;
+use thalweg_world::lasting::Lasting;
+use thalweg_world::net::{BACKLOG, listen};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::admission::Admission;
 use super::authenticator::Authenticator;
@@ -67,17 +68,7 @@ impl BoundListener {
     /// # Errors
     /// The address is in use or not ours.
     pub fn bind(config: ListenerConfig) -> io::Result<BoundListener> {
-        let address = config.address;
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-        socket.set_reuse_address(true)?;
-        if address.is_ipv6() && address.ip().is_unspecified() {
-            // One socket for both families, as clients expect of a wildcard.
-            socket.set_only_v6(false)?;
-        }
-        socket.bind(&address.into())?;
-        socket.listen(BACKLOG)?;
-        socket.set_nonblocking(true)?;
-        let socket = TcpListener::from_std(socket.into())?;
+        let socket = listen(config.address)?;
         let local = socket.local_addr()?;
         Ok(BoundListener { config: Arc::new(config), socket, bound_at: Instant::now(), local, authenticator: None })
     }
@@ -149,14 +140,22 @@ impl BoundListener {
 
     async fn accept(&self) -> (TcpStream, SocketAddr) {
         let mut backoff = Backoff::from_millis(10, 1_000);
+        static FAILURES: Lasting = Lasting::new();
         loop {
             match self.socket.accept().await {
-                Ok(accepted) => return accepted,
+                Ok(accepted) => {
+                    if let Some(lasted_seconds) = FAILURES.ended() {
+                        info!(listener = %self.config.name, lasted_seconds, "connections are accepted again");
+                    }
+                    return accepted;
+                }
                 // The peer was gone before we came to it.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     // Most likely out of file descriptors: accepting again at once would only spin.
-                    warn!(%error, listener = %self.config.name, "cannot accept connections, waiting");
+                    if let Some(lasted_seconds) = FAILURES.failed() {
+                        warn!(%error, listener = %self.config.name, lasted_seconds, "cannot accept connections, waiting");
+                    }
                     tokio::time::sleep(backoff.next(rand::random())).await;
                 }
             }
@@ -178,4 +177,3 @@ fn has_only_greeted(stream: &TcpStream) -> bool {
 /// No client gives up a request during a shorter start.
 const LONG_START: Duration = Duration::from_secs(3);
 const GREETING_BYTES_MAX: usize = 4 << 10;
-const BACKLOG: i32 = 1_024;

@@ -124,6 +124,14 @@ impl<'a> Login<'a> {
             Err(cause) if cause.is_disconnect() && self.session.user.is_none() => {
                 debug!(peer = %self.info.peer, %cause, "connection ended before its login");
             }
+            // A client that needs one of several connections closes the others. SCRAM has judged no password by then.
+            Err(cause)
+                if cause.is_disconnect()
+                    && !is_renewal
+                    && self.session.mechanism.is_some_and(|used| used.name().starts_with("SCRAM")) =>
+            {
+                debug!(peer = %self.info.peer, %cause, "connection ended during its login");
+            }
             Err(cause) => {
                 self.audit(is_renewal, Some(&cause));
                 if let Some(refusal) = self.refusal.take() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use thalweg_node_tls::NodeTls;
 use thalweg_security::subject::{Role, Subject};
 use tokio::time::timeout;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use crate::api::services::Services;
 use crate::api::{ConnectionInfo, DenialLimit};
@@ -38,6 +38,15 @@ impl NodeLogin {
             Ok(principal) => {
                 services.metrics.logins.inc();
                 info!(target: "audit", event = "login", %principal, %peer, %listener, mechanism);
+            }
+            // A follower closes a connection that it no longer needs, as after a change of leader.
+            Err(cause)
+                if matches!(
+                    cause.kind(),
+                    ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
+                ) =>
+            {
+                debug!(%peer, %cause, "connection ended during its login");
             }
             Err(cause) => {
                 services.metrics.logins_failed.inc();

@@ -21,8 +21,9 @@ use thalweg_proto::LEVEL_OF_CATALOG_CHANGES;
 use thalweg_proto::v1::Catalog;
 use thalweg_storage::checkpoint;
 use thalweg_world::disk::{Disk, OpenMode};
+use thalweg_world::lasting::Lasting;
 use tokio_util::sync::CancellationToken;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::api::services::Services;
 use crate::machine::image::Image;
@@ -90,7 +91,7 @@ struct Writer {
     dir: PathBuf,
     /// `None` at the start and after a failure.
     stored: Option<Stored>,
-    is_failing: bool,
+    failures: Lasting,
 }
 
 struct Stored {
@@ -105,7 +106,7 @@ struct Stored {
 
 impl Writer {
     fn new(dir: &Path) -> Writer {
-        Writer { dir: dir.to_owned(), stored: None, is_failing: false }
+        Writer { dir: dir.to_owned(), stored: None, failures: Lasting::new() }
     }
 
     /// Most images differ only in leaders and ISRs, which the catalog does not hold.
@@ -119,10 +120,15 @@ impl Writer {
         }
         let appended = self.stored.take().and_then(|stored| self.append(disk, image, stored));
         let result = appended.unwrap_or_else(|| self.rewrite(disk, image));
-        if let (Err(error), false) = (&result, self.is_failing) {
-            warn!(%error, dir = %self.dir.display(), "the topic catalog cannot be written, trying again");
+        let dir = self.dir.display();
+        if let Err(error) = &result {
+            if let Some(lasted_seconds) = self.failures.failed() {
+                warn!(%error, %dir, lasted_seconds, "the topic catalog cannot be written, trying again");
+            }
+        } else if let Some(lasted_seconds) = self.failures.ended() {
+            info!(%dir, lasted_seconds, "the topic catalog is written again");
         }
-        (self.is_failing, self.stored) = (result.is_err(), result.ok());
+        self.stored = result.ok();
     }
 
     /// `None` if the catalog is to be written whole.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use thalweg_wire::obstacles::{DirWrites, DiskDelay, Resource};
 use thalweg_world::disk::Watch;
+use thalweg_world::lasting::Lasting;
 use tokio::runtime::Handle;
 use tracing::{error, info};
 
@@ -43,7 +44,7 @@ struct Directory {
     budgets: [Arc<DirBudget>; 2],
     label: DirLabel,
     history: DiskHistory,
-    is_stuck: bool,
+    stuck: Lasting,
     /// The stored bytes, written bytes and syncs at each recent sample, the oldest first.
     counts: VecDeque<(Instant, [u64; 3])>,
 }
@@ -54,7 +55,14 @@ impl Directory {
         let label = DirLabel { dir: watch.root().display().to_string() };
         services.flushers.measure_with(watch);
         let counts = VecDeque::from([(Instant::now(), [0; 3])]);
-        Directory { watch: Arc::clone(watch), budgets, label, history: DiskHistory::default(), is_stuck: false, counts }
+        Directory {
+            watch: Arc::clone(watch),
+            budgets,
+            label,
+            history: DiskHistory::default(),
+            stuck: Lasting::new(),
+            counts,
+        }
     }
 
     fn sample_budget(&self, flushers: &Flushers, saturation: &Saturation, metrics: &Metrics) {
@@ -103,13 +111,14 @@ impl Directory {
         metrics.log_dir_wait_seconds.get_or_create(&self.label).set(waited.as_secs_f64());
         let delay = self.history.sample(oldest, stuck_after);
         let (stuck, dir) = (delay.filter(|delay| delay.is_stuck), &self.label.dir);
-        match (std::mem::replace(&mut self.is_stuck, stuck.is_some()), stuck) {
-            (false, Some(Delay { operation, .. })) => {
-                error!(%dir, operation, "a file operation has not ended for replica.lag.time.max.ms; check the disk");
+        if let Some(Delay { operation, .. }) = stuck {
+            if let Some(lasted_seconds) = self.stuck.failed() {
+                error!(%dir, operation, lasted_seconds, "a file operation has not ended for replica.lag.time.max.ms; check the disk");
             }
-            (true, None) => info!(%dir, "the disk responds again"),
-            (false, None) | (true, Some(_)) => {}
+        } else if let Some(lasted_seconds) = self.stuck.ended() {
+            info!(%dir, lasted_seconds, "the disk responds again");
         }
+
         delay.map(|delay| DiskDelay {
             path: dir.clone(),
             operation: delay.operation.to_owned(),

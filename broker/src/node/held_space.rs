@@ -13,6 +13,7 @@ use thalweg_model::{NodeId, Offset};
 use thalweg_storage::retention::SegmentAge;
 use thalweg_wire::Question;
 use thalweg_world::disk::blocks;
+use thalweg_world::lasting::Lasting;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
@@ -42,6 +43,7 @@ struct Relief {
     stored_bytes: Option<u64>,
     /// Space is missing, some held segments share their blocks, and the others cannot help.
     has_shared_blocks: bool,
+    wait: Lasting,
 }
 
 /// A replica with segments that have passed their retention.
@@ -60,6 +62,7 @@ pub(super) async fn run(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) {
         let mut relief = Relief {
             manager: Arc::clone(&manager),
             dirs: Arc::clone(&dirs),
+            wait: Lasting::new(),
             peers: PeerPool::new(RETENTION_CLIENT_ID),
             dir: dir.path().to_owned(),
             release: SpaceRelease::default(),
@@ -195,10 +198,13 @@ impl Relief {
 
     fn report(&self) {
         let (is_waiting, dir) = (self.has_shared_blocks || self.release.is_waiting(), self.dir.display());
-        match (self.manager.resources.set_awaits_space(&self.dir, is_waiting), is_waiting) {
-            (false, true) => warn!(%dir, "{NOTHING_FREED}"),
-            (true, false) => info!(%dir, "space has returned; a nearly full disk may take held records again"),
-            (false, false) | (true, true) => {}
+        self.manager.resources.set_awaits_space(&self.dir, is_waiting);
+        if is_waiting {
+            if let Some(lasted_seconds) = self.wait.failed() {
+                warn!(%dir, lasted_seconds, "{NOTHING_FREED}");
+            }
+        } else if let Some(lasted_seconds) = self.wait.ended() {
+            info!(%dir, lasted_seconds, "space has returned; a nearly full disk may take held records again");
         }
     }
 

@@ -17,10 +17,11 @@ use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
 use thalweg_storage::Registration;
 use thalweg_world::disk::Disk;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 
 use self::registration::{Registrar, new_dir, registration};
 use super::{bucket_settings, catalog, dir_paths, log_report, safeguards};
@@ -204,12 +205,12 @@ impl BrokerLifecycle {
     /// Applies committed records as they come, from wherever the image stands.
     async fn follow_feed(&self, reconciler: &mut Reconciler) {
         let mut builder = ImageBuilder::default();
-        let mut backoff = BACKOFF;
+        let (mut backoff, outage) = (BACKOFF, Lasting::new());
         loop {
             let outcome = tokio::select! {
                 biased;
                 () = self.stop.cancelled() => return,
-                outcome = self.read_feed(&mut builder, reconciler) => outcome,
+                outcome = self.read_feed(&mut builder, reconciler, &outage) => outcome,
             };
             match outcome {
                 Ok(()) => backoff.reset(),
@@ -217,7 +218,9 @@ impl BrokerLifecycle {
                     return self.fail(&self.refused(&reason));
                 }
                 Err(error) => {
-                    warn!(%error, "the metadata stream from the coordinator ended; resuming at index {}", builder.image().index)
+                    if let Some(lasted_seconds) = outage.failed_for(LEADER_CHANGE) {
+                        warn!(%error, index = builder.image().index, lasted_seconds, "the metadata stream from the coordinator fails, trying again");
+                    }
                 }
             }
             tokio::select! {
@@ -228,7 +231,12 @@ impl BrokerLifecycle {
     }
 
     /// Returns when the stream ends.
-    async fn read_feed(&self, builder: &mut ImageBuilder, reconciler: &mut Reconciler) -> Result<(), CoordinatorError> {
+    async fn read_feed(
+        &self,
+        builder: &mut ImageBuilder,
+        reconciler: &mut Reconciler,
+        outage: &Lasting,
+    ) -> Result<(), CoordinatorError> {
         let request = v1::FeedRequest {
             broker_id: self.services.node_id().0,
             broker_epoch: self.broker_epoch().map_or(-1, |epoch| epoch.0),
@@ -242,7 +250,7 @@ impl BrokerLifecycle {
         });
         let mut stream = reconciler.run_until(call).await?;
         loop {
-            let message = reconciler.run_until(stream.message()).await;
+            let message = reconciler.run_until(next_item(&mut stream, outage)).await;
             let item = match message {
                 Ok(Some(item)) => item,
                 Ok(None) => return Ok(()),
@@ -267,9 +275,29 @@ impl BrokerLifecycle {
 
     /// Marks the broker as failed. The code that started it must end the process.
     fn fail(&self, error: &BrokerError) {
-        error!(%error, "the broker cannot go on");
+        // The node reports its removal.
+        if !Dismissal::is_removal(&error.to_string()) {
+            error!(%error, "the broker cannot go on");
+        }
         self.ready.send_replace(Readiness::Failed(error.to_string()));
     }
+}
+
+/// Ends `outage` once the stream delivers an item, or stays open without one.
+async fn next_item<T>(stream: &mut tonic::Streaming<T>, outage: &Lasting) -> Result<Option<T>, tonic::Status> {
+    let mut next = std::pin::pin!(stream.message());
+    if outage.is_failing() {
+        let early = tokio::time::timeout(Duration::from_secs(1), &mut next).await;
+        if matches!(early, Ok(Ok(Some(_))) | Err(_))
+            && let Some(lasted_seconds) = outage.ended()
+        {
+            info!(lasted_seconds, "the metadata stream from the coordinator works again");
+        }
+        if let Ok(item) = early {
+            return item;
+        }
+    }
+    next.await
 }
 
 /// Opens the directories as `identity`.

@@ -11,6 +11,7 @@ use thalweg_proto::v1::{
     LogReport, RegisterBrokerRequest, ReportLogsRequest, ReportLogsResponse, ReportedLog, TopicLogs, TopicPartitions,
 };
 use thalweg_world::disk::Disk;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tonic::{Code, Response};
 use tracing::warn;
 
@@ -35,7 +36,7 @@ pub(super) async fn send_if_needed(
         Some(LogReport { broker: Some(broker.clone()), topics: describe(found), is_safe_without_acls })
     };
     let mut request = ReportLogsRequest { report: report(&[]), catalog: None, complete: false };
-    let mut awaited = Vec::new();
+    let failures = Lasting::new();
     loop {
         match send(services, &request).await {
             Ok(response) if response.done => return found,
@@ -49,18 +50,24 @@ pub(super) async fn send_if_needed(
                 found = set_aside(found, &response.set_aside).await;
                 request.report = report(&found);
             }
-            Ok(response) if response.awaited_brokers.is_empty() || response.awaited_brokers == awaited => {}
+            Ok(response) if response.awaited_brokers.is_empty() => {}
             Ok(response) => {
-                awaited = response.awaited_brokers;
-                let ids = awaited.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-                warn!(
-                    "the recovered metadata waits for the logs of brokers {ids}; start them, or, if they are lost, stop the \
+                let ids = response.awaited_brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+                if let Some(lasted_seconds) = failures.failed_as(&ids, std::time::Duration::ZERO) {
+                    warn!(
+                        lasted_seconds,
+                        "the recovered metadata waits for the logs of brokers {ids}; start them, or, if they are lost, stop the \
                      coordinators and run `thalweg coordinator recover --without-brokers {ids}`"
-                );
+                    );
+                }
             }
             // The registration that follows gets the same refusal, and ends the broker.
             Err(CoordinatorError::Foreign { .. }) => return found,
-            Err(error) => warn!(%error, "no coordinator takes our registration, trying again"),
+            Err(error) => {
+                if let Some(lasted_seconds) = failures.failed_for(LEADER_CHANGE) {
+                    warn!(%error, lasted_seconds, "no coordinator takes our registration, trying again");
+                }
+            }
         }
         tokio::time::sleep(thalweg_model::jittered(RETRY_INTERVAL, rand::random())).await;
     }

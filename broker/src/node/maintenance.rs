@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use thalweg_model::Offset;
 use thalweg_model::collect::CollectTree;
+use thalweg_world::lasting::Lasting;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
@@ -48,6 +49,7 @@ pub async fn run(
     let mut moved_bytes = 0;
     let mut checkpointed_bytes = 0;
     let mut flushed_sum = 0;
+    let untold = Lasting::new();
     loop {
         tokio::select! {
             biased;
@@ -92,7 +94,9 @@ pub async fn run(
                 if dirs.all().iter().all(|dir| dir.is_offline()) {
                     if !is_noted && is_counted_on(&services) {
                         // A restart would forget it, and promise records that the disk does not have (B2).
-                        error!("no log directory works, and neither they nor the coordinator have been told; staying until then");
+                        if let Some(lasted_seconds) = untold.failed() {
+                            error!(lasted_seconds, "no log directory works, and neither they nor the coordinator have been told; staying until then");
+                        }
                         continue;
                     }
                     // No directory is left to serve from (REPLICATION G2). The code that started the broker ends the

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thalweg_model::{ErrorCode, MonoTime, NodeId, Offset, Timestamp, TopicConfig};
 use thalweg_storage::{LogConfig, PartitionLog};
+use thalweg_world::lasting::Lasting;
 use tracing::error;
 
 use super::ack::{Ack, AppendOutcome};
@@ -102,6 +103,8 @@ pub struct PartitionWriter {
     pub(super) syncs: Syncs,
     /// A follower that fetches nothing until its flush ends, because the directory's budget is full.
     is_paused: bool,
+    /// Present while this follower cannot append its leader's records.
+    append_failures: Option<Box<Lasting>>,
     /// The deadline of a postponed flush.
     flush_due: Option<MonoTime>,
     /// When to repeat a flush that a shortage refused.
@@ -147,6 +150,7 @@ impl PartitionWriter {
             is_budgeted,
             syncs,
             is_paused: false,
+            append_failures: None,
             partition,
             log,
             replica,

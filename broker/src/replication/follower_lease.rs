@@ -9,6 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use serde_json::json;
 use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, NodeId, PartitionIndex, TopicId};
 use thalweg_wire::{TypedQuestion, typed};
+use thalweg_world::lasting::Lasting;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
@@ -31,7 +32,7 @@ async fn claim_while_cut_off(manager: &ReplicaManager) {
     let peers = &PeerPool::new(CLIENT_ID);
     let (mut calls, mut awaited) = (FuturesUnordered::new(), BTreeSet::new());
     let round_interval = || manager.lease.followers().round_interval(manager.clock.mono());
-    let mut was_serving = false;
+    let outage = Lasting::new();
 
     while let Some(interval) = round_interval() {
         let led = manager.partitions.all().into_iter().filter_map(|partition| partition.claim());
@@ -59,12 +60,15 @@ async fn claim_while_cut_off(manager: &ReplicaManager) {
         }
 
         let is_serving = !manager.may_lead() && manager.serves_without_coordinators();
-        match (std::mem::replace(&mut was_serving, is_serving), is_serving) {
-            (false, true) => {
-                warn!("no coordinator answers; this broker serves the partitions that its followers grant")
+        if is_serving {
+            if let Some(lasted_seconds) = outage.failed() {
+                warn!(
+                    lasted_seconds,
+                    "no coordinator answers; this broker serves the partitions that its followers grant"
+                );
             }
-            (true, false) => info!("this broker no longer serves by its followers' grants"),
-            (false, false) | (true, true) => {}
+        } else if let Some(lasted_seconds) = outage.ended() {
+            info!(lasted_seconds, "this broker no longer serves by its followers' grants");
         }
     }
 }

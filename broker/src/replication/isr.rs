@@ -7,6 +7,7 @@ use std::time::Duration;
 use thalweg_model::{Backoff, BrokerEpoch, ErrorCode};
 use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
+use thalweg_world::lasting::Lasting;
 use tracing::{debug, info, warn};
 
 use crate::cluster::coordinator_client::CoordinatorError;
@@ -72,14 +73,22 @@ async fn ask(manager: &ReplicaManager, call: &[Outgoing]) -> Vec<ProposalAnswer>
         let request = request.clone();
         async move { in_time(CALL_TIMEOUT, RegistryClient::new(channel).alter_isr(request)).await }
     });
+    static REFUSALS: Lasting = Lasting::new();
     let response = match answered.await {
-        Ok(response) => response,
+        Ok(response) => {
+            if let Some(lasted_seconds) = REFUSALS.ended() {
+                info!(lasted_seconds, "in-sync replicas can be changed again");
+            }
+            response
+        }
         Err(error @ (CoordinatorError::Unavailable { .. } | CoordinatorError::Unknown { .. })) => {
             debug!(%error, "in-sync replicas cannot be changed now, asking again");
             return vec![ProposalAnswer::Retry; call.len()];
         }
         Err(error @ (CoordinatorError::Refused { .. } | CoordinatorError::Foreign { .. })) => {
-            warn!(%error, "in-sync replicas cannot be changed, asking again");
+            if let Some(lasted_seconds) = REFUSALS.failed() {
+                warn!(%error, lasted_seconds, "in-sync replicas cannot be changed, asking again");
+            }
             return vec![ProposalAnswer::Retry; call.len()];
         }
     };

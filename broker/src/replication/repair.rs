@@ -9,6 +9,7 @@ use thalweg_model::{ErrorCode, LeaderEpoch, TopicPartition};
 use thalweg_proto::v1::replicas_client::ReplicasClient;
 use thalweg_proto::{LEVEL_OF_REPAIR, v1};
 use thalweg_storage::{Disposal, LogConfig, LogDir, OpenError};
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
 use tracing::{error, info, warn};
@@ -151,8 +152,13 @@ impl ReplicaRepair {
                 let request = request.clone();
                 async move { in_time(CALL_TIMEOUT, ReplicasClient::new(channel).withdraw_replicas(request)).await }
             });
+            static FAILURES: Lasting = Lasting::new();
             if let Err(error) = call.await {
-                warn!(%error, "replicas cannot be withdrawn, trying again");
+                if let Some(lasted_seconds) = FAILURES.failed_for(LEADER_CHANGE) {
+                    warn!(%error, lasted_seconds, "replicas cannot be withdrawn, trying again");
+                }
+            } else if let Some(lasted_seconds) = FAILURES.ended() {
+                info!(lasted_seconds, "replicas can be withdrawn again");
             }
         });
     }

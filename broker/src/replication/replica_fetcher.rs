@@ -18,6 +18,7 @@ use thalweg_model::{Backoff, BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset
 use thalweg_wire::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic, PartitionData, ReplicaState};
 use thalweg_wire::messages::{FetchRequest, FetchResponse};
 use thalweg_wire::{Api, DecodeError, Message, header};
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use thiserror::Error;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -70,7 +71,9 @@ struct ReplicaFetcher {
     response_size: ResponseSize,
     /// The leader's producers wait longer than usual.
     is_leader_strained: bool,
-    is_failing: bool,
+    failures: Lasting,
+    /// By partition number: its last records were invalid.
+    refusals: BTreeMap<u64, Lasting>,
     settings: Settings,
 }
 
@@ -181,7 +184,8 @@ impl ReplicaFetcher {
             distance: Distance::default(),
             response_size: ResponseSize::default(),
             is_leader_strained: false,
-            is_failing: false,
+            failures: Lasting::new(),
+            refusals: BTreeMap::new(),
             settings: Settings::read(&manager.config.properties),
             manager,
         }
@@ -194,15 +198,15 @@ impl ReplicaFetcher {
             self.disconnect();
             self.manager.reach().doubt(self.leader);
 
-            let was_failing = self.is_failing;
+            let was_failing = self.failures.is_failing();
             // The metadata may name a leader before it has the leader's address.
             let is_early = matches!(error, FetchError::Connect(ConnectError::NoAddress));
-            if self.is_failing || is_early {
-                debug!(leader = %self.leader, %error, "fetching from a leader fails");
+            // The partitions of a leader that has stopped move within the grace, and the coordinators report a crash.
+            if !is_early && let Some(lasted_seconds) = self.failures.failed_for(LEADER_CHANGE) {
+                warn!(leader = %self.leader, %error, lasted_seconds, "fetching from a leader fails, trying again");
             } else {
-                warn!(leader = %self.leader, %error, "fetching from a leader fails, trying again");
+                debug!(leader = %self.leader, %error, "fetching from a leader fails");
             }
-            self.is_failing |= !is_early;
 
             if matches!(&error, FetchError::Connect(cause) if cause.is_refused()) {
                 unreachable::suspect(&self.manager, self.leader);
@@ -211,7 +215,7 @@ impl ReplicaFetcher {
 
             // The first retry has no backoff. A leader that is gone usually refuses it at once, and this broker then
             // reports no leader to the clients that ask for metadata in the same milliseconds.
-            let is_first = self.is_failing && !was_failing;
+            let is_first = !is_early && !was_failing;
             if !is_first {
                 tokio::time::sleep(backoff.next(rand::random())).await;
             }
@@ -251,7 +255,9 @@ impl ReplicaFetcher {
                     let (frame, first_byte_at) = frame?;
                     self.take(frame, first_byte_at)?;
                     backoff.reset();
-                    self.is_failing = false;
+                    if let Some(lasted_seconds) = self.failures.ended() {
+                        info!(leader = %self.leader, lasted_seconds, "fetching from a leader works again");
+                    }
                 }
                 () = sleep_until(wakeup) => {
                     if deadline.is_some_and(|deadline| deadline <= Instant::now()) && may_take {
@@ -436,12 +442,18 @@ impl ReplicaFetcher {
             // Copied, so that the next response reuses the buffer. Otherwise three replicas lose a tenth of their throughput.
             Ok(len) => Bytes::copy_from_slice(&records[..len]),
             Err(reason) => {
-                warn!(tp = %partition.tp(), leader = %self.leader, reason, "the leader's records are not taken");
+                if let Some(lasted_seconds) = self.refusals.entry(partition.number).or_default().failed() {
+                    let (tp, leader) = (partition.tp(), self.leader);
+                    warn!(%tp, %leader, reason, lasted_seconds, "the leader's records are not taken");
+                }
                 self.entries.done(partition.number, Next::Later, self.settings.backoff_max, self.settings.jitter);
                 return None;
             }
         };
 
+        if let Some(lasted_seconds) = self.refusals.remove(&partition.number).and_then(|refusals| refusals.ended()) {
+            info!(tp = %partition.tp(), lasted_seconds, "the leader's records are taken again");
+        }
         self.entries.begin_applying(partition.number);
         let duty = FetchCompletion { link: self.link.clone(), number: partition.number, id, is_done: false };
         Some(Fetched::Answer(Copied { answer, records, duty }, mark))

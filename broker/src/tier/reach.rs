@@ -8,6 +8,7 @@ use thalweg_bucket::layout::OWNERS;
 use thalweg_bucket::{BucketError, owner};
 use thalweg_model::NodeId;
 use thalweg_wire::Question;
+use thalweg_world::lasting::Lasting;
 use tokio::time::{sleep, timeout};
 use tracing::{error, info};
 
@@ -19,7 +20,7 @@ use crate::partition::manager::ReplicaManager;
 /// Runs until it is dropped. Without a bucket it sets no timer.
 pub(crate) async fn run(manager: &ReplicaManager) {
     let mut others = Others { manager, peers: PeerPool::new("thalweg-tier"), last_reader: None };
-    let mut known_error_count = 0;
+    let (mut known_error_count, exclusion) = (0, Lasting::new());
     loop {
         let index = manager.next_image().index;
         if manager.next_image().bucket_url().is_none() {
@@ -30,7 +31,7 @@ pub(crate) async fn run(manager: &ReplicaManager) {
         }
         let is_due = manager.resources.reach().is_due(manager.clock.mono(), error_count() > known_error_count);
         if is_due {
-            check(manager, &mut others).await;
+            check(manager, &mut others, &exclusion).await;
             known_error_count = error_count();
         }
         sleep(TICK).await;
@@ -44,7 +45,7 @@ pub(crate) async fn reads_steadily(manager: &ReplicaManager) -> bool {
     is_steady() && read(manager, READ_TIMEOUT / 4).await.is_ok() && is_steady()
 }
 
-async fn check(manager: &ReplicaManager, others: &mut Others<'_>) {
+async fn check(manager: &ReplicaManager, others: &mut Others<'_>, exclusion: &Lasting) {
     let failure = read(manager, READ_TIMEOUT).await.err();
     let outcome = match failure.is_some() {
         false => Outcome::Read,
@@ -53,12 +54,15 @@ async fn check(manager: &ReplicaManager, others: &mut Others<'_>) {
     };
     manager.resources.set_bucket_error(failure.clone());
     let mut reach = manager.resources.reach();
-    let was_excluded = reach.standing() == Standing::Excluded;
     reach.checked(manager.clock.mono(), outcome);
-    match (was_excluded, reach.standing() == Standing::Excluded, failure) {
-        (false, true, Some(error)) => error!(%error, "this broker cannot read the bucket; those that can are to lead"),
-        (true, false, _) => info!("no other broker has better access to the bucket; this one may lead again"),
-        _ => {}
+    if reach.standing() != Standing::Excluded {
+        if let Some(lasted_seconds) = exclusion.ended() {
+            info!(lasted_seconds, "no other broker has better access to the bucket; this one may lead again");
+        }
+    } else if let Some(error) = failure
+        && let Some(lasted_seconds) = exclusion.failed()
+    {
+        error!(%error, lasted_seconds, "this broker cannot read the bucket; those that can are to lead");
     }
 }
 

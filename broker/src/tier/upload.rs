@@ -19,7 +19,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use thalweg_bucket::BucketError;
+use thalweg_world::lasting::Lasting;
 use tokio::time::Instant;
+use tracing::{info, warn};
 
 use self::leadership::{Leadership, Settings};
 use self::term::{Slots, Term};
@@ -35,7 +37,7 @@ pub(crate) async fn run(manager: Arc<ReplicaManager>) {
 
 async fn poll(manager: &Arc<ReplicaManager>) {
     let (slots, mut led) = (Arc::new(Slots::default()), HashMap::new());
-    let mut location = None;
+    let (mut location, failures) = (None, Lasting::new());
     loop {
         let began = Instant::now();
         // A bucket that is new, or has lost its owner object, may lack any other.
@@ -53,7 +55,21 @@ async fn poll(manager: &Arc<ReplicaManager>) {
             led = HashMap::new();
             PAUSE_MAX
         };
+        log_problems(&led, &failures);
         tokio::time::sleep(pause).await;
+    }
+}
+
+/// Logs all partitions as one cause, because an outage of the bucket affects them all.
+fn log_problems(led: &HashMap<u64, Box<Leadership>>, failures: &Lasting) {
+    let mut problems = led.values().filter_map(|leadership| Some((&leadership.term.partition, leadership.problem()?)));
+    if let Some((partition, error)) = problems.next() {
+        if let Some(lasted_seconds) = failures.failed() {
+            let partition_count = 1 + problems.count();
+            warn!(tp = %partition.tp(), error, partition_count, lasted_seconds, "tiered storage is failing; trying again");
+        }
+    } else if let Some(lasted_seconds) = failures.ended() {
+        info!(lasted_seconds, "tiered storage no longer fails on this broker");
     }
 }
 

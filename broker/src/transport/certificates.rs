@@ -11,6 +11,7 @@ use thalweg_security::certified::Trust;
 use thalweg_security::stores::{ClientStores, Passwords, Store};
 use thalweg_security::subject::now;
 use thalweg_security::tls::{FileStatus, SETTLE_TIME, Served, ServerFiles, TlsError};
+use thalweg_world::lasting::Lasting;
 use tracing::{error, info, warn};
 
 #[derive(Debug)]
@@ -55,19 +56,25 @@ impl Certificates {
 
     /// Polls the files until it is cancelled. Files that do not load leave the previous ones in use.
     pub async fn watch(self: Arc<Self>, listener: String) {
-        let mut failure_count = 0_u64;
+        let failures = Lasting::new();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let certificates = Arc::clone(&self);
             let Ok(outcome) = tokio::task::spawn_blocking(move || certificates.poll()).await else { continue };
-            failure_count = if outcome.is_err() { failure_count + 1 } else { 0 };
+            if outcome.is_ok()
+                && let Some(lasted_seconds) = failures.ended()
+            {
+                info!(%listener, lasted_seconds, "the TLS files can be loaded again");
+            }
             match outcome {
                 Ok(true) => info!(target: "audit", %listener, event = "tls_reloaded", "TLS files reloaded"),
                 // The first failure may be a look between the writes of the certificate and its key.
-                Err(cause) if failure_count % POLLS_PER_REMINDER == 2 => {
-                    error!(%listener, %cause, "TLS files cannot be reloaded; the previous ones stay in use");
+                Err(cause) => {
+                    if let Some(lasted_seconds) = failures.failed_for(POLL_INTERVAL) {
+                        error!(%listener, %cause, lasted_seconds, "TLS files cannot be reloaded; the previous ones stay in use");
+                    }
                 }
-                Ok(false) | Err(_) => {}
+                Ok(false) => {}
             }
         }
     }
@@ -124,4 +131,3 @@ impl Loaded {
 }
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const POLLS_PER_REMINDER: u64 = 600;

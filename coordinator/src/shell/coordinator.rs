@@ -9,11 +9,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
-use thalweg_model::TopicId;
+use thalweg_model::{NodeId, TopicId};
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::dismissal::Dismissal;
-use thalweg_world::Clock;
-use tokio::net::TcpListener;
+use thalweg_world::{Clock, net};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
@@ -165,8 +164,9 @@ impl Coordinator {
         let store: Arc<dyn KvStore> = queued.clone();
         let me = Arc::new(Identity::claim(Arc::clone(&store), config.node_id)?);
         me.new_broker.send_replace(host.new_broker);
+        let keeps_topics = host.keeps_topics;
         let listen = |cause| CoordinatorError::Listen { address: config.listen, cause };
-        let listener = TcpListener::bind(config.listen).await.map_err(listen)?;
+        let listener = net::listen(config.listen).map_err(listen)?;
         let local_addr = listener.local_addr().map_err(listen)?;
         let listed = config.peers.iter().find(|peer| peer.id == config.node_id).map(|peer| peer.address.clone());
         let address = config.advertised.clone().or(listed).unwrap_or_else(|| local_addr.to_string());
@@ -230,6 +230,7 @@ impl Coordinator {
             members: members.clone(),
             connections: Connections::new(sessions.clone(), stop.clone()),
             settings: Arc::new(settings),
+            keeps_topics,
             clock,
         };
         let peers = RaftPeers {
@@ -349,6 +350,12 @@ impl Coordinator {
         self.me.rack.get_or_init(|| rack);
     }
 
+    /// Says that this process has a broker, which a removal of the coordinator would stop. `None`: its id is not known yet.
+    #[doc(hidden)]
+    pub fn set_broker(&self, id: Option<NodeId>) {
+        *self.me.broker.lock() = Some(id.unwrap_or(NodeId(-1)));
+    }
+
     /// Returns when this node cannot go on, and why: its disk failed, its state differs from the others', or there is no
     /// place for it in the cluster. The process should end then; going on would answer nothing.
     pub async fn failed(&self) -> String {
@@ -404,6 +411,9 @@ impl Coordinator {
         {
             warn!(%cause, "stops without having handed the lead over; the others elect");
         }
+        let membership = self.members.membership();
+        let others = membership.nodes().filter(|(id, _)| **id != self.me.node_id);
+        futures_util::future::join_all(others.map(|(_, node)| self.members.network.announce_stop(&node.address))).await;
         self.stop.cancel();
         // Subscriptions never end by themselves, and the server waits for what is open.
         self.shared.feed.close();

@@ -17,10 +17,11 @@ use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::stamp::Stamp;
 use thalweg_proto::v1::{AdmitCoordinator, Endpoint};
 use thalweg_world::Clock;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use thalweg_world::names;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use self::group_log::GroupLog;
 use self::open_calls::OpenCalls;
@@ -234,7 +235,11 @@ impl LeaderRunner {
                 biased;
                 () = stop.cancelled() => false,
                 raft_goes_on = self.wait_for_end(term) => {
-                    warn!(term, "leading the coordinators no more");
+                    if self.members.has_handed_over(term) {
+                        info!(term, "another coordinator takes over the lead");
+                    } else {
+                        warn!(term, "leading the coordinators no more");
+                    }
                     raft_goes_on
                 }
                 () = self.lead(term, &mut asked, &mut noticed, pending_reads) => true,
@@ -257,10 +262,14 @@ impl LeaderRunner {
     /// Returns once this node knows everything that earlier leaders committed, and the registries know the cluster and its
     /// coordinators.
     async fn prepare(&self) {
-        let mut is_told = false;
+        let unconfirmed = Lasting::new();
         while let Err(cause) = self.introduce().await {
-            if !std::mem::replace(&mut is_told, true) {
-                warn!(%cause, "leads, and reaches too few other coordinators");
+            debug!(%cause, "the lead is not confirmed yet");
+            if let Some(lasted_seconds) = unconfirmed.failed_for(LEADER_CHANGE) {
+                warn!(
+                    lasted_seconds,
+                    "this coordinator was elected, but cannot lead until a majority of the voters answers"
+                );
             }
             tokio::time::sleep(PREPARE_INTERVAL).await;
         }
@@ -347,10 +356,8 @@ impl LeaderRunner {
                                 }));
                             }
                             // What was asked may or may not have happened; a new leadership finds out from the registries.
-                            Err(cause) => {
-                                warn!(%cause, "a command came to no outcome");
-                                return;
-                            }
+                            Err(_) if self.members.has_handed_over(term) => return,
+                            Err(cause) => return warn!(%cause, "a command came to no outcome"),
                         }
                         next = proposed.next().now_or_never().flatten();
                     }
@@ -373,7 +380,9 @@ impl LeaderRunner {
                     }
                     let lease_is_enough = calls.iter().all(|asked| asked.call.needs_lease_only());
                     if let Err(cause) = self.confirm(term, lease_is_enough).await {
-                        warn!(%cause, "cannot tell whether this node still leads");
+                        if !self.members.has_handed_over(term) {
+                            warn!(%cause, "cannot tell whether this node still leads");
+                        }
                         calls.drain(..).for_each(Asked::turn_away);
                         return;
                     }
@@ -404,6 +413,7 @@ impl LeaderRunner {
                     }
                     Effect::Probe(life, endpoint) => probes.push(Box::pin(probe(life, endpoint))),
                     Effect::Propose(id, command) => {
+                        self.log_fencing(&command);
                         proposals.push(id);
                         commands.push(command);
                     }
@@ -424,6 +434,15 @@ impl LeaderRunner {
                 let view = self.shared.view();
                 blocking(|| reads.drain(..).for_each(|read| read(&session, &view)));
             }
+        }
+    }
+
+    /// A broker that stops in order has said so first.
+    fn log_fencing(&self, command: &thalweg_proto::metadata::Command) {
+        let Some(Kind::FenceBroker(fencing)) = &command.kind else { return };
+        let broker = thalweg_model::NodeId(fencing.broker_id);
+        if self.shared.machine().state().broker(broker).is_some_and(|stored| !stored.shutting_down) {
+            warn!(%broker, "fencing a broker that has crashed, is cut off or cannot serve; other replicas take over");
         }
     }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use self_cell::self_cell;
 use thalweg_model::Backoff;
+use thalweg_world::lasting::Lasting;
 use thalweg_world::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -28,6 +29,7 @@ pub struct ReopeningStore {
     open: Box<Open>,
     snapshots: Snapshots,
     memory_bytes: Option<usize>,
+    shortage: Lasting,
     stop: CancellationToken,
 }
 
@@ -57,6 +59,7 @@ impl ReopeningStore {
             condition: Mutex::new(Condition::Working),
             written: AtomicU64::new(0),
             open: Box::new(open),
+            shortage: Lasting::new(),
             stop,
         }
     }
@@ -95,9 +98,7 @@ impl ReopeningStore {
             self.pause()?;
         }
         match &*self.condition.lock() {
-            Condition::Interrupted(cause) => {
-                warn!(cause, "the coordinator's store waits for free space or file descriptors")
-            }
+            Condition::Interrupted(cause) => self.log_shortage(cause),
             Condition::Failed(cause) => return Err(io::Error::other(cause.clone())),
             Condition::Working | Condition::Unexplained => {
                 return Err(io::Error::other("a background write or sync of the store has failed"));
@@ -107,13 +108,27 @@ impl ReopeningStore {
         let opened = self.reopen().inspect_err(|error| *self.condition.lock() = Condition::Failed(error.to_string()));
         *store = Some(opened?);
         *self.condition.lock() = Condition::Working;
-        info!("the coordinator's store accepts writes again");
+        if let Some(lasted_seconds) = self.shortage.ended() {
+            info!(lasted_seconds, "the coordinator's store accepts writes again");
+        }
         Ok(())
+    }
+
+    fn log_shortage(&self, cause: &str) {
+        if let Some(lasted_seconds) = self.shortage.failed() {
+            warn!(cause, lasted_seconds, "the coordinator's store waits for free space or file descriptors");
+        }
     }
 
     /// Opening discards an unreadable tail that was not synced. The next sync would report those batches as durable.
     fn reopen(&self) -> io::Result<Arc<dyn KvStore>> {
-        let store = self.retry(&self.open)?;
+        let store = self.retry(|| {
+            (self.open)().inspect_err(|error| {
+                if shortage_of(error).is_some() {
+                    self.log_shortage(&error.to_string());
+                }
+            })
+        })?;
         if store.write_sequence() < self.written.load(Ordering::SeqCst) {
             return Err(io::Error::other("the store lost unsynced writes when it was reopened; restart the node"));
         }
@@ -217,15 +232,22 @@ impl View for OwnedView {
 pub(crate) async fn retry_blocking<T: Send + 'static>(
     mut step: impl FnMut() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    let mut backoff = Backoff::new(RETRY_INTERVAL, SNAPSHOT_RETRY_MAX);
+    let (mut backoff, shortage) = (Backoff::new(RETRY_INTERVAL, SNAPSHOT_RETRY_MAX), Lasting::new());
     loop {
         let result;
         (result, step) = tokio::task::spawn_blocking(move || (step(), step)).await.map_err(io::Error::other)?;
         match result {
             Err(cause) if shortage_of(&cause).is_some() => {
-                warn!(%cause, "a snapshot waits for free space or file descriptors")
+                if let Some(lasted_seconds) = shortage.failed() {
+                    warn!(%cause, lasted_seconds, "a snapshot waits for free space or file descriptors");
+                }
             }
-            other => return other,
+            other => {
+                if let Some(lasted_seconds) = shortage.ended() {
+                    info!(lasted_seconds, "the snapshot no longer waits");
+                }
+                return other;
+            }
         }
         tokio::time::sleep(backoff.next(rand::random())).await;
     }

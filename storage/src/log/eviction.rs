@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use thalweg_model::{Offset, Timestamp};
 use thalweg_world::disk::DiskFile;
 use thalweg_world::sync::Mutex;
-use tracing::{info, warn};
+use tracing::warn;
 
 use super::PartitionLog;
 use crate::config::LogConfig;
@@ -21,11 +21,13 @@ use crate::error::LogError;
 use crate::journal::Journal;
 use crate::journal::marker::JournaledSegment;
 use crate::partition_dir::{PartitionDir, SNAPSHOT};
+use crate::retention::DeleteReason;
 
 /// The part of an eviction that waits for the disk.
 #[derive(Debug)]
 pub struct Eviction {
     segment_count: usize,
+    reasons: Vec<(Offset, DeleteReason)>,
     state: Arc<EvictionState>,
     partition_dir: Arc<PartitionDir>,
     dir: Arc<DirState>,
@@ -92,15 +94,13 @@ impl PartitionLog {
                 gone.pop();
             }
         }
-        for (segment, reason) in &gone {
-            info!(tp = %self.tp, base_offset = %segment.base_offset, %reason, "deleting a segment");
-        }
         if !gone.is_empty() {
             let first_base = self.segments[gone.len()].base_offset;
             self.change(|log| log.start.raise_unsynced(first_base))?;
             self.take_oldest(gone.len());
         }
-        Ok((!gone.is_empty() || active.is_some()).then(|| self.eviction_of(gone.len(), active)))
+        let reasons = gone.iter().map(|(segment, reason)| (segment.base_offset, *reason)).collect();
+        Ok((!gone.is_empty() || active.is_some()).then(|| Eviction { reasons, ..self.eviction_of(gone.len(), active) }))
     }
 
     /// Makes retention leave the files of the segments that it deletes, until [`PartitionLog::take_removal`].
@@ -119,7 +119,7 @@ impl PartitionLog {
 
     fn eviction_of(&self, segment_count: usize, active: Option<ActiveSync>) -> Eviction {
         let (partition_dir, dir) = (Arc::clone(&self.partition_dir), Arc::clone(&self.dir));
-        Eviction { segment_count, state: Arc::clone(&self.eviction), partition_dir, dir, active }
+        Eviction { segment_count, reasons: Vec::new(), state: Arc::clone(&self.eviction), partition_dir, dir, active }
     }
 
     /// Takes the oldest segments, which lie below the log start, out of the log and leaves their files.
@@ -150,6 +150,13 @@ impl PartitionLog {
 impl Eviction {
     pub fn segment_count(&self) -> usize {
         self.segment_count
+    }
+
+    /// The base offset of each segment that [`PartitionLog::evict`] took, and the limit that it had passed. Only the caller knows
+    /// where the limits come from, so it logs them.
+    #[doc(hidden)]
+    pub fn reasons(&self) -> &[(Offset, DeleteReason)] {
+        &self.reasons
     }
 
     /// Whether a call of [`PartitionLog::evict`] after [`Eviction::finish`] may delete one more segment.

@@ -45,6 +45,26 @@ fn a_trim_that_overtakes_an_upload_is_no_failure() {
 }
 
 #[test]
+fn an_outage_is_logged_once_for_all_partitions_and_so_is_its_end() {
+    let s3 = S3::start();
+    let tiered = Tiered::start(&s3, 1, &[EVICTING]);
+    tiered.write_and_evict(0..5);
+    let path = tiered.cluster.log_dir(0).parent().unwrap().with_extension("log");
+    let count = |text: &str| std::fs::read_to_string(&path).unwrap().matches(text).count();
+    assert_eq!(count("evicting a segment"), count(", local.retention."));
+    assert_ne!(count("evicting a segment"), 0);
+
+    tiered.cli.ok("topic add-partitions t --to 4");
+    s3.set_faults(Faults { denies_puts: true, ..Faults::default() });
+    (0..4).for_each(|partition| drop(tiered.cli.ok_with(&format!("topic produce t -p {partition}"), b"a\n")));
+    tiered.until_health_says(&["cannot upload 4 partition(s)"]);
+    until("the beginning", || count("tiered storage is failing") > 0);
+    s3.heal();
+    until("the end", || count("tiered storage no longer fails") > 0);
+    assert_eq!(count("tiered storage is failing"), 1);
+}
+
+#[test]
 fn retention_works_and_health_warns_while_puts_are_denied() {
     retention_works_during(Faults { denies_puts: true, ..Faults::default() }, "403 AccessDenied");
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_model::{LeaderEpoch, PartitionIndex};
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -34,13 +35,14 @@ pub async fn run(services: Arc<Services>) {
 }
 
 async fn write_while_leading(services: &Services) {
-    let mut last_error = String::new();
+    let failures = Lasting::new();
     while let Some((partition, epoch)) = led_partition(services) {
-        let Err(error) = write(services, partition, epoch, &mut last_error).await;
+        let Err(error) = write(services, partition, epoch, &failures).await;
         services.offsets_readers.set_written_until(None);
-        if !matches!(error, WriteError::Changed) && error.to_string() != last_error {
-            warn!(%error, "{NAME} cannot be updated, so its readers wait");
-            last_error = error.to_string();
+        if !matches!(error, WriteError::Changed)
+            && let Some(lasted_seconds) = failures.failed_for(LEADER_CHANGE)
+        {
+            warn!(%error, lasted_seconds, "{NAME} cannot be updated, so its readers wait");
         }
         sleep(RETRY_PAUSE).await;
     }
@@ -56,15 +58,15 @@ async fn write(
     services: &Services,
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
-    last_error: &mut String,
+    failures: &Lasting,
 ) -> Result<Infallible, WriteError> {
     let mut changes = GroupChanges::open(services).await?;
     let mut log = Log::open(services, partition, epoch).await?;
     let (unconfirmed, mut started) = (log.read_keys().await?, Instant::now());
     let deleted = copy_round(&mut changes, &mut log, unconfirmed).await?;
     log.append_tombstones(deleted).await?;
-    info!("{NAME} has readers and follows the coordinators");
-    last_error.clear();
+    let lasted_seconds = failures.ended();
+    info!(lasted_seconds, "{NAME} has readers and follows the coordinators");
     let mut pause = PAUSE_MIN;
     loop {
         log.check()?;

@@ -13,8 +13,9 @@ use thalweg_wire::compression::Compression;
 use thalweg_wire::messages::ProduceRequest;
 use thalweg_wire::messages::produce::{PartitionProduceData, TopicProduceData};
 use thalweg_wire::records::{Record, RecordBatchBuilder, Records, stored_unpacked_bytes_max};
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::sync::Semaphore;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::api::data::produce;
 use crate::api::services::Services;
@@ -33,6 +34,7 @@ use crate::transport::request_budget::BudgetShare;
 
 /// Returns when the queue has no more letters. `permits` limits the writes of all queues.
 pub async fn write_all(services: &Services, queue: &Arc<Queue>, permits: &Semaphore) {
+    let (group, failures) = (&*queue.group, Lasting::new());
     loop {
         let permit = permits.acquire().await;
         let letters = queue.read(|machine| Vec::from_iter(machine.dead_letters().take(LETTERS_PER_BATCH_MAX)));
@@ -44,14 +46,17 @@ pub async fn write_all(services: &Services, queue: &Arc<Queue>, permits: &Semaph
         drop(permit);
         match result {
             Ok(count) => {
+                if let Some(lasted_seconds) = failures.ended() {
+                    info!(group, tp = %queue.partition.tp(), lasted_seconds, "dead letters are written again");
+                }
                 queue.set_dead_letter_error(None);
                 queue.update(|machine| machine.finish_dead_letters(&letters[..count], !topic.is_empty()));
             }
             Err(cause) => {
                 services.metrics.shares.dead_letter_failures.inc();
                 let error = format!("cannot write to the dead-letter topic '{topic}': {cause}");
-                if queue.dead_letter_error().as_ref() != Some(&error) {
-                    warn!(group = &*queue.group, tp = %queue.partition.tp(), error, "dead letters are delayed");
+                if let Some(lasted_seconds) = failures.failed_for(LEADER_CHANGE) {
+                    warn!(group, tp = %queue.partition.tp(), error, lasted_seconds, "dead letters are delayed");
                 }
                 queue.set_dead_letter_error(Some(error));
                 tokio::time::sleep(thalweg_model::jittered(RETRY_DELAY, rand::random())).await;

@@ -10,6 +10,7 @@ use thalweg_bucket::probe::{Endpoints, Purpose, check_copy, probe};
 use thalweg_bucket::{Bucket, BucketError, owner};
 use thalweg_model::Timestamp;
 use thalweg_proto::v1::BucketOwner;
+use thalweg_world::lasting::Lasting;
 use tracing::{info, warn};
 
 use crate::cluster::context::ClusterContext;
@@ -23,6 +24,7 @@ pub(crate) struct BucketAccess {
     /// The ownership under which this cluster was found to be an outdated copy.
     outdated: Mutex<Option<Ownership>>,
     status: Mutex<BucketStatus>,
+    failures: thalweg_world::sync::Mutex<BTreeMap<Duty, Lasting>>,
 }
 
 /// The cluster's right to change a bucket, as one image has it.
@@ -196,17 +198,20 @@ impl ClusterContext {
 
     /// Records the outcome of a duty, and logs when it starts or stops failing.
     pub(crate) fn report_duty(&self, duty: Duty, outcome: Result<(), BucketError>) {
+        let mut failures = self.bucket_access.failures.lock();
+        let failures = failures.entry(duty).or_default();
         match outcome {
             Ok(()) => {
-                if self.bucket_status().problems.remove(&duty).is_some() {
-                    info!("{} works again", duty.describe());
+                self.bucket_status().problems.remove(&duty);
+                if let Some(lasted_seconds) = failures.ended() {
+                    info!(lasted_seconds, "{} works again", duty.describe());
                 }
             }
             Err(error) => {
-                let before = self.bucket_status().problems.insert(duty, error.clone());
-                if before.as_ref().map(std::mem::discriminant) != Some(std::mem::discriminant(&error)) {
-                    warn!(%error, "{} failed; retrying", duty.describe());
+                if let Some(lasted_seconds) = failures.failed_as(std::mem::discriminant(&error), Duration::ZERO) {
+                    warn!(%error, lasted_seconds, "{} failed; retrying", duty.describe());
                 }
+                self.bucket_status().problems.insert(duty, error);
             }
         }
     }

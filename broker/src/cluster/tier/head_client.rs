@@ -7,8 +7,9 @@ use thalweg_model::{Backoff, ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
 use thalweg_proto::v1::head_change::Kind;
 use thalweg_proto::v1::tiering_client::TieringClient;
 use thalweg_proto::v1::{HeadChange, HeadChanges, HeadResults, KafkaError};
+use thalweg_world::lasting::Lasting;
 use tokio::sync::{Notify, oneshot};
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use crate::cluster::context::ClusterContext;
 use crate::cluster::coordinator_client::CoordinatorError;
@@ -111,12 +112,22 @@ async fn send(cluster: &ClusterContext, changes: Vec<HeadChange>) -> Option<Head
         let request = request.clone();
         async move { in_time(CALL_TIMEOUT, TieringClient::new(channel).commit_heads(request)).await }
     });
+    static REFUSALS: Lasting = Lasting::new();
     match results.await {
-        Ok(results) => return Some(results),
+        Ok(results) => {
+            if let Some(lasted_seconds) = REFUSALS.ended() {
+                info!(lasted_seconds, "heads can be committed again");
+            }
+            return Some(results);
+        }
         Err(error @ (CoordinatorError::Unavailable { .. } | CoordinatorError::Unknown { .. })) => {
             debug!(%error, "heads cannot be committed now, trying again");
         }
-        Err(error) => warn!(%error, "heads cannot be committed, trying again"),
+        Err(error) => {
+            if let Some(lasted_seconds) = REFUSALS.failed() {
+                warn!(%error, lasted_seconds, "heads cannot be committed, trying again");
+            }
+        }
     }
     None
 }

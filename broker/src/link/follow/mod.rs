@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thalweg_proto::v1;
 use thalweg_wire::link::SupervisorStatus;
+use thalweg_world::lasting::Lasting;
 use thalweg_world::sync::Mutex;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
@@ -39,6 +40,7 @@ struct Supervised {
 struct Report {
     status: SupervisorStatus,
     polled_at: Option<Instant>,
+    source_failures: Lasting,
 }
 
 impl Progress {

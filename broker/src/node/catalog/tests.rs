@@ -115,7 +115,7 @@ fn after_a_power_cut_the_catalog_is_the_old_or_the_new_one() {
             let old = fixture.expected();
             fixture.disk.power_off_after(step_count);
             fixture.apply(change.clone());
-            let (new, is_done) = (fixture.expected(), !fixture.writer.is_failing);
+            let (new, is_done) = (fixture.expected(), !fixture.writer.failures.is_failing());
             for survival in [Survival::Kept, Survival::Lost] {
                 let found = stored(&fixture.disk.crash(&mut |_| survival));
                 assert!(found == new || (!is_done && found == old), "change {number}, after {step_count} steps");

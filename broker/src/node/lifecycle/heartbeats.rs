@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use thalweg_model::growing_timeout::GrowingTimeout;
 use thalweg_model::{BrokerEpoch, ErrorCode};
+use thalweg_proto::dismissal::Dismissal;
 use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
@@ -54,7 +56,7 @@ impl BrokerLifecycle {
         let interval = Duration::from_millis(
             self.services.config.properties.read(keys::BROKER_HEARTBEAT_INTERVAL_MS).unsigned_abs(),
         );
-        let mut was_unfenced = false;
+        let (mut was_unfenced, failures, slowness) = (false, Lasting::new(), Lasting::new());
         let mut timeout = GrowingTimeout::default();
         loop {
             liveness::progress(&network, || self.services.metrics.response_bytes.get()).await;
@@ -93,11 +95,9 @@ impl BrokerLifecycle {
 
             let unfenced = match &answer {
                 Ok(answer) => !answer.fenced && self.broker_epoch() == Some(epoch),
-                Err(error) => {
-                    warn!(%error, "heartbeat failed");
-                    self.services.may_lead()
-                }
+                Err(_) => self.services.may_lead(),
             };
+            Self::log_failure(&failures, &answer, was_unfenced && !unfenced);
             if unfenced != was_unfenced {
                 info!(unfenced, "this broker {}", if unfenced { "serves" } else { "is fenced" });
                 was_unfenced = unfenced;
@@ -114,7 +114,7 @@ impl BrokerLifecycle {
             // Here, because the task that sets the other gauges waits for the disks.
             self.services.metrics.oldest_unflushed_seconds.set(self.services.flushers.oldest_seconds());
             self.services.metrics.fenced.set(i64::from(!unfenced));
-            self.publish_slow_mark();
+            self.publish_slow_mark(&slowness);
 
             // Retry soon after a failure, because the lease is running out, and until the broker is unfenced and ready.
             let is_well = answer.is_ok() && (unfenced || wants_fence) && self.ready.borrow().is_ready();
@@ -123,15 +123,41 @@ impl BrokerLifecycle {
         }
     }
 
-    fn publish_slow_mark(&self) {
-        let mark = self.services.image().slow_mark_of(self.services.node_id());
-        let was_slow = self.services.metrics.broker_slow.set(i64::from(mark.is_some())) == 1;
-        match (mark, was_slow) {
-            (Some(v1::SlowMark { median_ms, peers_median_ms, .. }), false) => {
-                warn!(median_ms, peers_median_ms, "this broker is slow; check its disks, network and CPU");
+    fn log_failure(
+        failures: &Lasting,
+        answer: &Result<v1::BrokerHeartbeatResponse, CoordinatorError>,
+        has_lost_lease: bool,
+    ) {
+        let error = match answer.as_ref().map(|answer| kafka_code(answer.error.as_ref())) {
+            Ok(ErrorCode::None | ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered) => {
+                if let Some(lasted_seconds) = failures.ended() {
+                    info!(lasted_seconds, "heartbeats succeed again");
+                }
+                return;
             }
-            (None, true) => info!("this broker is no longer marked as slow"),
-            (Some(_), true) | (None, false) => {}
+            Ok(code) => format!("the coordinator refuses them: {code}"),
+            // The feed gets the same refusal, and ends the broker.
+            Err(CoordinatorError::Foreign { reason }) if Dismissal::is_removal(reason) => return,
+            Err(error) => error.to_string(),
+        };
+        let grace = if has_lost_lease { Duration::ZERO } else { LEADER_CHANGE };
+        if let Some(lasted_seconds) = failures.failed_for(grace) {
+            warn!(error, lasted_seconds, "heartbeats fail");
+        }
+    }
+
+    fn publish_slow_mark(&self, slowness: &Lasting) {
+        let mark = self.services.image().slow_mark_of(self.services.node_id());
+        self.services.metrics.broker_slow.set(i64::from(mark.is_some()));
+        if let Some(v1::SlowMark { median_ms, peers_median_ms, .. }) = mark {
+            if let Some(lasted_seconds) = slowness.failed() {
+                warn!(
+                    median_ms,
+                    peers_median_ms, lasted_seconds, "this broker is slow; check its disks, network and CPU"
+                );
+            }
+        } else if let Some(lasted_seconds) = slowness.ended() {
+            info!(lasted_seconds, "this broker is no longer marked as slow");
         }
     }
 
@@ -203,10 +229,7 @@ impl BrokerLifecycle {
             ErrorCode::None => HeartbeatAnswer::Granted { lease_ms: answer.lease_ms },
             // The next registration reveals the cause.
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => HeartbeatAnswer::StaleBrokerEpoch,
-            code => {
-                warn!(%code, "the coordinator refuses our heartbeats");
-                HeartbeatAnswer::Fenced
-            }
+            _ => HeartbeatAnswer::Fenced,
         };
         let mut lease = self.lease.lock().expect("no code panics while it holds this lock");
         lease.answered(sent, epoch, verdict);

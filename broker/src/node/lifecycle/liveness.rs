@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_wire::obstacles::Resource;
+use thalweg_world::lasting::Lasting;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::{Instant, sleep, timeout};
-use tracing::error;
+use tracing::{error, info};
 
 use crate::api::services::Services;
 
@@ -40,9 +41,17 @@ pub(super) async fn progress(network: &Handle, response_bytes: impl Fn() -> u64)
         let mut probe = network.spawn(async { sleep(Duration::from_millis(1)).await });
         while timeout(POLL_INTERVAL, &mut probe).await.is_err() && response_bytes() == before {}
     });
-    if timeout(LOGGED_AFTER, &mut progress).await.is_err() {
-        error!("the network threads hang; this broker sends no heartbeat until they run, so that others take over");
-        progress.await;
+    let hang = Lasting::new();
+    while timeout(LOGGED_AFTER, &mut progress).await.is_err() {
+        if let Some(lasted_seconds) = hang.failed() {
+            error!(
+                lasted_seconds,
+                "the network threads hang; this broker sends no heartbeat until they run, so that others take over"
+            );
+        }
+    }
+    if let Some(lasted_seconds) = hang.ended() {
+        info!(lasted_seconds, "the network threads run again");
     }
 }
 

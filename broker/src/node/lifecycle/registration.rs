@@ -6,6 +6,7 @@ use thalweg_proto::dismissal::Dismissal;
 use thalweg_proto::headers::with_access;
 use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tracing::{info, warn};
 
 use super::{BACKOFF, BrokerLifecycle, CALL_PATIENCE, CALL_TIMEOUT};
@@ -35,7 +36,7 @@ impl BrokerLifecycle {
     pub(super) async fn register(&self, registrar: &mut Registrar) -> Result<v1::RegisterBrokerResponse, BrokerError> {
         let mut backoff = BACKOFF;
         let patience = DUPLICATE_SESSIONS * self.services.config.properties.read(keys::BROKER_SESSION_TIMEOUT_MS);
-        let mut duplicate_since = None;
+        let (mut duplicate_since, failures) = (None, Lasting::new());
         let mut wanted = registrar.request.clone();
         let mut timeout = GrowingTimeout::default();
         loop {
@@ -60,7 +61,13 @@ impl BrokerLifecycle {
                     ErrorCode::None => {
                         let mut lease = self.lease.lock().expect("no code panics while it holds this lock");
                         lease.registered(BrokerEpoch(answer.broker_epoch));
-                        info!(broker_id = answer.broker_id, broker_epoch = answer.broker_epoch, "registered");
+                        let lasted_seconds = failures.ended();
+                        info!(
+                            broker_id = answer.broker_id,
+                            broker_epoch = answer.broker_epoch,
+                            lasted_seconds,
+                            "registered"
+                        );
                         (registrar.is_registered, registrar.request.incarnation) = (true, wanted.incarnation);
                         return Ok(answer);
                     }
@@ -98,12 +105,21 @@ impl BrokerLifecycle {
                             ErrorCode::StaleBrokerEpoch => {
                                 wanted.metadata_index = wanted.metadata_index.max(answer.index)
                             }
-                            code => warn!(%code, reason, "registration refused, trying again"),
+                            code => {
+                                if let Some(lasted_seconds) = failures.failed_as(code.code(), std::time::Duration::ZERO)
+                                {
+                                    warn!(%code, reason, lasted_seconds, "registration refused, trying again");
+                                }
+                            }
                         }
                     }
                 },
                 Err(CoordinatorError::Foreign { reason }) => return Err(self.refused(&reason)),
-                Err(error) => warn!(%error, "no coordinator takes our registration, trying again"),
+                Err(error) => {
+                    if let Some(lasted_seconds) = failures.failed_for(LEADER_CHANGE) {
+                        warn!(%error, lasted_seconds, "no coordinator takes our registration, trying again");
+                    }
+                }
             }
             tokio::time::sleep(backoff.next(rand::random())).await;
         }

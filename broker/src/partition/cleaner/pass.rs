@@ -7,6 +7,7 @@ use std::time::Duration;
 use thalweg_model::Offset;
 use thalweg_storage::AppendError;
 use thalweg_storage::cleaner::{CleanError, CleanStats, Progress};
+use thalweg_world::lasting::Lasting;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
@@ -35,6 +36,9 @@ enum PassError {
     Panic(#[from] JoinError),
 }
 
+/// One cause for all logs, because a full or failed disk affects them all.
+static POSTPONED: Lasting = Lasting::new();
+
 /// Runs one pass, or as many as an operator's request needs. Returns whether the log may be due again at once.
 pub(super) async fn clean(manager: Arc<ReplicaManager>, partition: Arc<Partition>) -> bool {
     let cleaning = Cleaning { manager, partition };
@@ -47,6 +51,12 @@ pub(super) async fn clean(manager: Arc<ReplicaManager>, partition: Arc<Partition
     let is_interrupted = matches!(result, Err(PassError::Clean(CleanError::Stale | CleanError::Cancelled)));
     let failure = result.err().and_then(|error| cleaning.failed(error));
     let mut activity = cleaning.partition.compaction.activity();
+    if has_cleaned
+        && activity.failure.is_some()
+        && let Some(lasted_seconds) = POSTPONED.ended()
+    {
+        info!(tp = %cleaning.partition.tp(), lasted_seconds, "compaction continues");
+    }
     (activity.is_running, activity.failure) = (false, failure.map(Box::new));
     if activity.requested == requested && (!is_interrupted || cleaning.partition.is_offline()) {
         activity.requested = None;
@@ -139,8 +149,8 @@ impl Cleaning {
         let delay = match error {
             PassError::Clean(CleanError::Cancelled | CleanError::Stale) => return None,
             PassError::Clean(CleanError::Shortage(_) | CleanError::LogDirOffline) | PassError::Roll(_) => {
-                if self.partition.compaction.activity().failure.is_none() {
-                    warn!(%tp, reason, "compaction is postponed");
+                if let Some(lasted_seconds) = POSTPONED.failed() {
+                    warn!(%tp, reason, lasted_seconds, "compaction is postponed");
                 }
                 backoff(&self.manager)
             }

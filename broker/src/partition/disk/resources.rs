@@ -13,6 +13,7 @@ use thalweg_proto::v1;
 use thalweg_storage::OpenError;
 use thalweg_world::Shortage;
 use thalweg_world::descriptors::{Budget, Purpose};
+use thalweg_world::lasting::Lasting;
 use thalweg_world::sync::Mutex;
 use tracing::{info, warn};
 
@@ -31,6 +32,7 @@ pub(crate) struct Resources {
 #[derive(Debug, Default)]
 struct State {
     shortage: Option<String>,
+    shortage_log: Lasting,
     /// Replicas whose logs could not be created or opened because of a shortage.
     deferred: BTreeSet<(TopicName, PartitionIndex)>,
     /// By log directory. Empty unless the cluster may write to a bucket.
@@ -62,12 +64,11 @@ impl Resources {
         state.deferred.iter().cloned().collect()
     }
 
-    /// Returns the previous value.
-    pub fn set_awaits_space(&self, dir: &Path, is_waiting: bool) -> bool {
+    pub fn set_awaits_space(&self, dir: &Path, is_waiting: bool) {
         match is_waiting {
-            true => !self.state().awaiting_space.insert(dir.to_owned()),
+            true => self.state().awaiting_space.insert(dir.to_owned()),
             false => self.state().awaiting_space.remove(dir),
-        }
+        };
     }
 
     pub fn volumes(&self) -> BTreeMap<PathBuf, Volume> {
@@ -163,14 +164,18 @@ pub(crate) async fn watch(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) {
 fn update(manager: &ReplicaManager, dirs: &LogDirs) {
     let found = find_shortage(dirs, &manager.resources);
     manager.metrics.resource_shortage.set(i64::from(found.is_some()));
-    let before = std::mem::replace(&mut manager.resources.state().shortage, found.clone());
-    match (before, found) {
-        (None, Some(cause)) => warn!(cause, "writes are refused until the shortage ends; reads continue"),
-        (Some(_), None) => {
-            info!("the shortage has ended; writes resume");
-            dirs.remove_deleted();
+    let mut state = manager.resources.state();
+    let before = std::mem::replace(&mut state.shortage, found.clone());
+    if let Some(cause) = found {
+        if let Some(lasted_seconds) = state.shortage_log.failed() {
+            warn!(cause, lasted_seconds, "writes are refused until the shortage ends; reads continue");
         }
-        (None, None) | (Some(_), Some(_)) => {}
+    } else if before.is_some() {
+        if let Some(lasted_seconds) = state.shortage_log.ended() {
+            info!(lasted_seconds, "the shortage has ended; writes resume");
+        }
+        drop(state);
+        dirs.remove_deleted();
     }
 }
 
@@ -202,12 +207,12 @@ pub(crate) fn retry<T>(
     is_stopping: impl Fn() -> bool,
     mut step: impl FnMut() -> Result<T, OpenError>,
 ) -> Result<T, OpenError> {
-    let mut is_logged = false;
+    let shortage = Lasting::new();
     loop {
         match step() {
             Err(error) if error.shortage().is_some() && !is_stopping() => {
-                if !std::mem::replace(&mut is_logged, true) {
-                    warn!(%error, "the broker's start waits for free space or file descriptors");
+                if let Some(lasted_seconds) = shortage.failed() {
+                    warn!(%error, lasted_seconds, "the broker's start waits for free space or file descriptors");
                 }
                 std::thread::sleep(POLL_INTERVAL);
             }

@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::MutexGuard;
+use std::time::Duration;
 
 use thalweg_model::{LeaderEpoch, NodeId, Offset, TopicId, TopicPartition};
 use thalweg_proto::v1::WithdrawnReplica;
-use thalweg_storage::Survey;
+use thalweg_storage::{ReadError, Survey};
+use thalweg_world::lasting::Lasting;
 use thalweg_world::sync::Mutex;
 use tokio::sync::Notify;
 use tracing::error;
@@ -18,6 +20,8 @@ use crate::machine::replication::repair::{RepairStep, next_step};
 #[derive(Debug, Default)]
 pub(crate) struct Integrity {
     state: Mutex<IntegrityState>,
+    /// Readers retry until the scrubber has judged the replica, and it logs the outcome.
+    failed_reads: Lasting,
     pub repair_wanted: Notify,
     pub scrub_wanted: Notify,
     pub restart_wanted: Notify,
@@ -88,6 +92,14 @@ impl Integrity {
     pub fn suspect(&self, tp: TopicPartition, offset: Offset) {
         self.state().suspects.insert(tp, offset);
         self.scrub_wanted.notify_one();
+    }
+
+    /// Logs a reader's error, and suspects its offset.
+    pub fn read_failed(&self, tp: TopicPartition, offset: Offset, error: &ReadError) {
+        if self.failed_reads.failed_as(&tp, Duration::ZERO).is_some() {
+            error!(%tp, %offset, %error, "a log cannot be read");
+        }
+        self.suspect(tp, offset);
     }
 
     pub fn want_restart(&self, tp: TopicPartition) {

@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 use thalweg_model::{LeaderEpoch, Offset};
 use thalweg_storage::{AppendError, AppendOrigin};
 use thalweg_wire::batch::{BatchHeader, Batches};
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use super::PartitionWriter;
 use crate::machine::partition::tombstones::RemovalMark;
@@ -206,7 +206,11 @@ impl PartitionWriter {
 
         self.partition.publish_stalled(matches!(refused, Some(AppendError::DiskFull { .. })));
         match refused {
-            None => {}
+            None => {
+                if let Some(lasted_seconds) = self.append_failures.take().and_then(|failures| failures.ended()) {
+                    info!(tp = %self.partition.tp(), lasted_seconds, "the leader's records are appended again");
+                }
+            }
             // The leader's log start still applies: it is how a full disk gets space back.
             Some(AppendError::DiskFull { .. }) => {
                 return if self.start_as(leader_start) { Next::Later } else { Next::Gone };
@@ -216,7 +220,10 @@ impl PartitionWriter {
                 return Next::Gone;
             }
             Some(error) => {
-                warn!(tp = %self.partition.tp(), %error, "the leader's records cannot be appended, waiting");
+                if let Some(lasted_seconds) = self.append_failures.get_or_insert_default().failed() {
+                    let tp = self.partition.tp();
+                    warn!(%tp, %error, lasted_seconds, "the leader's records cannot be appended, waiting");
+                }
                 return Next::Later;
             }
         }

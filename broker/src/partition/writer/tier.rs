@@ -12,6 +12,7 @@ use std::sync::Arc;
 use thalweg_model::topic_config::TierConfig;
 use thalweg_model::{Offset, Timestamp};
 use thalweg_proto::v1::BucketHead;
+use thalweg_storage::retention::DeleteReason;
 use thalweg_storage::{DeletedSegment, Eviction, LogConfig, LogError};
 
 use self::clearance::Clearance;
@@ -129,9 +130,14 @@ impl PartitionWriter {
         is_disk_nearly_full: bool,
     ) -> Result<Option<Eviction>, LogError> {
         let Some((now, end, limits)) = self.eviction_limits(confirmed, is_disk_nearly_full) else { return Ok(None) };
-        // The log names the limits as `retention.*`.
-        let _span = tracing::info_span!("local_retention").entered();
         let evicted = self.log.evict(now, end, &limits);
+        for (base_offset, reason) in evicted.iter().flatten().flat_map(Eviction::reasons) {
+            let reason = match reason {
+                DeleteReason::RetentionBytes { .. } if is_disk_nearly_full => "the disk is nearly full".to_owned(),
+                reason => reason.to_string().replace("retention.", "local.retention."),
+            };
+            tracing::info!(tp = %self.partition.tp(), %base_offset, %reason, "evicting a segment; the bucket has its records");
+        }
         if !matches!(evicted, Ok(None)) {
             self.log_started();
         }

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use thalweg_model::{Backoff, LeaderEpoch, Offset, TopicPartition};
 use thalweg_proto::v1::BucketHead;
 use thalweg_storage::{LogDir, PartitionLog};
+use thalweg_world::lasting::Lasting;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::Reconciler;
 use crate::machine::image::Image;
@@ -114,6 +115,8 @@ impl Waiting {
 
 /// `index`: of the image that has moved the replica. An earlier one may lack the head from which the new replica started.
 async fn secure(manager: Arc<ReplicaManager>, log: Arc<MovedLog>, index: u64) -> (Arc<MovedLog>, bool) {
+    // One cause for all logs, because an outage of the bucket affects them all.
+    static FAILURES: Lasting = Lasting::new();
     manager.reached(index).await;
     let (mut backoff, mut read_failure_count) = (BACKOFF, 0);
     loop {
@@ -125,7 +128,14 @@ async fn secure(manager: Arc<ReplicaManager>, log: Arc<MovedLog>, index: u64) ->
             continue;
         }
         let error = match Securing::new(&manager, Log::Moved(Arc::clone(&log)), &head).all(offsets).await {
-            Ok(is_held) => return (log, is_held),
+            Ok(is_held) => {
+                if backoff.is_failing()
+                    && let Some(lasted_seconds) = FAILURES.ended()
+                {
+                    info!(lasted_seconds, "moved logs can be compared with the bucket again");
+                }
+                return (log, is_held);
+            }
             Err(error) => error,
         };
         drop(slot);
@@ -133,8 +143,8 @@ async fn secure(manager: Arc<ReplicaManager>, log: Arc<MovedLog>, index: u64) ->
         if read_failure_count == READ_FAILURES_MAX {
             return (log, false);
         }
-        if !backoff.is_failing() {
-            warn!(tp = %log.tp, %error, "a moved log stays on the disk until the bucket shows its records");
+        if let Some(lasted_seconds) = FAILURES.failed() {
+            warn!(tp = %log.tp, %error, lasted_seconds, "a moved log stays on the disk until the bucket shows its records");
         }
         tokio::time::sleep(backoff.next(rand::random())).await;
     }

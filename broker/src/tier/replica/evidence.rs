@@ -9,8 +9,9 @@ use futures_util::{StreamExt, stream};
 use thalweg_bucket::BucketError;
 use thalweg_model::Offset;
 use thalweg_proto::v1::BucketHead;
+use thalweg_world::lasting::Lasting;
 use tokio::time::{Instant, sleep};
-use tracing::{debug, error};
+use tracing::{debug, error, info};
 
 use crate::machine::tier::upload::repairs::check_interval;
 use crate::partition::manager::ReplicaManager;
@@ -43,11 +44,18 @@ pub(super) async fn evictable_end(
 
 /// Shows a refused read, as of an archived object, in health. The disk fills until an operator acts.
 fn report_refusal(partition: &Partition, error: Option<&SecureError>) {
+    // One cause for all partitions, because a bucket's policy affects them all.
+    static REFUSALS: Lasting = Lasting::new();
     let Some(SecureError::Bucket(error @ BucketError::Unusable(_))) = error else {
+        let was_refused =
+            partition.tier.load().is_some_and(|tier| tier.status().problems.contains_key(&Activity::Eviction));
+        if was_refused && let Some(lasted_seconds) = REFUSALS.ended() {
+            info!(tp = %partition.tp(), lasted_seconds, "the bucket no longer refuses reads of uploaded segments");
+        }
         return partition.tier.report(Activity::Eviction, None);
     };
-    if partition.tier.load().is_some_and(|tier| !tier.status().problems.contains_key(&Activity::Eviction)) {
-        error!(tp = %partition.tp(), %error, "uploaded segments stay on the disk until their objects can be read");
+    if let Some(lasted_seconds) = REFUSALS.failed() {
+        error!(tp = %partition.tp(), %error, lasted_seconds, "uploaded segments stay on the disk until their objects can be read");
     }
     partition.tier.report(Activity::Eviction, Some(format!("uploaded segments stay on the disk: {error}")));
 }

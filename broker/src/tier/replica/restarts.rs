@@ -12,9 +12,10 @@ use thalweg_bucket::folder::unless_lost;
 use thalweg_bucket::{BucketError, footer, remains};
 use thalweg_model::{Backoff, TopicPartition};
 use thalweg_proto::v1::ObjectFooter;
+use thalweg_world::lasting::Lasting;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use crate::machine::tier::replica::{Opening, has_footer_at_end};
 use crate::partition::disk::log_dirs::LogDirs;
@@ -30,6 +31,8 @@ struct Restarts<'a> {
     followers: Semaphore,
     leaders: Semaphore,
     downloads: Semaphore,
+    /// One cause for all logs, because an outage of the bucket affects them all.
+    failures: Lasting,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +48,14 @@ enum RestartError {
 /// Runs at most one job for each replica.
 pub(super) async fn run(manager: &ReplicaManager, dirs: &LogDirs) {
     let (followers, leaders) = (Semaphore::new(FOOTERS_MAX), Semaphore::new(FOOTERS_MAX));
-    let restarts = Restarts { manager, dirs, followers, leaders, downloads: Semaphore::new(DOWNLOADS_MAX) };
+    let restarts = Restarts {
+        manager,
+        dirs,
+        followers,
+        leaders,
+        downloads: Semaphore::new(DOWNLOADS_MAX),
+        failures: Lasting::new(),
+    };
     let integrity = &manager.partitions.integrity;
     let (mut jobs, mut running, mut asked_again) = (FuturesUnordered::new(), HashSet::new(), HashSet::new());
     loop {
@@ -78,11 +88,18 @@ impl Restarts<'_> {
             && let Ok(Some(restart)) = workers.ask(&partition, PartitionWriter::wanted_restart).await
         {
             let error = match self.attempt(&partition, &restart).await {
-                Ok(()) => continue,
+                Ok(()) => {
+                    if backoff.is_failing()
+                        && let Some(lasted_seconds) = self.failures.ended()
+                    {
+                        info!(lasted_seconds, "logs restart from the bucket again");
+                    }
+                    continue;
+                }
                 Err(error) => error.to_string(),
             };
-            if !backoff.is_failing() {
-                warn!(%tp, error, "the log cannot restart from the bucket");
+            if let Some(lasted_seconds) = self.failures.failed() {
+                warn!(%tp, error, lasted_seconds, "the log cannot restart from the bucket");
             } else {
                 debug!(%tp, error, "the log still cannot restart from the bucket");
             }

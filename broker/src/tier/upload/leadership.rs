@@ -9,7 +9,7 @@ use thalweg_bucket::sweep::Trail;
 use thalweg_model::{MonoTime, Offset, Timestamp};
 use thalweg_proto::v1::BucketHead;
 use tokio_util::task::AbortOnDropHandle;
-use tracing::{debug, error, warn};
+use tracing::{debug, error};
 
 use super::backlog::Backlog;
 use super::expire::{self, Expired, Oldest};
@@ -96,6 +96,13 @@ impl Leadership {
             loss: None,
             delete_delay: Duration::ZERO,
         }
+    }
+
+    /// Why a job failed in its last run.
+    pub fn problem(&self) -> Option<&str> {
+        [&self.step.problem, &self.repair.problem, &self.expiry.problem, &self.sweep.problem]
+            .into_iter()
+            .find_map(Option::as_deref)
     }
 
     pub fn collect_jobs(&mut self) {
@@ -322,12 +329,10 @@ impl<T: Send + 'static> Job<T> {
         Some(joined.unwrap_or_else(|error| Err(Failure::Other(error.to_string()))))
     }
 
-    /// Warns once for a series of failures.
     fn fail(&mut self, term: &Term, failure: &Failure) {
-        if !matches!(failure, Failure::Interrupted) && self.problem.replace(failure.to_string()).is_none() {
-            warn!(tp = %term.partition.tp(), error = %failure, "tiered storage is failing; trying again");
-        } else {
-            debug!(tp = %term.partition.tp(), error = %failure, "a job of tiered storage did not finish");
+        debug!(tp = %term.partition.tp(), error = %failure, "a job of tiered storage did not finish");
+        if !matches!(failure, Failure::Interrupted) {
+            self.problem = Some(failure.to_string());
         }
     }
 }

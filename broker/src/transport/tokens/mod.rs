@@ -13,6 +13,7 @@ use thalweg_security::Secret;
 use thalweg_security::oauth::{Grant, KeySet, TokenError, TokenRefusal};
 use thalweg_wire::obstacles::TokenKeys;
 use thalweg_world::Clock;
+use thalweg_world::lasting::Lasting;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
@@ -126,26 +127,27 @@ impl TokenValidator {
     /// Reloads the keys until it is cancelled. After a failure the previous ones stay in use.
     pub async fn watch(self: Arc<Self>, log_dirs: Vec<PathBuf>, clock: Clock, metrics: Arc<Metrics>) {
         let (listener, source) = (self.listener.as_str(), &self.settings.jwks);
-        let mut failure_count = 0_u64;
+        let failures = Lasting::new();
         loop {
-            let is_reported = failure_count.is_multiple_of(FAILURES_PER_REMINDER);
-            match self.reload(&log_dirs, &clock, is_reported).await {
-                Ok(()) if std::mem::take(&mut failure_count) > 0 => info!(listener, "the JWKS is available again"),
-                Ok(()) => {}
+            match self.reload(&log_dirs, &clock, !failures.is_failing()).await {
+                Ok(()) => {
+                    if let Some(lasted_seconds) = failures.ended() {
+                        info!(listener, lasted_seconds, "the JWKS is available again");
+                    }
+                }
                 Err(cause) => {
                     metrics.jwks_failures.inc();
-                    if is_reported {
+                    if let Some(lasted_seconds) = failures.failed() {
                         let TokenKeys { age_ms, .. } = self.report(&clock);
                         let has_keys = age_ms.is_some();
-                        error!(listener, jwks = %source, has_keys, age_ms, %cause, "the JWKS cannot be loaded");
+                        error!(listener, jwks = %source, has_keys, age_ms, %cause, lasted_seconds, "the JWKS cannot be loaded");
                     }
-                    failure_count += 1;
                 }
             }
 
             let interval = if source.is_file() { Duration::ZERO } else { self.settings.refresh_interval };
             let interval =
-                if failure_count > 0 { jittered(interval.min(RETRY_INTERVAL), rand::random()) } else { interval };
+                if failures.is_failing() { jittered(interval.min(RETRY_INTERVAL), rand::random()) } else { interval };
             sleep(RELOAD_INTERVAL_MIN).await;
             // A reload is due either way.
             let _ = timeout(interval.saturating_sub(RELOAD_INTERVAL_MIN), self.reload_wanted.notified()).await;
@@ -155,17 +157,19 @@ impl TokenValidator {
     /// Copies each new JWKS to the disk until it is cancelled. It is a task of its own, so that no login waits for a disk.
     pub async fn keep_stored(self: Arc<Self>, log_dirs: Vec<PathBuf>) {
         let Some(stored) = &self.stored else { return stored_keys::discard(&self.listener, &log_dirs).await };
-        let (mut loaded, mut has_failed) = (self.loaded.subscribe(), false);
+        let (mut loaded, failures) = (self.loaded.subscribe(), Lasting::new());
         loop {
             let jwks = loaded.borrow_and_update().jwks.clone();
             if let Some(jwks) = jwks {
-                let outcome = stored.write(&log_dirs, jwks).await;
-                if let (Err(cause), false) = (&outcome, has_failed) {
-                    warn!(listener = self.listener, %cause, "the JWKS cannot be stored for the next start");
+                if let Err(cause) = stored.write(&log_dirs, jwks).await {
+                    if let Some(lasted_seconds) = failures.failed() {
+                        warn!(listener = self.listener, %cause, lasted_seconds, "the JWKS cannot be stored for the next start");
+                    }
+                } else if let Some(lasted_seconds) = failures.ended() {
+                    info!(listener = self.listener, lasted_seconds, "the JWKS is stored again");
                 }
-                has_failed = outcome.is_err();
             }
-            if has_failed {
+            if failures.is_failing() {
                 sleep(RETRY_INTERVAL).await;
             } else if loaded.changed().await.is_err() {
                 return;
@@ -208,4 +212,3 @@ impl Loaded {
 const RELOAD_INTERVAL_MIN: Duration = Duration::from_secs(2);
 const RELOAD_WAIT_MAX: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-const FAILURES_PER_REMINDER: u64 = 60;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use thalweg_model::MonoTime;
 use thalweg_proto::metadata::command::Kind;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -13,6 +14,7 @@ use crate::planner::drains::{Drains, unfinished};
 /// Never returns; dropped when the leadership ends.
 pub(crate) async fn run(members: &Members) {
     let (began, mut drains) = (Instant::now(), Drains::default());
+    let refusals = Lasting::new();
     loop {
         sleep(LOOK_INTERVAL).await;
         let mut taken = std::mem::take(&mut drains);
@@ -32,7 +34,11 @@ pub(crate) async fn run(members: &Members) {
                 info!(moves = plan.steps.len(), "starting a plan for the replicas that are left on draining brokers");
             }
             if let Err(cause) = members.decide(command).await {
-                warn!(%cause, "a drain cannot continue yet");
+                if let Some(lasted_seconds) = refusals.failed_for(LEADER_CHANGE) {
+                    warn!(%cause, lasted_seconds, "a drain cannot continue yet");
+                }
+            } else if let Some(lasted_seconds) = refusals.ended() {
+                info!(lasted_seconds, "the drain continues");
             }
         }
     }

@@ -28,6 +28,7 @@ use thalweg_proto::headers::with_access;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::nodes_client::NodesClient;
 use thalweg_proto::v1::{AddCoordinatorRequest, IdentifyResponse, KafkaError, OfferRequest};
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tracing::{info, warn};
@@ -110,7 +111,7 @@ impl Formation {
     /// Returns why this node cannot go on.
     async fn attend(&self) -> String {
         let mut told = String::new();
-        let mut strangers = BTreeSet::new();
+        let strangers = Lasting::new();
         loop {
             if self.is_settled() {
                 let _ = tokio::time::timeout(WATCH_INTERVAL, self.me.addresses.corrected.notified()).await;
@@ -130,10 +131,14 @@ impl Formation {
             let mut answers = self.ask_all().await;
             search::find_missing(&self.me, &self.network, &mut answers).await;
             let found = drop_strangers(&mut answers, self.me.node_id, self.me.cluster());
-            for peer in found.difference(&strangers) {
-                warn!(%peer, "another node responds at a coordinator's address, and is ignored");
+            let peers = Vec::from_iter(found.iter().map(ToString::to_string)).join(",");
+            if found.is_empty() {
+                if let Some(lasted_seconds) = strangers.ended() {
+                    info!(lasted_seconds, "no other node responds at a coordinator's address any more");
+                }
+            } else if let Some(lasted_seconds) = strangers.failed_as(&peers, Duration::ZERO) {
+                warn!(peers, lasted_seconds, "another node responds at a coordinator's address, and is ignored");
             }
-            strangers = found;
             self.me.is_left_out.store(self.left_out(&answers).is_some(), Ordering::Relaxed);
             self.me.referral.send_replace(self.referral(&answers));
             if self.is_settled() {
@@ -330,10 +335,12 @@ impl Formation {
             return Err(self.me.refused(refused.message));
         }
 
+        static REFUSALS: Lasting = Lasting::new();
         if refused.code == 0 {
+            REFUSALS.ended();
             self.me.new_broker.send_replace(None);
-        } else {
-            warn!(reason = refused.message, "not a coordinator of the cluster yet");
+        } else if let Some(lasted_seconds) = REFUSALS.failed_for(LEADER_CHANGE) {
+            warn!(reason = refused.message, lasted_seconds, "not a coordinator of the cluster yet");
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use openraft::ChangeMembers;
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::AdmitCoordinator;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -17,13 +18,18 @@ use crate::shell::raft::blocking::blocking_if;
 /// Never returns; dropped when the leadership ends.
 pub async fn run(members: &Members) {
     let mut last = (Vec::new(), Instant::now());
+    let (coordinators, brokers) = (Lasting::new(), Lasting::new());
     loop {
         sleep(if last.1.elapsed() < LOOK_INTERVAL { BUSY_INTERVAL } else { LOOK_INTERVAL }).await;
         if members.level() < features::LEVEL_OF_RECOVERY {
             continue;
         }
         if let Err(cause) = retire_coordinators(members).await {
-            warn!(%cause, "a replaced coordinator cannot be retired yet");
+            if let Some(lasted_seconds) = coordinators.failed_for(LEADER_CHANGE) {
+                warn!(%cause, lasted_seconds, "a replaced coordinator cannot be retired yet");
+            }
+        } else if let Some(lasted_seconds) = coordinators.ended() {
+            info!(lasted_seconds, "replaced coordinators can be retired again");
         }
         let has_fenced = members.shared.machine().state().brokers().any(|(_, broker)| broker.fenced && broker.draining);
         let steps = blocking_if(has_fenced, || next_steps(members.shared.machine().state()));
@@ -41,7 +47,11 @@ pub async fn run(members: &Members) {
             }
         }
         if let Err(cause) = members.decide_all(steps.iter().map(Step::command).collect()).await {
-            warn!(%cause, "a replaced broker cannot be retired yet");
+            if let Some(lasted_seconds) = brokers.failed() {
+                warn!(%cause, lasted_seconds, "a replaced broker cannot be retired yet");
+            }
+        } else if let Some(lasted_seconds) = brokers.ended() {
+            info!(lasted_seconds, "replaced brokers can be retired again");
         }
         last = (steps, Instant::now());
     }

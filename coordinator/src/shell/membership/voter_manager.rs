@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -30,7 +31,7 @@ impl Staffing {
 
     /// Never returns; dropped when the leadership ends.
     pub async fn run(&self) {
-        let mut told = String::new();
+        let failures = Lasting::new();
         // Voters that do not answer, and since when.
         let mut silent: BTreeMap<u64, Instant> = BTreeMap::new();
         // Spare ones that could not be made voters: others are tried first.
@@ -44,8 +45,12 @@ impl Staffing {
             if unfinished.is_some() {
                 if unfinished == joint
                     && let Err(cause) = self.members.finish().await
+                    && let Some(lasted_seconds) = failures.failed_for(LEADER_CHANGE)
                 {
-                    warn!(reason = cause.to_string(), "could not finish a change of who coordinates, trying again");
+                    warn!(
+                        reason = cause.to_string(),
+                        lasted_seconds, "could not finish a change of who coordinates, trying again"
+                    );
                 }
                 joint = unfinished;
                 continue;
@@ -76,14 +81,15 @@ impl Staffing {
             };
             let spares = change.add.iter().map(|id| (*id, addresses.remove(id).unwrap_or_default())).collect();
             match self.members.replace(spares, &change.drop).await {
-                Ok(()) => info!(%change, voters = situation.voters.len(), "changed who coordinates"),
-                // It is looked at again; said once.
+                Ok(()) => {
+                    let lasted_seconds = failures.ended();
+                    info!(%change, voters = situation.voters.len(), lasted_seconds, "changed who coordinates");
+                }
                 Err((id, cause)) => {
                     failed.extend(id);
                     let reason = cause.to_string();
-                    if reason != told {
-                        warn!(%change, reason, "could not change who coordinates, trying again");
-                        told = reason;
+                    if let Some(lasted_seconds) = failures.failed_as(&reason, std::time::Duration::ZERO) {
+                        warn!(%change, reason, lasted_seconds, "could not change who coordinates, trying again");
                     }
                 }
             }

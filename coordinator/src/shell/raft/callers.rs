@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use thalweg_model::TopicId;
+use thalweg_model::lasting::REMINDER_INTERVAL;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::error;
@@ -124,4 +125,3 @@ impl FromStr for Recall {
 /// The header of an Identify request that carries a [`Recall`]. Earlier versions ignore it.
 pub(crate) const RECALL: &str = "thalweg-recall";
 const LISTENING_STEP: Duration = Duration::from_millis(500);
-const REMINDER_INTERVAL: Duration = Duration::from_secs(30);

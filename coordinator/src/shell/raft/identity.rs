@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use thalweg_model::TopicId;
+use thalweg_model::{NodeId, TopicId};
 use thalweg_proto::dismissal::Dismissal;
 use thalweg_proto::v1::BrokerAccess;
 use thalweg_proto::v1::RaftParties;
@@ -20,6 +20,7 @@ use super::addresses::Addresses;
 use super::blocking::blocking;
 use super::callers::{Caller, Callers};
 use super::codec;
+use super::stops::Stops;
 use super::types::{CoordinatorNode, LogId, Membership};
 use crate::error::CoordinatorError;
 use crate::store::{Batch, KvStore, Space};
@@ -44,9 +45,12 @@ pub struct Identity {
     is_outdated: AtomicBool,
     pub(crate) callers: Callers,
     pub(crate) addresses: Addresses,
+    pub(crate) stops: Stops,
     /// 0 without a certificate.
     pub(crate) certificate_expires_at_ms: AtomicI64,
     pub(crate) rack: OnceLock<String>,
+    /// The broker in this process, which stops with the coordinator. Its id is negative while it starts.
+    pub(crate) broker: Mutex<Option<NodeId>>,
     /// The settings of this node's new broker, until a leader has accepted the node.
     pub(crate) new_broker: watch::Sender<Option<BrokerAccess>>,
     /// Another coordinator has a newer membership without this node, whose own log may never say so.
@@ -102,7 +106,10 @@ impl Positions {
 pub enum Refusal {
     #[error("the call does not say who asks whom")]
     Anonymous,
-    #[error("this is coordinator {ours}, not {asked}; two addresses are mixed up")]
+    #[error(
+        "the address of coordinator {asked} now belongs to coordinator {ours}. If that node returned with an empty disk, it \
+         replaces coordinator {asked}; otherwise check the advertised addresses"
+    )]
     OtherNode { ours: u64, asked: u64 },
     #[error(
         "coordinator {node_id} here does not have the data that the cluster knows: its data directory was lost or replaced. \
@@ -164,9 +171,11 @@ impl Identity {
             is_outdated: AtomicBool::new(false),
             callers: Callers::default(),
             addresses: Addresses::default(),
+            stops: Stops::new(),
             certificate_expires_at_ms: AtomicI64::new(0),
             new_broker: watch::Sender::new(None),
             rack: OnceLock::new(),
+            broker: Mutex::new(None),
             is_left_out: Arc::default(),
             referral: watch::Sender::new(None),
         })

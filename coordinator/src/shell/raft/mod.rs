@@ -22,6 +22,7 @@ pub mod rpc_codec;
 pub(crate) mod schema_feed;
 pub mod snapshot;
 pub mod state_machine;
+pub(crate) mod stops;
 pub mod timers;
 mod turns;
 pub mod types;

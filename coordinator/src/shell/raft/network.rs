@@ -23,6 +23,7 @@ use thalweg_model::growing_timeout::GrowingTimeout;
 use thalweg_node_tls::{NodeTls, REVOKED_KEY};
 use thalweg_proto::v1;
 use thalweg_proto::v1::raft_client::RaftClient;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting, PLANNED_RESTART};
 use thalweg_world::sync::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -37,6 +38,7 @@ use super::callers::{RECALL, Recall};
 use super::codec::{log_id_to, vote_to};
 use super::identity::Identity;
 use super::rpc_codec as raft;
+use super::stops::Stops;
 use super::types::{CoordinatorNode, TypeConfig, Vote};
 use crate::store::SnapshotFile;
 use crate::timing::{RaftTiming, append_timeout};
@@ -53,10 +55,14 @@ pub struct Network {
 #[derive(Default)]
 struct Shared {
     channels: BTreeMap<(String, Lane, Option<u64>), Channel>,
-    /// What each node refused last, so that it is said once.
-    refusals: BTreeMap<u64, String>,
-    /// Addresses at which authentication has failed, so that it is logged once.
-    unauthenticated: BTreeSet<String>,
+    /// Nodes whose last answer was a refusal.
+    refusals: BTreeSet<u64>,
+    /// By id: failed and refused calls.
+    failures: BTreeMap<u64, Lasting>,
+    /// Nodes whose last failure followed a planned stop.
+    stopped: BTreeSet<u64>,
+    /// By address: failures of authentication.
+    unauthenticated: BTreeMap<String, Lasting>,
     /// Nodes whose last call failed.
     unreachable: BTreeSet<u64>,
     /// By id: the identity and address of a node that identified itself while Raft's requests to it were failing.
@@ -113,18 +119,16 @@ impl Network {
     /// No node answers in time.
     pub async fn identify(&self, address: &str) -> Result<v1::IdentifyResponse, Status> {
         let mut client = RaftClient::new(self.channel(address, Lane::Heartbeat, None)?);
-        let mut request = timed(v1::IdentifyRequest {}, self.timing.election_timeout() * 2);
-        if let Some(cluster_id) = self.me.cluster_id() {
-            let (id, own) = (self.me.node_id, self.me.addresses.own_or(""));
-            let recovery_index = self.me.positions.recovery_index();
-            Introduction { cluster_id, id, recovery_index, address: own, called: address.to_owned() }
-                .write(request.metadata_mut());
+        let response = client.identify(self.introduction(address)).await;
+        let (headers, node, _) = response.inspect_err(|status| self.note_refusal(address, status))?.into_parts();
+        let refusals = self.shared.lock().unauthenticated.remove(address);
+        if let Some(lasted_seconds) = refusals.and_then(|refusals| refusals.ended()) {
+            info!(address, lasted_seconds, "authentication with a coordinator works again");
         }
 
-        let response = client.identify(request).await.inspect_err(|status| self.note_refusal(address, status));
-        let (headers, node, _) = response?.into_parts();
         let is_ours = self.me.cluster().as_ref() == Some(&node.cluster_id);
         if is_ours && node.id != self.me.node_id {
+            self.me.stops.answered(&node);
             self.me.addresses.answered(address, &node, &headers).await;
         }
         if is_ours && self.is_failing(node.id) {
@@ -132,6 +136,35 @@ impl Network {
             shared.located.insert(node.id, (node.identity.clone(), address.to_owned()));
         }
         Ok(node)
+    }
+
+    /// The broker in the process of coordinator `id`. `None` also if it does not answer, or its version does not say.
+    pub(crate) async fn broker_beside(&self, id: u64, address: &str) -> Option<thalweg_model::NodeId> {
+        let mut client = RaftClient::new(self.channel(address, Lane::Heartbeat, None).ok()?);
+        let request = timed(v1::IdentifyRequest {}, self.timing.election_timeout() * 2);
+        let (headers, node, _) = client.identify(request).await.ok()?.into_parts();
+        let is_other = node.id != id || (!node.cluster_id.is_empty() && self.me.cluster() != Some(node.cluster_id));
+        headers.get(BROKER).filter(|_| !is_other)?.to_str().ok()?.parse().ok().map(thalweg_model::NodeId)
+    }
+
+    fn introduction(&self, address: &str) -> Request<v1::IdentifyRequest> {
+        let mut request = timed(v1::IdentifyRequest {}, self.timing.election_timeout() * 2);
+        if let Some(cluster_id) = self.me.cluster_id() {
+            let (id, own) = (self.me.node_id, self.me.addresses.own_or(""));
+            let recovery_index = self.me.positions.recovery_index();
+            Introduction { cluster_id, id, recovery_index, address: own, called: address.to_owned() }
+                .write(request.metadata_mut());
+            self.me.stops.introduce(request.metadata_mut());
+        }
+        request
+    }
+
+    /// Tells the coordinator at `address` that this one stops in order. If that fails, it logs the stop as a fault.
+    pub(crate) async fn announce_stop(&self, address: &str) {
+        let Ok(channel) = self.channel(address, Lane::Heartbeat, None) else { return };
+        let (mut client, mut request) = (RaftClient::new(channel), self.introduction(address));
+        Stops::announce(request.metadata_mut());
+        let _ = tokio::time::timeout(self.timing.election_timeout(), client.identify(request)).await;
     }
 
     /// Whether coordinator `id` exchanges packets of full size at an address, within an election timeout.
@@ -164,7 +197,7 @@ impl Network {
     /// Whether the last request to a node failed or was refused.
     pub(crate) fn is_failing(&self, id: u64) -> bool {
         let shared = self.shared.lock();
-        shared.unreachable.contains(&id) || shared.refusals.contains_key(&id)
+        shared.unreachable.contains(&id) || shared.refusals.contains(&id)
     }
 
     /// A connection for other calls than Raft's.
@@ -210,9 +243,11 @@ impl Network {
 
     fn reached(&self, id: u64) {
         let mut shared = self.shared.lock();
-        if shared.unreachable.remove(&id) {
-            info!(coordinator = id, "another coordinator answers again");
+        if let Some(lasted_seconds) = shared.failures.get(&id).and_then(Lasting::ended) {
+            info!(coordinator = id, lasted_seconds, "another coordinator answers again");
         }
+        shared.unreachable.remove(&id);
+        shared.stopped.remove(&id);
         shared.refusals.remove(&id);
     }
 
@@ -221,27 +256,55 @@ impl Network {
         let mut shared = self.shared.lock();
         if status.metadata().contains_key(REVOKED_KEY) {
             self.me.fail(self.me.refused(status.message().to_owned()));
-        } else if thalweg_node_tls::is_refusal(status) && shared.unauthenticated.insert(address.to_owned()) {
+        } else if thalweg_node_tls::is_refusal(status)
+            && let Some(lasted_seconds) =
+                shared.unauthenticated.entry(address.to_owned()).or_default().failed_for(LEADER_CHANGE)
+        {
             warn!(
                 address,
+                lasted_seconds,
                 reason = told(status),
                 "authentication with a coordinator failed; check node.tls.dir on both"
             );
         }
     }
 
-    /// A failure is said once, and so is a refusal; one that ends this node ends it.
+    /// Records a failed call. A refusal may end this node.
     fn note(&self, id: u64, status: &Status) {
         if status.metadata().contains_key(SUPERSEDED) {
             self.me.fail_as_outdated(status.message().to_owned());
         }
         let mut shared = self.shared.lock();
-        if status.code() == Code::FailedPrecondition
-            && shared.refusals.insert(id, status.message().to_owned()).as_deref() != Some(status.message())
-        {
-            warn!(coordinator = id, reason = status.message(), "another coordinator refuses to work with this one");
-        } else if status.code() != Code::FailedPrecondition && shared.unreachable.insert(id) {
-            warn!(coordinator = id, reason = told(status), "another coordinator does not answer");
+        if status.code() == Code::FailedPrecondition {
+            shared.refusals.insert(id);
+            if let Some(lasted_seconds) =
+                shared.failures.entry(id).or_default().failed_as(status.message(), Duration::ZERO)
+            {
+                warn!(
+                    coordinator = id,
+                    reason = status.message(),
+                    lasted_seconds,
+                    "another coordinator refuses to work with this one"
+                );
+            }
+            return;
+        }
+
+        shared.unreachable.insert(id);
+        // If this node's own certificate is revoked, it ends and says why.
+        if status.metadata().contains_key(REVOKED_KEY) {
+            return;
+        }
+        let is_planned = self.me.stops.is_planned(id);
+        if is_planned && shared.stopped.insert(id) {
+            info!(coordinator = id, "another coordinator has stopped");
+        } else if !is_planned && shared.stopped.remove(&id) {
+            // It has started again, and the time of its stop does not count.
+            shared.failures.remove(&id);
+        }
+        let grace = if is_planned { PLANNED_RESTART } else { SILENCE_GRACE };
+        if let Some(lasted_seconds) = shared.failures.entry(id).or_default().failed_for(grace) {
+            warn!(coordinator = id, reason = told(status), lasted_seconds, "another coordinator does not answer");
         }
     }
 
@@ -502,8 +565,12 @@ const HEARTBEAT: &str = "thalweg-heartbeat";
 pub(crate) const PADDING: &str = "thalweg-padding";
 /// More than a jumbo frame, and less than the 16 KiB that metadata may take.
 const PADDING_BYTES: usize = 10_000;
+/// The header of an Identify response that has [`Identity::broker`].
+pub(crate) const BROKER: &str = "thalweg-broker-beside";
 /// Of one part of a snapshot.
 pub const PART_BYTES: usize = 1 << 20;
+/// A single late answer is no fault.
+const SILENCE_GRACE: Duration = Duration::from_secs(3);
 const CHANNELS_MAX: usize = 1_024;
 const PARTS_QUEUED: usize = 4;
 const ANSWER_BYTES_MAX: usize = 64 << 10;

@@ -5,7 +5,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use thalweg_model::Backoff;
+use thalweg_model::lasting::{LEADER_CHANGE, LastingCause};
+use thalweg_model::{Backoff, MonoTime};
 use thalweg_proto::v1::SchemaPosition;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -66,14 +67,17 @@ impl Replica {
 
     /// Runs until its task is aborted.
     pub async fn follow(self: Arc<Self>) {
-        let mut backoff = BACKOFF;
+        let (mut backoff, mut outage, began) = (BACKOFF, LastingCause::NONE, Instant::now());
         loop {
             let cause = self.follow_stream().await;
-            if self.progress.borrow().failure.is_none() {
-                warn!(cause, "the schema registry cannot follow the coordinators, and tries again");
-            }
+            let now = MonoTime::ZERO.plus(began.elapsed());
             if self.is_following() {
                 backoff.reset();
+                // The stream has logged the end.
+                outage.ended(now);
+            }
+            if let Some(lasted_seconds) = outage.failed(now, LEADER_CHANGE, 0) {
+                warn!(cause, lasted_seconds, "the schema registry cannot follow the coordinators, and tries again");
             }
             self.set_failure(cause);
             sleep(backoff.next(rand::random())).await;

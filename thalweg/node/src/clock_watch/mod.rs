@@ -18,6 +18,8 @@ use thalweg_proto::v1::clocks_client::ClocksClient;
 use thalweg_proto::v1::{self, ClockNode, ClockStanding, CompareClocksRequest, CompareClocksResponse};
 use thalweg_wire::clocks::{ClockDoubt, ClockReport, DoubtCause};
 use thalweg_world::Clock;
+use thalweg_world::lasting::Lasting;
+use thalweg_world::net::own_address;
 use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 use tracing::{info, warn};
@@ -160,21 +162,27 @@ impl ClockWatch {
     }
 
     fn announce(&mut self, now: Reading) {
+        static FAULT: Lasting = Lasting::new();
         let doubt = self.guard.doubt(now);
         self.error_seconds.set(doubt.map_or(0, |(_, ahead_ms)| ahead_ms / 1_000));
         match (std::mem::replace(&mut self.doubt, doubt), doubt) {
-            (Some((before, _)), Some((cause, _))) if before == cause => {}
+            (Some((Standing::Rebooted, _)), Some((Standing::Rebooted, _))) => {}
             (_, Some((Standing::Rebooted, off_ms))) => {
                 info!(
                     off_ms,
                     "only this machine's clock says how long it was off; expiry leaves that time out for now"
                 );
             }
-            (_, Some((Standing::Disagrees, ahead_ms))) => {
-                warn!(ahead_ms, "this machine's clock disagrees with other nodes; nothing expires by it");
+            (_, Some((cause, ahead_ms))) => {
+                let fault = if cause == Standing::Disagrees { "disagrees with other nodes" } else { "has jumped" };
+                if let Some(lasted_seconds) = FAULT.failed_as(fault, std::time::Duration::ZERO) {
+                    warn!(ahead_ms, lasted_seconds, "this machine's clock {fault}; nothing expires by it");
+                }
             }
-            (_, Some((_, ahead_ms))) => warn!(ahead_ms, "this machine's clock has jumped; nothing expires by it"),
-            (Some(_), None) => info!("this machine's clock is trusted again"),
+            (Some(_), None) => {
+                let lasted_seconds = FAULT.ended();
+                info!(lasted_seconds, "this machine's clock is trusted again");
+            }
             (None, None) => {}
         }
     }
@@ -211,7 +219,7 @@ fn addresses(broker: Option<&Arc<Services>>, coordinator: Option<&Coordinator>) 
         Some(others) => others.into_iter().map(|member| member.address).collect(),
         None => broker.map(|broker| broker.coordinators.addresses()).unwrap_or_default(),
     };
-    addresses.extend(coordinator.map(|own| own.local_addr().to_string()));
+    addresses.extend(coordinator.map(|own| own_address(own.local_addr()).to_string()));
     addresses
 }
 

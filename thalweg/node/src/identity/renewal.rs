@@ -14,6 +14,7 @@ use thalweg_proto::v1::{CertificateRequest, FetchCaKeyRequest};
 use thalweg_security::authority::{Authority, CA_KEY, NewKey};
 use thalweg_security::subject::now;
 use thalweg_security::tls::SETTLE_TIME;
+use thalweg_world::lasting::Lasting;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 use tracing::{debug, error, info};
@@ -30,7 +31,7 @@ pub(super) struct Renewal {
     pub tls: Arc<NodeTls>,
 }
 
-/// Counts consecutive failures, to space out retries and log lines.
+/// Counts consecutive failures, to space out retries.
 #[derive(Default)]
 struct Failures {
     count: u32,
@@ -43,6 +44,7 @@ impl Renewal {
         let this = Arc::new(self);
         let (mut failures, mut key_failures) = (Failures::default(), Failures::default());
         let mut refreshed_at: Option<Instant> = None;
+        let errors = Lasting::new();
         loop {
             let new_digest = this.on_disk(|this| Ok(this.files.digest())).await.unwrap_or(digest);
             if new_digest != digest {
@@ -67,8 +69,17 @@ impl Renewal {
                 let outcome = this.refresh(has_changed).await;
                 failures.note(matches!(outcome, Ok(true)));
                 // The first failure may be a read between the writes of a certificate and its key.
-                if let (Err(cause), 2) = (outcome, failures.count % FAILURES_PER_REMINDER) {
-                    error!(cause = format!("{cause:#}"), "the node's certificate cannot be updated");
+                if let Err(cause) = outcome {
+                    if failures.count > 1
+                        && let Some(lasted_seconds) = errors.failed()
+                    {
+                        error!(
+                            cause = format!("{cause:#}"),
+                            lasted_seconds, "the node's certificate cannot be updated"
+                        );
+                    }
+                } else if let Some(lasted_seconds) = errors.ended() {
+                    info!(lasted_seconds, "the node's certificate can be updated again");
                 }
             }
             if key_failures.allow_retry() && this.on_disk(|this| Ok(this.needs_ca_key())).await.unwrap_or(false) {
@@ -215,6 +226,5 @@ impl Failures {
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
-const FAILURES_PER_REMINDER: u32 = 30;
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const CALL_STAGGER: Duration = Duration::from_millis(200);

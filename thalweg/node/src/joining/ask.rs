@@ -15,6 +15,7 @@ use thalweg_proto::v1::{
     CertificateRequest, EnrollRequest, EnrollResponse, JoinClusterRequest, JoinClusterResponse, Levels,
 };
 use thalweg_security::authority::NewKey;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::time::{Instant, sleep};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::metadata::MetadataMap;
@@ -77,7 +78,7 @@ fn own_addresses(config: &NodeConfig, cluster: &str) -> Result<Vec<String>> {
 async fn ask_patiently(address: &str, application: &Application) -> Result<EnrollResponse> {
     let deadline = Instant::now() + PATIENCE;
     let mut backoff = Backoff::from_millis(100, 2_000);
-    let mut is_told = false;
+    let outage = Lasting::new();
     loop {
         let cause = match ask_once(address, application).await? {
             Ok(answer) => return Ok(answer),
@@ -92,8 +93,8 @@ async fn ask_patiently(address: &str, application: &Application) -> Result<Enrol
                 PATIENCE.as_secs()
             );
         }
-        if !std::mem::replace(&mut is_told, true) {
-            warn!(address, cause, "no coordinator answers yet, asking again");
+        if let Some(lasted_seconds) = outage.failed_for(LEADER_CHANGE) {
+            warn!(address, cause, lasted_seconds, "no coordinator answers yet, asking again");
         }
         sleep(wait).await;
     }

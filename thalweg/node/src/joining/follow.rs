@@ -10,11 +10,12 @@ use thalweg_coordinator::CoordinatorPeer;
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::{DescribeCoordinatorsRequest, DescribeCoordinatorsResponse};
+use thalweg_world::lasting::Lasting;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 use tonic::Response;
 use tonic::transport::Endpoint;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::ask::named_leader;
 use crate::node::config::membership::Membership;
@@ -32,8 +33,9 @@ pub async fn follow_coordinators(
     heard: impl Fn() -> Vec<String>,
     learn: impl Fn(Vec<String>),
 ) {
+    let failures = Lasting::new();
     loop {
-        let mut pause = SEARCH_INTERVAL;
+        let (mut pause, mut outcome) = (SEARCH_INTERVAL, Ok(()));
         match block_in_place(|| Membership::load(&data_dir)) {
             Ok(Some(known)) => {
                 let recorded = block_in_place(|| CoordinatorDir::new(&data_dir).members());
@@ -49,16 +51,22 @@ pub async fn follow_coordinators(
                     // The listed addresses may be outdated, or of no use from this machine.
                     usable.extend(seed.clone().filter(|seed| *seed == listing.source));
                     learn(usable);
-                    if now != known
-                        && let Err(error) = block_in_place(|| now.store(&data_dir))
-                    {
-                        warn!("{error:#}");
+                    if now != known {
+                        outcome = block_in_place(|| now.store(&data_dir));
                     }
                 }
             }
             Ok(None) => return,
-            Err(error) => warn!("{error:#}"),
+            Err(error) => outcome = Err(error),
         }
+        if let Err(error) = outcome {
+            if let Some(lasted_seconds) = failures.failed() {
+                warn!(lasted_seconds, "{error:#}");
+            }
+        } else if let Some(lasted_seconds) = failures.ended() {
+            info!(lasted_seconds, "the list of coordinators can be stored again");
+        }
+
         sleep(thalweg_model::jittered(pause, rand::random())).await;
     }
 }

@@ -18,9 +18,10 @@ use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::raft_client::RaftClient;
 use thalweg_proto::v1::{CreateTopicsRequest, IdentifyRequest, IdentifyResponse};
 use thalweg_world::disk::RealDisk;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::time::{sleep, timeout};
 use tonic::transport::Endpoint;
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 
 use crate::node::config::NodeConfig;
 use crate::node::data_dir::coordinator::CoordinatorDir;
@@ -60,13 +61,15 @@ pub async fn open_store(config: &mut NodeConfig) -> Result<RocksStore> {
     }
     warn!(%cause, "the coordinator's store cannot be used; this node casts no vote until it is rebuilt from the others");
     let cluster_id = known_cluster(config);
-    for attempt in 1_u64.. {
+    let outage = Lasting::new();
+    loop {
         let surveyed = survey(&peers, config.tls.as_ref()).await;
         if surveyed.iter().flatten().any(|peer| peer.has_quorum && !peer.is_stranger_to(cluster_id.as_deref())) {
             break;
         }
-        if attempt.is_multiple_of(ATTEMPTS_PER_REMINDER) {
+        if let Some(lasted_seconds) = outage.failed_for(LEADER_CHANGE) {
             error!(
+                lasted_seconds,
                 "the other coordinators have no leader to rebuild this one from; start them. If the majority is lost for good, \
                  recover from an undamaged coordinator; if there is none, stop this node and {way_out}"
             );
@@ -134,15 +137,22 @@ fn had_connected(status: &tonic::Status) -> bool {
 
 /// Keeps the list of members on disk up to date.
 pub async fn record_members(dir: CoordinatorDir, coordinator: &Coordinator) -> Infallible {
-    let mut recorded = dir.members();
+    let (mut recorded, failures) = (dir.members(), Lasting::new());
     loop {
         if let Some(members) = coordinator.other_members().filter(|members| *members != recorded) {
             let dir = dir.clone();
             let written = tokio::task::spawn_blocking(move || dir.write_members(&members).map(|()| members)).await;
             match written.unwrap_or_else(|cause| Err(cause.into())) {
-                Ok(members) => recorded = members,
+                Ok(members) => {
+                    recorded = members;
+                    if let Some(lasted_seconds) = failures.ended() {
+                        info!(lasted_seconds, "the list of coordinators is written again");
+                    }
+                }
                 Err(cause) => {
-                    warn!(%cause, "the list of coordinators cannot be written, trying again");
+                    if let Some(lasted_seconds) = failures.failed() {
+                        warn!(%cause, lasted_seconds, "the list of coordinators cannot be written, trying again");
+                    }
                     sleep(WRITE_RETRY_INTERVAL).await;
                 }
             }
@@ -171,7 +181,11 @@ pub fn needs_restart(
 
 /// Runs the program again in this process, with the same arguments. Returns only if that fails.
 pub fn restart(failure: Error) -> Error {
-    warn!(reason = %failure, "restarting the node");
+    if Dismissal::is_removal(&failure.to_string()) {
+        info!(reason = %failure, "restarting the node");
+    } else {
+        warn!(reason = %failure, "restarting the node");
+    }
     crate::node::process::stdio::drain();
     let cause = match std::env::current_exe() {
         Ok(program) => Command::new(program).args(std::env::args_os().skip(1)).exec(),
@@ -181,6 +195,5 @@ pub fn restart(failure: Error) -> Error {
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-const ATTEMPTS_PER_REMINDER: u64 = 30;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(30);

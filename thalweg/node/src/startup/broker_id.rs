@@ -14,6 +14,7 @@ use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::registry_client::RegistryClient;
 use thalweg_proto::v1::{BrokerRecord, FeedRequest};
 use thalweg_world::disk::RealDisk;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Response, Status};
@@ -65,10 +66,15 @@ fn stable_address(listener: &ListenerConfig) -> Option<(String, u32)> {
 
 async fn registered_brokers(config: &BrokerConfig) -> BTreeMap<i32, BrokerRecord> {
     let coordinators = CoordinatorClient::new(config.coordinators.clone());
+    let outage = Lasting::new();
     loop {
         match coordinators.call(PATIENCE, brokers_in_image).await {
             Ok(brokers) => return brokers,
-            Err(error) => warn!(%error, "no coordinator lists the brokers, trying again"),
+            Err(error) => {
+                if let Some(lasted_seconds) = outage.failed_for(LEADER_CHANGE) {
+                    warn!(%error, lasted_seconds, "no coordinator lists the brokers, trying again");
+                }
+            }
         }
         sleep(thalweg_model::jittered(RETRY_INTERVAL, rand::random())).await;
     }

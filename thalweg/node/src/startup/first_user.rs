@@ -10,6 +10,7 @@ use thalweg_broker::config::keys;
 use thalweg_common::password_file::{outer_spaces_warning, password_in};
 use thalweg_proto::LEVEL_OF_SECURITY;
 use thalweg_security::Secret;
+use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tracing::warn;
 
 use crate::node::process::stdio;
@@ -31,11 +32,16 @@ pub async fn create(broker: Option<&Broker>) -> Result<()> {
     let is_supported = services.image().level() >= LEVEL_OF_SECURITY;
     let services = Arc::clone(services);
     let creation = async move {
+        let failures = Lasting::new();
         while !services.has_had_users() {
             if services.image().level() >= LEVEL_OF_SECURITY {
                 match services.create_first_user(ADMIN, &password).await {
                     Ok(()) => break,
-                    Err((_, cause)) => warn!(cause, "the user {ADMIN} cannot be created yet; retrying"),
+                    Err((_, cause)) => {
+                        if let Some(lasted_seconds) = failures.failed_for(LEADER_CHANGE) {
+                            warn!(cause, lasted_seconds, "the user {ADMIN} cannot be created yet; retrying");
+                        }
+                    }
                 }
             }
             tokio::time::sleep(thalweg_model::jittered(RETRY_INTERVAL, rand::random())).await;

@@ -9,6 +9,7 @@ use thalweg_coordinator::store::{KvStore, ReopeningStore, shortage_of};
 use thalweg_model::TopicId;
 use thalweg_node_tls::NodeTls;
 use thalweg_world::disk::RealDisk;
+use thalweg_world::lasting::Lasting;
 use thalweg_world::{Clock, Shortage};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -61,7 +62,7 @@ pub async fn start_broker(
 
 /// Too few descriptors at the start are a mistake in the configuration, and stay an error.
 async fn wait_for_space<T>(mut step: impl AsyncFnMut() -> Result<T>) -> Result<T> {
-    let mut attempt_count = 0_u64;
+    let shortage = Lasting::new();
     loop {
         let error = match step().await {
             Ok(value) => return Ok(value),
@@ -70,13 +71,14 @@ async fn wait_for_space<T>(mut step: impl AsyncFnMut() -> Result<T>) -> Result<T
         if error.chain().find_map(|cause| shortage_of(cause.downcast_ref()?)) != Some(Shortage::Space) {
             return Err(error);
         }
-        if attempt_count.is_multiple_of(ATTEMPTS_PER_REMINDER) {
-            warn!(cause = format!("{error:#}"), "the disk is full; the node starts once some space is freed");
+        if let Some(lasted_seconds) = shortage.failed() {
+            warn!(
+                cause = format!("{error:#}"),
+                lasted_seconds, "the disk is full; the node starts once some space is freed"
+            );
         }
-        attempt_count += 1;
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-const ATTEMPTS_PER_REMINDER: u64 = 60;

@@ -7,6 +7,7 @@ use thalweg_client::link::catalog::LogBound;
 use thalweg_proto::link_kinds::Change as Kind;
 use thalweg_proto::{LEVEL_OF_COMPLETE_LINKS, v1};
 use thalweg_wire::link::SupervisorStatus;
+use thalweg_world::lasting::LEADER_CHANGE;
 use thalweg_world::sync::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -102,10 +103,12 @@ impl Supervisor {
             repeats: self.repeats.clone(),
         };
         let mut report = report.lock();
-        match (&report.status.source_error, error) {
-            (None, Some(error)) => warn!(link = name, error, "the link does not follow its source"),
-            (Some(_), None) => info!(link = name, "the link follows its source again"),
-            (None, None) | (Some(_), Some(_)) => {}
+        if let Some(error) = error {
+            if let Some(lasted_seconds) = report.source_failures.failed_for(LEADER_CHANGE) {
+                warn!(link = name, error, lasted_seconds, "the link does not follow its source");
+            }
+        } else if let Some(lasted_seconds) = report.source_failures.ended() {
+            info!(link = name, lasted_seconds, "the link follows its source again");
         }
         if report.status.late_writes.is_empty() && !status.late_writes.is_empty() {
             warn!(link = name, "the source has records that a promoted topic lacks; see `thalweg link status`");

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use thalweg_model::{ErrorCode, Offset};
 use thalweg_storage::{AbortedTxn, LogSlice, ReadError, skip_empty_batches};
-use tracing::error;
 
 use super::{PartitionRead, Records, Slices, file_slice, slices};
 use crate::partition::error_map;
@@ -97,8 +96,7 @@ impl ReadPlan {
         };
 
         if code == ErrorCode::KafkaStorageError {
-            error!(tp = %self.partition.tp(), offset = %self.from, %error, "a log cannot be read");
-            self.partition.integrity().suspect(self.partition.tp(), self.from);
+            self.partition.integrity().read_failed(self.partition.tp(), self.from, &error);
         }
         self.failed(code)
     }

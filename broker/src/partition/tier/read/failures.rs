@@ -9,7 +9,8 @@ use thalweg_bucket::layout::{PartitionFolder, rank};
 use thalweg_bucket::{BucketError, copies};
 use thalweg_model::MonoTime;
 use thalweg_proto::v1::ObjectEntry;
-use tracing::warn;
+use thalweg_world::lasting::Lasting;
+use tracing::{info, warn};
 
 use super::cache::Origin;
 use super::history;
@@ -27,6 +28,9 @@ pub(super) struct Item {
     /// Its name is that of no object, so no later read of it succeeds.
     is_placeholder: bool,
 }
+
+/// One cause for all partitions. Damage is logged for each object.
+static OUTAGE: Lasting = Lasting::new();
 
 pub(super) type Rank = (u64, u64, u32, u64, u32);
 
@@ -87,12 +91,11 @@ impl Failures {
 
     pub fn failed(&mut self, now: MonoTime, origin: &Origin, item: Item, error: BucketError) {
         let failure = Failure { error, at: now, partition: origin.partition.clone() };
-        let is_new = match failure.is_damage() {
-            true => !self.is_damaged(item),
-            false => self.0.range(Item::all_of(item.folder)).next().is_none(),
-        };
-        if is_new && let Some(partition) = origin.partition.upgrade() {
-            warn!(tp = %partition.tp(), error = %failure.error, "records cannot be read from the bucket");
+        if let Some(partition) = origin.partition.upgrade() {
+            let lasted_seconds = if failure.is_damage() { None } else { OUTAGE.failed() };
+            if lasted_seconds.is_some() || (failure.is_damage() && !self.is_damaged(item)) {
+                warn!(tp = %partition.tp(), error = %failure.error, lasted_seconds, "records cannot be read from the bucket");
+            }
         }
         if let Some(partition) = origin.partition.upgrade().filter(|_| failure.is_damage()) {
             partition.tier.suspect();
@@ -104,6 +107,10 @@ impl Failures {
 
     /// Also shows that the bucket is available again.
     pub fn succeeded(&mut self, item: Item) {
+        if let Some(lasted_seconds) = OUTAGE.ended() {
+            info!(lasted_seconds, "records can be read from the bucket again");
+        }
+
         let is_read = |other: Item| (other.rank, other.chunk) == (item.rank, item.chunk) || item.shortens(other);
         self.clear(Item::all_of(item.folder), |other, failure| is_read(*other) || !failure.is_damage());
     }

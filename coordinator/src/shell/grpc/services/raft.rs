@@ -17,7 +17,7 @@ use crate::shell::raft::addresses::Introduction;
 use crate::shell::raft::callers::{Caller, RECALL, Recall};
 use crate::shell::raft::codec::{invalid, log_id_from, vote_to};
 use crate::shell::raft::identity::{Identity, Refusal};
-use crate::shell::raft::network::{PADDING, PART_BYTES, SUPERSEDED};
+use crate::shell::raft::network::{BROKER, PADDING, PART_BYTES, SUPERSEDED};
 use crate::shell::raft::proposer::Raft;
 use crate::shell::raft::rpc_codec as codec;
 use crate::store::{KvStore, SnapshotFile};
@@ -109,7 +109,11 @@ impl RaftService for RaftPeers {
             && caller.id != self.me.node_id
             && require_coordinator(&request, caller.id).is_ok()
         {
+            self.me.stops.called(caller.id, request.metadata());
             self.me.addresses.introduced(caller, self.me.positions.recovery_index(), response.metadata_mut());
+        }
+        if let Some(broker) = *self.me.broker.lock() {
+            response.metadata_mut().insert(BROKER, broker.0.into());
         }
         if let Some(padding) = request.metadata().get(PADDING) {
             response.metadata_mut().insert(PADDING, padding.clone());

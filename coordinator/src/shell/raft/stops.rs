@@ -1,0 +1,86 @@
+//! Which coordinators have announced their stop, so that their silence is not logged as a fault. No decision depends on it.
+
+use std::collections::BTreeMap;
+
+use thalweg_proto::v1::IdentifyResponse;
+use thalweg_world::sync::Mutex;
+use tonic::metadata::{MetadataMap, MetadataValue};
+
+pub(crate) struct Stops {
+    /// Names this process in its calls of Identify.
+    process: u64,
+    /// By coordinator id, the process that stops. `None` if that node cannot announce a stop, as in earlier releases.
+    planned: Mutex<BTreeMap<u64, Option<u64>>>,
+}
+
+impl Stops {
+    pub fn new() -> Stops {
+        Stops { process: rand::random(), planned: Mutex::default() }
+    }
+
+    pub fn is_planned(&self, id: u64) -> bool {
+        self.planned.lock().contains_key(&id)
+    }
+
+    /// Coordinator `id` is being removed. Once its certificate is revoked, it can announce nothing.
+    pub fn expect_removal(&self, id: u64) {
+        self.planned.lock().insert(id, None);
+    }
+
+    /// Adds this process to a call of Identify.
+    pub fn introduce(&self, headers: &mut MetadataMap) {
+        headers.insert(PROCESS, MetadataValue::from(self.process));
+    }
+
+    /// Makes a call of Identify announce the stop of this process.
+    pub fn announce(headers: &mut MetadataMap) {
+        headers.insert(STOPPING, MetadataValue::from_static("1"));
+    }
+
+    /// Coordinator `id` has called Identify. A call that its announcement has overtaken does not withdraw that.
+    pub fn called(&self, id: u64, headers: &MetadataMap) {
+        let process: Option<u64> = headers.get(PROCESS).and_then(|value| value.to_str().ok()?.parse().ok());
+        let mut planned = self.planned.lock();
+        if headers.contains_key(STOPPING) || process.is_none() {
+            planned.insert(id, process);
+        } else if planned.get(&id) != Some(&process) {
+            planned.remove(&id);
+        }
+    }
+
+    /// A coordinator of this cluster has answered Identify.
+    pub fn answered(&self, node: &IdentifyResponse) {
+        if node.levels.is_none_or(|levels| levels.max < LEVEL_OF_ANNOUNCED_STOPS) {
+            self.planned.lock().insert(node.id, None);
+        }
+    }
+}
+
+const PROCESS: &str = "thalweg-process";
+const STOPPING: &str = "thalweg-stopping";
+/// Programs that support this level announce their stops, whatever the cluster's level is.
+const LEVEL_OF_ANNOUNCED_STOPS: u32 = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_announcement_holds_until_another_process_calls() {
+        let (own, first, second) = (Stops::new(), Stops::new(), Stops::new());
+        let is_planned_after = |caller: Option<&Stops>, is_stopping: bool| {
+            let mut headers = MetadataMap::new();
+            caller.inspect(|caller| caller.introduce(&mut headers));
+            if is_stopping {
+                Stops::announce(&mut headers);
+            }
+            own.called(2, &headers);
+            own.is_planned(2)
+        };
+        assert!(is_planned_after(None, false), "an earlier release");
+        assert!(!is_planned_after(Some(&first), false));
+        assert!(is_planned_after(Some(&first), true));
+        assert!(is_planned_after(Some(&first), false), "a late call");
+        assert!(!is_planned_after(Some(&second), false));
+    }
+}
