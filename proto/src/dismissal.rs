@@ -28,6 +28,16 @@ impl Dismissal {
             .or_else(|| CERTIFICATE_REVOKED.id_in(message).map(Dismissal::BrokerCertificateRevoked))
             .or_else(|| message.contains(RESTART_AFTER_RECOVERY).then_some(Dismissal::Recovered))
     }
+
+    /// Whether a refusal says that the node was removed. A certificate may also be revoked while its broker stays a member.
+    #[doc(hidden)]
+    pub fn is_removal(message: &str) -> bool {
+        match Dismissal::decode(message) {
+            Some(Dismissal::CoordinatorRemoved(_) | Dismissal::BrokerRemoved(_)) => true,
+            Some(Dismissal::BrokerCertificateRevoked(_)) => message.contains(REVOKED_BY_REMOVAL),
+            Some(Dismissal::Recovered) | None => false,
+        }
+    }
 }
 
 impl fmt::Display for Dismissal {
@@ -57,6 +67,9 @@ impl Phrase {
     }
 }
 
+/// Follows the phrase of [`Dismissal::BrokerCertificateRevoked`].
+#[doc(hidden)]
+pub const REVOKED_BY_REMOVAL: &str = "because it was removed";
 const COORDINATOR_REMOVED: Phrase = Phrase { before: "coordinator ", after: " was removed" };
 const BROKER_REMOVED: Phrase = Phrase { before: "broker ", after: " was in this cluster" };
 const CERTIFICATE_REVOKED: Phrase = Phrase { before: "the certificate of broker ", after: " is revoked" };

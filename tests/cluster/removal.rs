@@ -30,10 +30,10 @@ fn the_leading_founder_is_removed(shape: Shape, refusal: &str) {
     assert_eq!(column(&cli.json("broker list"), "state"), json!(["active", "active", "active", "active"]));
 
     cli.ok(&format!("node remove {} --yes", nodes.kafka[&1]));
-    nodes.await_exit(1);
+    nodes.await_removal(1);
     assert!(cli.ok("node remove 1 coordinator/1 --yes").err.contains("broker/1 is not in the cluster"));
     nodes.start(1);
-    let last_line = nodes.await_exit(1);
+    let last_line = nodes.await_removal(1);
     assert!(["was removed", refusal].iter().any(|text| last_line.contains(text)), "{last_line}");
     assert_eq!(column(&cli.json_when_answered("coordinator list")["coordinators"], "id"), json!([2, 3]));
     assert_eq!(column(&cli.json("broker list"), "replicas"), json!([1, 1, 1]));
@@ -48,6 +48,32 @@ fn the_leading_founder_leaves_a_token_cluster() {
 #[test]
 fn the_leading_founder_leaves_a_secured_cluster() {
     the_leading_founder_is_removed(Shape::Secured, "is revoked");
+}
+
+/// Goal: `coordinator remove` stops no broker, and the way out that it prints works. Method: it names the leader and a follower.
+#[test]
+fn a_coordinator_is_removed_only_without_its_broker() {
+    let mut nodes = Nodes::with_data();
+    let cli = nodes.cli();
+    nodes.until("the lead", |_| cli.run("coordinator transfer 1").err.contains("coordinator 1 leads"));
+    for id in [1, 3] {
+        nodes.until("the refusal", |_| {
+            let ran = cli.run(&format!("coordinator remove {id}"));
+            assert_ne!(ran.code, 0, "{ran:?}");
+            ran.err.contains(&format!("also runs broker {id}, which would stop"))
+        });
+    }
+
+    nodes.stop(3);
+    let config = fs::read_to_string(nodes.config(3)).unwrap();
+    let only_broker = format!("roles = ['broker']\nbroker.coordinators = ['{}']\n", nodes.grpc[&1]);
+    fs::write(nodes.config(3), only_broker + &config).unwrap();
+    nodes.start(3);
+    let warning = "2 voter(s) survive no failure";
+    assert!(cli.run_until("coordinator remove 3", |ran| ran.code == 0).err.contains(warning));
+    cli.run_until("doctor", |ran| ran.code == 0 && ran.out.contains(warning));
+    cli.run_until("cluster health --strict", |ran| ran.code == 0);
+    cli.run_until("broker safe-to-restart 1", |ran| ran.code == 5 && ran.err.contains("until there are three"));
 }
 
 /// Goal: a node that has stored only a removed coordinator learns the present ones. Method: nothing listens at its address.
@@ -92,7 +118,7 @@ fn dead_and_running_nodes_leave_a_static_cluster_together() {
 
     cli.ok("node remove 2 3 4 --yes --timeout 3m");
     for id in [2, 4] {
-        assert!(nodes.await_exit(id).contains("was removed"), "{}", nodes.log(id));
+        assert!(nodes.await_removal(id).contains("was removed"), "{}", nodes.log(id));
     }
     assert_eq!(column(&cli.json_when_answered("coordinator list")["coordinators"], "id"), json!([1]));
     assert_eq!(nodes.partition("t")["replicas"], json!([1]));

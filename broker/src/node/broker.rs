@@ -226,7 +226,10 @@ async fn run(
     let dirs = match begun.await {
         Ok(dirs) => dirs,
         Err(error) => {
-            error!(%error, "the broker does not come up");
+            // The node reports its removal.
+            if !Dismissal::is_removal(&error.to_string()) {
+                error!(%error, "the broker does not come up");
+            }
             life.ready.send_replace(Readiness::Failed(error.to_string()));
             return None;
         }

@@ -36,6 +36,8 @@ pub struct Nodes {
     pub settings: Vec<&'static str>,
     /// Each later start gets this with `--instance`.
     pub instance: Option<&'static str>,
+    /// Each later start gets these in its environment.
+    pub variables: Vec<(&'static str, &'static str)>,
     /// Has the profile of an administrator.
     cli: Rc<Cli>,
     running: BTreeMap<usize, Child>,
@@ -48,7 +50,12 @@ impl Nodes {
 
     /// The topic has the records a and b on nodes 1 to 3, and group `g` has read a.
     pub fn with_topic(shape: Shape, topic: &str) -> Nodes {
+        Nodes::with_settings(shape, topic, Vec::new())
+    }
+
+    pub fn with_settings(shape: Shape, topic: &str, settings: Vec<&'static str>) -> Nodes {
         let mut nodes = Nodes::configured(shape);
+        nodes.settings = settings;
         let cli = nodes.cli();
         for id in 1..=3 {
             nodes.start(id);
@@ -73,7 +80,17 @@ impl Nodes {
         let addresses = || (1..=4).map(|id| (id, free_addr())).collect();
         let (dir, cli) = (tempfile::tempdir().unwrap(), Rc::new(Cli::nowhere()));
         let (settings, running) = (Vec::new(), BTreeMap::new());
-        let nodes = Nodes { shape, dir, kafka: addresses(), grpc: addresses(), settings, instance: None, cli, running };
+        let nodes = Nodes {
+            shape,
+            dir,
+            kafka: addresses(),
+            grpc: addresses(),
+            settings,
+            instance: None,
+            variables: Vec::new(),
+            cli,
+            running,
+        };
         let mut profile = format!("profile create test -b {}", Vec::from_iter(nodes.kafka.values().cloned()).join(","));
         if shape == Shape::Secured {
             let dir = nodes.path("thalweg-security").display().to_string();
@@ -142,6 +159,7 @@ impl Nodes {
         if self.shape != Shape::Static && id > 1 {
             command.args(["--join", &self.grpc[&1], "--token-file"]).arg(self.path("token"));
         }
+        command.envs(self.variables.iter().copied());
         command.args(self.instance.iter().flat_map(|instance| ["--instance", instance]));
         command.args(self.settings.iter().flat_map(|setting| ["--set", setting])).stdin(Stdio::null());
         command
@@ -163,6 +181,13 @@ impl Nodes {
         until_some(&format!("the exit of node {id}"), || self.running.get_mut(&id).unwrap().try_wait().unwrap());
         self.running.remove(&id);
         self.log(id).lines().last().unwrap_or_default().to_owned()
+    }
+
+    /// As [`Nodes::await_exit`], and the exit is a success.
+    pub fn await_removal(&mut self, id: usize) -> String {
+        let status = until_some("the exit", || self.running.get_mut(&id).unwrap().try_wait().unwrap());
+        assert!(status.success(), "node {id} exits with {status}");
+        self.await_exit(id)
     }
 
     pub fn await_voters(&mut self) {

@@ -144,6 +144,12 @@ impl Node {
         assert!(self.log().contains(message), "no '{message}' in the log");
     }
 
+    pub fn expect_removal(&mut self, message: &str) {
+        until("the node ends", || self.has_ended());
+        assert!(self.child.take().unwrap().wait().unwrap().success());
+        assert!(self.log().contains(message), "no '{message}' in the log");
+    }
+
     pub fn until_logged(&self, text: &str) {
         until(text, || self.log().contains(text));
     }

@@ -110,7 +110,7 @@ fn promoted_coordinators_get_the_ca_key_and_outlast_the_removed_founder() {
 
     let founder = Caller::Certified(site.presenting(first.certificate()));
     site.admin(&first, "coordinator remove 1");
-    first.expect_failure("coordinator 1 was removed");
+    first.expect_removal("coordinator 1 was removed");
     for node in [&second, &third] {
         until("the lockout", || founder.code(node, "Raft/Identify", Vec::new()) == Code::PermissionDenied);
     }

@@ -104,7 +104,7 @@ fn only_its_own_certificate_lets_a_broker_follow_and_a_removal_closes_its_connec
     assert_eq!(caller.code(&first, "Registry/Feed", subscription), Code::PermissionDenied);
     assert_eq!(caller.code(&first, "Certificates/Renew", Vec::new()), Code::PermissionDenied);
     second.spawn("--roles broker");
-    second.expect_failure("certificate of broker 2 is revoked");
+    second.expect_removal("certificate of broker 2 is revoked");
 }
 
 #[test]

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::future::Either;
+use thalweg_model::NodeId;
 use thalweg_node_tls::{Mode, NodeTls, REVOKED_KEY};
+use thalweg_proto::dismissal::{Dismissal, REVOKED_BY_REMOVAL};
 use thalweg_security::subject::{Role, Subject};
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
@@ -18,6 +20,7 @@ use super::audit::Refusals;
 use super::connections::Connection;
 use super::permissions::{self, TOKEN};
 use crate::registry::refusals::{broker_certificate_revoked, coordinator_removed};
+use crate::shell::raft::state_machine::Shared;
 
 /// The peer of a connection to a node that has an identity. A revocation closes the connection, so this stays true.
 pub struct Caller {
@@ -32,7 +35,7 @@ pub struct Caller {
 
 /// Passes on only the calls that the permission table allows.
 #[derive(Clone)]
-pub struct Authorized<S>(pub S);
+pub struct Authorized<S>(pub S, pub Arc<Shared>);
 
 impl Caller {
     /// `None` for plain text, which reaches a handler only where authentication is off or optional.
@@ -66,7 +69,7 @@ impl Caller {
         self.subject.as_ref().map(Subject::to_string)
     }
 
-    fn authorize(&self, path: &str) -> Result<(), Status> {
+    fn authorize(&self, path: &str, shared: &Shared) -> Result<(), Status> {
         if !self.is_encrypted && self.tls.mode() == Mode::Optional {
             return Ok(());
         }
@@ -80,7 +83,7 @@ impl Caller {
             return Ok(());
         }
         if let Some(role) = self.revoked.iter().find(is_allowed) {
-            let mut status = Status::permission_denied(revoked(role));
+            let mut status = Status::permission_denied(revoked(role, shared));
             status.metadata_mut().insert(REVOKED_KEY, MetadataValue::from_static("1"));
             return Err(status);
         }
@@ -103,9 +106,13 @@ impl<S: Service<http::Request<Body>, Response = http::Response<Body>>> Service<h
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let decision = match request.extensions().get::<Connection>().map(Connection::caller) {
-            Some(Some(caller)) => {
-                caller.authorize(request.uri().path()).inspect_err(|status| caller.audit_denial(status.message()))
-            }
+            Some(Some(caller)) => caller.authorize(request.uri().path(), &self.1).inspect_err(|status| {
+                if status.metadata().contains_key(REVOKED_KEY) && Dismissal::is_removal(status.message()) {
+                    caller.refusals.log_removed(caller.address, caller.principal().as_deref(), status.message());
+                } else {
+                    caller.audit_denial(status.message());
+                }
+            }),
             Some(None) => Ok(()),
             None => Err(Status::internal("the request has no connection")),
         };
@@ -133,8 +140,12 @@ fn require<T>(request: &Request<T>, role: &Role) -> Result<(), Status> {
     }
 }
 
-fn revoked(role: &Role) -> String {
+fn revoked(role: &Role, shared: &Shared) -> String {
     match role {
+        Role::Broker(id) if shared.machine().state().broker(NodeId(*id)).is_none() => format!(
+            "{} {REVOKED_BY_REMOVAL}; move its data directory aside and join again",
+            broker_certificate_revoked(*id)
+        ),
         Role::Broker(id) => format!(
             "{}. If the broker was removed, move its data directory aside and \
              join again; otherwise give it a new certificate with `thalweg security issue`",

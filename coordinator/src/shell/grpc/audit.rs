@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thalweg_world::sync::Mutex;
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{info, warn};
 
 #[derive(Default)]
 pub struct Refusals(Mutex<Window>);
@@ -20,6 +20,22 @@ struct Window {
 
 impl Refusals {
     pub fn log(&self, event: &str, peer: SocketAddr, principal: Option<&str>, cause: impl Display) {
+        if let Some(count) = self.admit() {
+            let skipped_count = (count > 0).then_some(count);
+            warn!(target: "audit", event, principal, %peer, listener = "gRPC", skipped_count, %cause);
+        }
+    }
+
+    /// A node learns of its removal from this denial, so it is no warning.
+    pub fn log_removed(&self, peer: SocketAddr, principal: Option<&str>, cause: impl Display) {
+        if let Some(count) = self.admit() {
+            let skipped_count = (count > 0).then_some(count);
+            info!(target: "audit", event = "denied", principal, %peer, listener = "gRPC", skipped_count, %cause);
+        }
+    }
+
+    /// If a line may be logged, returns how many were skipped before it.
+    fn admit(&self) -> Option<u64> {
         let mut window = self.0.lock();
         let now = Instant::now();
         if window.ends_at.is_none_or(|end| end <= now) {
@@ -27,12 +43,10 @@ impl Refusals {
         }
         if window.logged_count == LINES_PER_WINDOW {
             window.skipped_count += 1;
-            return;
+            return None;
         }
         window.logged_count += 1;
-        let skipped_count = Some(std::mem::take(&mut window.skipped_count)).filter(|count| *count > 0);
-        drop(window);
-        warn!(target: "audit", event, principal, %peer, listener = "gRPC", skipped_count, %cause);
+        Some(std::mem::take(&mut window.skipped_count))
     }
 }
 

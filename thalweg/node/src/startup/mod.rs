@@ -5,6 +5,7 @@ mod broker_id;
 mod first_topics;
 pub mod first_user;
 mod rejoin;
+mod removal;
 mod roles;
 mod shortage;
 
@@ -93,8 +94,23 @@ fn run_boxed(config: NodeConfig, stop_with: StopWith, when_ready: Box<dyn FnOnce
     let shutdown = Shutdown::new(properties.read(keys::NODE_SHUTDOWN_TIMEOUT_MS))?;
     let paths = [config.data_dir.clone()].into_iter().chain(CoordinatorDir::new(&config.data_dir).pinned_paths());
     let watch = PathWatch::start(paths.collect(), shutdown.requester())?;
-    let outcome = run_roles(config, stop_with, &shutdown, when_ready);
-    watch.finish().and(outcome)
+    let mut has_served = false;
+    let when_ready = Box::new(|node: &Node| {
+        has_served = true;
+        when_ready(node);
+    });
+    let outcome = run_roles(config.clone(), stop_with, &shutdown, when_ready);
+    match watch.finish().and(outcome) {
+        Err(reason) if removal::is_removal(&reason) => {
+            if shutdown.token().is_cancelled() {
+                return Ok(());
+            }
+            // Ends its deadline.
+            drop(shutdown);
+            removal::finish(&config, &reason, has_served, stop_with)
+        }
+        outcome => outcome,
+    }
 }
 
 fn run_roles(
@@ -282,6 +298,9 @@ async fn serve(
                 tokio::spawn(reserve::maintain(log_dirs.chain(coordinator.map(|_| config.data_dir.clone())).collect()));
                 tokio::spawn(rejoin::record_membership(config.clone()));
                 first_topics::create(broker, &config.from_kafka.topics).await;
+                if let Some((coordinator, broker)) = coordinator.zip(broker) {
+                    coordinator.set_broker(broker.services().registered_id());
+                }
                 when_ready(&node);
                 tokio::select! {
                     biased;
@@ -297,6 +316,9 @@ async fn serve(
     shutdown.reached(Stage::Requested);
     info!("stopping");
     if let Some(broker) = node.broker {
+        if let Err(error) = &outcome {
+            removal::warn_of_replicas(error, &broker);
+        }
         broker.shutdown().await;
     }
     stop.cancel();

@@ -6,24 +6,21 @@
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use axum::Router;
-use futures_util::future::{BoxFuture, join_all};
-use thalweg_broker::topic_metrics::MetricsDetail;
+use futures_util::future::join_all;
 use thalweg_proto::dismissal::Dismissal;
+use thalweg_world::lasting::Lasting;
 use thalweg_world::{Clock, fs};
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 
 use crate::node::config::instance::{InstanceFile, Refused, change_peer_id, raise_coordinator_id};
 use crate::node::config::{NodeConfig, Role, log_dirs};
 use crate::node::data_dir::coordinator::CoordinatorDir;
+use crate::node::identity;
 use crate::node::recovery::rebuild;
-use crate::node::{http, identity};
 
 /// Stores `dismissal` for the next start if it reports this node's removal, and returns whether it did.
 pub fn note_removal(config: &NodeConfig, dismissal: Dismissal) -> bool {
@@ -41,7 +38,8 @@ pub async fn resume(config: &mut NodeConfig) -> Result<()> {
     let mut file = InstanceFile::load(&config.data_dir)?;
     let Some(refused) = file.removed.take().filter(|_| config.instance.is_some()) else { return Ok(()) };
     if file.member == config.instance {
-        return stay_out(config).await;
+        // An exit would be a crash loop, and Helm fails an upgrade that sees one.
+        return super::removal::stay_out(config, REMOVED).await;
     }
     match refused {
         // If the broker was removed too, its registration with the next certificate is refused.
@@ -50,13 +48,13 @@ pub async fn resume(config: &mut NodeConfig) -> Result<()> {
             if fs::metadata(&certificate).is_ok() {
                 fs::remove_file(&certificate).with_context(|| format!("cannot delete {}", certificate.display()))?;
             }
-            warn!("this broker's certificate was revoked, and is replaced");
+            info!("this broker's certificate was revoked, and is replaced");
         }
         Refused::Broker => {
             for dir in log_dirs(config) {
                 move_aside(&dir).with_context(|| format!("cannot move {} aside", dir.display()))?;
             }
-            warn!(
+            info!(
                 "this broker was removed, and joins again without its logs; you may delete the *.removed-* directories"
             );
         }
@@ -66,7 +64,7 @@ pub async fn resume(config: &mut NodeConfig) -> Result<()> {
                 .context("cannot replace the coordinator's store")?;
             file.coordinator_id_offset = file.coordinator_id_offset.saturating_add(ID_STEP);
             raise_coordinator_id(&mut config.coordinator, ID_STEP);
-            warn!(id = config.coordinator.id, "this coordinator was removed, and joins again under a new id");
+            info!(id = config.coordinator.id, "this coordinator was removed, and joins again under a new id");
         }
     }
     file.store(&config.data_dir)
@@ -94,25 +92,6 @@ pub async fn adopt_peer_ids(config: &mut NodeConfig) -> Result<()> {
     Ok(())
 }
 
-/// Stays live and never ready. An exit would be a crash loop, and Helm fails an upgrade that sees one.
-async fn stay_out(config: &NodeConfig) -> Result<()> {
-    warn!("{REMOVED}");
-    http::start(config.http.listen, Arc::new(Removed), Router::new(), CancellationToken::new(), None).await?;
-    std::future::pending().await
-}
-
-struct Removed;
-
-impl http::Status for Removed {
-    fn metrics(&self, _: MetricsDetail) -> BoxFuture<'_, String> {
-        Box::pin(async { "# EOF\n".to_owned() })
-    }
-
-    fn ready(&self) -> Result<(), String> {
-        Err(REMOVED.to_owned())
-    }
-}
-
 /// Records that this instance is a member. Its broker has registered.
 pub async fn record_membership(config: NodeConfig) {
     if config.instance.is_none() {
@@ -126,8 +105,11 @@ pub async fn record_membership(config: NodeConfig) {
     while config.has_role(Role::Coordinator) && !is_listed(&config).await {
         sleep(POLL_INTERVAL).await;
     }
+    let failures = Lasting::new();
     while let Err(cause) = tokio::task::block_in_place(record) {
-        warn!("{cause:#}");
+        if let Some(lasted_seconds) = failures.failed() {
+            warn!(lasted_seconds, "{cause:#}");
+        }
         sleep(WRITE_RETRY_INTERVAL).await;
     }
 }
