@@ -22,3 +22,4 @@ mod schemas;
 mod slow_broker;
 mod switches;
 mod unreachable_leader;
+mod warnings;

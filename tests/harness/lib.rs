@@ -13,6 +13,7 @@ pub mod cluster;
 pub mod conn;
 pub mod group;
 pub mod link;
+pub mod log;
 pub mod messages;
 pub mod netns;
 pub mod node;

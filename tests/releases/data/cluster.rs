@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::{env, thread};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Map, Value};
 use tempfile::TempDir;
 use thalweg_tests::node::binary;
@@ -60,15 +61,8 @@ impl Released {
     }
 
     pub fn start(&mut self) {
-        let program = binary().canonicalize().expect("the binary exists");
-        for flags in array(&self.expected["nodes"]).iter().chain(self.expected.get("link_source")) {
-            let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("a log file");
-            let mut command = tethered(&program);
-            command.arg("start").args(array(flags).iter().map(string)).current_dir(self.dir.path());
-            // The commits are as old as the archive.
-            command.arg("--set=offsets.retention.minutes=100000000").args(&self.flags);
-            self.nodes.push(command.stdout(Stdio::null()).stderr(log).spawn().expect("the binary starts"));
-        }
+        let all = array(&self.expected["nodes"]).iter().chain(self.expected.get("link_source"));
+        self.nodes = all.map(|flags| self.spawn(flags)).collect();
         let unhealthy = || {
             for node in &mut self.nodes {
                 assert_eq!(node.try_wait().expect("it was started here"), None, "a node exited");
@@ -76,6 +70,27 @@ impl Released {
             self.cli.run("partition list --unhealthy --format json")
         };
         until_value("healthy partitions", unhealthy, |ran| ran.out.trim() == "[]");
+    }
+
+    fn spawn(&self, flags: &Value) -> Child {
+        let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("a log file");
+        let mut command = tethered(binary().canonicalize().expect("the binary exists"));
+        command.arg("start").args(array(flags).iter().map(string)).current_dir(self.dir.path());
+        // The commits are as old as the archive.
+        command.arg("--set=offsets.retention.minutes=100000000").args(&self.flags);
+        command.stdout(Stdio::null()).stderr(log).spawn().expect("the binary starts")
+    }
+
+    /// Stops the node at `position` in order, and starts it again.
+    pub fn restart(&mut self, position: usize) {
+        kill_process(Pid::from_child(&self.nodes[position]), Signal::TERM).expect("the node is ours to stop");
+        assert!(self.nodes[position].wait().expect("it was started here").success());
+        self.nodes[position] = self.spawn(&self.expected["nodes"][position]);
+    }
+
+    /// Of all nodes.
+    pub fn log(&self) -> String {
+        fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
     /// Replaces the data directory of the only node by one that is restored from the bucket.
@@ -120,7 +135,7 @@ impl Drop for Released {
     fn drop(&mut self) {
         self.kill();
         if thread::panicking() {
-            eprintln!("{}", fs::read_to_string(self.dir.path().join("log")).unwrap_or_default());
+            eprintln!("{}", self.log());
         }
     }
 }

@@ -8,6 +8,7 @@ mod standby;
 
 use cluster::{Release, Released, array, string};
 use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest, TransactionalId};
+use thalweg_tests::log::{PATIENT_SETTINGS, warnings_during_change};
 use thalweg_tests::node::free_addr;
 use thalweg_tests::{Cli, Conn, registry, until_value};
 
@@ -175,6 +176,24 @@ fn three_stopped_nodes_of_97cc81f6_open() {
 #[test]
 fn three_killed_nodes_of_97cc81f6_open() {
     opens_whole(SIXTH, "three-nodes-killed");
+}
+
+/// Method: a rolling restart at the release's level, and then `finalize`.
+#[test]
+fn an_upgrade_from_97cc81f6_logs_no_warning() {
+    let mut cluster = Released::unpack(SIXTH, "three-nodes-stopped");
+    cluster.flags.extend(PATIENT_SETTINGS.map(|setting| format!("--set={setting}")));
+    cluster.start();
+    cluster.until_ok(&cluster.as_admin("cluster health --strict"));
+    // A node that starts late is rightly missed.
+    let start_bytes = cluster.log().len();
+    for position in 0..3 {
+        cluster.restart(position);
+        cluster.until_ok(&cluster.as_admin("cluster health --strict"));
+    }
+    cluster.until_ok(&cluster.as_admin("cluster upgrade finalize"));
+    cluster.append_to_every_partition();
+    assert_eq!(warnings_during_change(&cluster.log()[start_bytes..]), [""; 0]);
 }
 
 #[test]
