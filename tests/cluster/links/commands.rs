@@ -63,7 +63,8 @@ fn bad_input_is_refused_with_its_cause_and_a_dry_run_creates_nothing() {
     assert!(moved.err.contains("but the link's source is"), "{moved:?}");
     let too_large = pair.new.run(&format!("link update old --groups {}", [r"\pL{30}"; 12].join(",")));
     assert!(too_large.err.contains("do not compile"), "{too_large:?}");
-    pair.new.ok("link update old --acls false");
+    let said = pair.new.ok("link update old --acls false").err;
+    assert!(said.contains("to revert: `thalweg link update --acls=true old"), "{said}");
     pair.new.ok("link pause old");
     let listed = &pair.new.json("link list")[0];
     assert_eq!((&listed["state"], &listed["settings"]["topics"]), (&json!("paused"), &json!(["a{1,2}", "b"])));

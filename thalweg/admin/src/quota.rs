@@ -6,9 +6,9 @@ use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::quota::{EntityName, QuotaEntity, QuotaKey};
 
-use crate::Notes;
 use crate::commands::Commands;
 use crate::failure::Failure;
+use crate::{Notes, revert};
 
 pub type Limits = BTreeMap<QuotaKey, f64>;
 
@@ -59,8 +59,22 @@ pub fn check_new(entity: &QuotaEntity) -> Result<(), Failure> {
 /// A limit that is `None` stays as it is.
 pub async fn set(admin: &Admin, entity: &QuotaEntity, limits: [Option<f64>; 3]) -> Result<Notes, Failure> {
     let changes: Vec<_> = QuotaKey::ALL.into_iter().zip(limits).filter(|(_, value)| value.is_some()).collect();
-    admin.alter_quota(entity, &changes).await?;
-    Ok(vec![format!("set the quota of {entity}")])
+    let way_back = alter(admin, entity, &changes).await?;
+    Ok([format!("set the quota of {entity}")].into_iter().chain(way_back).collect())
+}
+
+/// A limit that is `None` is deleted. Returns the note on how to revert the changes.
+pub async fn alter(
+    admin: &Admin,
+    entity: &QuotaEntity,
+    changes: &[(QuotaKey, Option<f64>)],
+) -> Result<Option<String>, Failure> {
+    let before = admin.quotas().await.ok().map(|mut all| all.remove(entity).unwrap_or_default());
+    admin.alter_quota(entity, changes).await?;
+    Ok(before.and_then(|before| {
+        let changed = changes.iter().map(|(key, after)| (*key, before.get(key).copied(), *after));
+        revert_note(entity, changed.filter(|(_, before, after)| before != after).map(|(key, before, _)| (key, before)))
+    }))
 }
 
 /// Deletes the named limits, or all if none is named.
@@ -79,7 +93,30 @@ pub async fn delete(
         return Err(Failure::not_found(format!("there is no such quota for {entity}; see {list}")));
     }
     admin.alter_quota(entity, &limits.keys().map(|key| (*key, None)).collect::<Vec<_>>()).await?;
-    Ok(limits.iter().map(|(key, value)| format!("deleted {}={value} of {entity}", key.name())).collect())
+    let deleted = limits.iter().map(|(key, value)| format!("deleted {}={value} of {entity}", key.name()));
+    Ok(deleted.chain(revert_note(entity, limits.iter().map(|(key, value)| (*key, Some(*value))))).collect())
+}
+
+fn revert_note(entity: &QuotaEntity, before: impl Iterator<Item = (QuotaKey, Option<f64>)>) -> Option<String> {
+    let part = |(kind, name): (&str, Option<&str>)| match name {
+        Some(name) => revert::flag(kind, name),
+        None => format!(" --default-{kind}"),
+    };
+    let whose: String = entity.parts().map(part).collect();
+    let (mut set, mut deleted) = (String::new(), String::new());
+    for (key, value) in before {
+        let flag = match key {
+            QuotaKey::ProducerByteRate => "produce",
+            QuotaKey::ConsumerByteRate => "fetch",
+            QuotaKey::RequestPercentage => "request-time",
+        };
+        match value {
+            Some(value) => set += &format!(" --{flag} {value}"),
+            None => deleted += &format!(" --{flag}"),
+        }
+    }
+    let steps = [("set", set), ("delete", deleted)].into_iter().filter(|(_, flags)| !flags.is_empty());
+    revert::note(steps.map(|(verb, flags)| format!("quota {verb}{whose}{flags}")))
 }
 
 pub fn byte_rate(text: &str) -> Result<f64, &'static str> {

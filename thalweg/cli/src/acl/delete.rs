@@ -1,8 +1,8 @@
 //! `thalweg acl delete`.
 
 use clap::Args;
-use thalweg_admin::acl;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::{acl, revert};
 
 use super::options::Selection;
 use super::print;
@@ -32,6 +32,7 @@ impl Delete {
         output::note("These ACLs will be deleted.");
         self.confirm.ask()?;
         output::note(&format!("deleted {}", acl::delete(&admin, &acls).await?));
+        revert::of_deleted_acls(&acls).iter().for_each(|line| output::note(line));
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::revert;
 use thalweg_broker::config::kafka_keys::is_needless_group_key;
 use thalweg_client::ClientError;
 use thalweg_client::admin::{Admin, ConfigChange, ConfigResource};
@@ -30,12 +31,14 @@ pub struct Alter {
 impl Alter {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
-        admin.alter_configs(&ConfigResource::Group(self.group.clone()), &self.changes.list(), self.dry_run).await?;
+        let (resource, changes) = (ConfigResource::Group(self.group.clone()), self.changes.list());
+        let way_back = if self.dry_run { None } else { revert::of_settings(&admin, &resource, &changes).await };
+        admin.alter_configs(&resource, &changes, self.dry_run).await?;
         note(&format!("{} group {}", if self.dry_run { "could alter" } else { "altered" }, shell_word(&self.group)));
-        for change in self.changes.list() {
+        for change in changes {
             match change {
                 ConfigChange::Set(key, _) if is_needless_group_key(&key) => {
-                    let listed = admin.describe_configs(&ConfigResource::Group(self.group.clone())).await;
+                    let listed = admin.describe_configs(&resource).await;
                     if listed.is_ok_and(|entries| entries.iter().all(|entry| entry.name != key)) {
                         note(&format!("warning: {key} has no effect: Thalweg does not need this key of Kafka"));
                     }
@@ -49,6 +52,7 @@ impl Alter {
                 _ => {}
             }
         }
+        way_back.iter().for_each(|line| note(line));
         Ok(())
     }
 

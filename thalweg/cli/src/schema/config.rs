@@ -4,10 +4,12 @@ use axum::http::Method;
 use clap::Args;
 use serde_json::{Value, json};
 use thalweg_admin::failure::Failure;
+use thalweg_admin::revert;
+use thalweg_common::text::last_argument;
 use thalweg_schema_registry::client::{Client, Error};
 
 use super::Target;
-use crate::shared::output::{Output, Table, print_value};
+use crate::shared::output::{Output, Table, note, print_value};
 
 #[derive(Debug, Args)]
 pub struct Config {
@@ -45,11 +47,22 @@ impl Config {
         if !self.mode.as_ref().is_some_and(|mode| mode.eq_ignore_ascii_case("READONLY")) {
             changes.reverse();
         }
+        let mut former_flags = String::new();
         for (setting, value) in changes {
-            if let Some(value) = value {
-                self.change(&client, setting, value).await?;
+            let Some(value) = value else { continue };
+            let before = read(&client, setting, self.subject.as_deref()).await;
+            self.change(&client, setting, value).await?;
+            if let Ok(before) = before.as_ref().map(|before| before.as_deref().unwrap_or("default"))
+                && !before.eq_ignore_ascii_case(value)
+            {
+                former_flags += &revert::flag(setting.name, before);
+                former_flags += if before == "IMPORT" { " --force" } else { "" };
             }
         }
+        let subject = self.subject.as_deref().map(|name| format!(" {}", last_argument(name))).unwrap_or_default();
+        let way_back = (!former_flags.is_empty()).then(|| format!("schema config{former_flags}{subject}"));
+        revert::note(way_back).iter().for_each(|line| note(line));
+
         let mut rows = Vec::new();
         for setting in [&LEVEL, &MODE] {
             let own = read(&client, setting, self.subject.as_deref()).await?;
