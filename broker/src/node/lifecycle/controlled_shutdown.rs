@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use thalweg_model::{MonoTime, NodeId};
 use thalweg_proto::LEVEL_OF_HANDOVER;
-use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
+use thalweg_world::lasting::Lasting;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
@@ -92,8 +92,9 @@ impl BrokerLifecycle {
                     return warn!(%error, "stopping without the coordinator's leave");
                 }
                 Err(error) => {
-                    if let Some(lasted_seconds) = outage.failed_for(LEADER_CHANGE) {
-                        warn!(%error, lasted_seconds, "no coordinator leads; asking again to stop");
+                    // A warning follows if the stop gives up.
+                    if outage.failed().is_some() {
+                        info!(%error, "no coordinator leads; asking again to stop");
                     }
                 }
                 Ok(_) => {}
