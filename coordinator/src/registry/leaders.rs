@@ -83,7 +83,8 @@ pub(crate) fn final_result(state: &State, elected: &ElectedPartition) -> KafkaEr
         Some(partition) if partition.leader == partition.replicas.first().copied() => ok(),
         Some(_) if is_pending(state, elected) => error(
             ErrorCode::PreferredLeaderNotAvailable,
-            "the followers have not caught up with the leader yet; the preferred replica takes over when they have",
+            "the leader still waits for its followers to catch up, or for the workers of an ordered queue to \
+             acknowledge their records; the preferred replica takes over when they have",
         ),
         Some(_) => error(
             ErrorCode::PreferredLeaderNotAvailable,
