@@ -33,8 +33,8 @@ COPY --from=chosen /rootfs/system/ /
 # A user id that the image does not know runs in group 0.
 COPY --from=chosen --chown=65532:0 /rootfs/data/ /var/lib/
 USER 65532:65532
-ENV THALWEG_DATA_DIR=/var/lib/thalweg THALWEG_LISTEN=0.0.0.0:9092 THALWEG_COORDINATOR_LISTEN=0.0.0.0:9093 \
-    THALWEG_HTTP=0.0.0.0:9644 THALWEG_IMAGE_ROOT=/
+ENV THALWEG_DATA_DIR=/var/lib/thalweg THALWEG_LISTEN=[::]:9092 THALWEG_COORDINATOR_LISTEN=[::]:9093 \
+    THALWEG_HTTP=[::]:9644 THALWEG_IMAGE_ROOT=/
 WORKDIR /home/thalweg
 VOLUME /var/lib/thalweg
 EXPOSE 8081 9092 9093 9644

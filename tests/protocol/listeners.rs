@@ -111,6 +111,41 @@ fn each_listener_tells_the_addresses_of_its_own_of_every_broker() {
     );
 }
 
+/// Goal: the image's addresses take both families, and work in a container that lacks `::1`.
+#[test]
+fn the_wildcards_of_the_image_take_each_family_that_the_machine_has() {
+    let Some(mut lab) = Lab::new(&["10.231.3"]) else { return };
+    let dir = TempDir::new().expect("a directory");
+    let words = include_str!("../../deploy/Dockerfile").split_whitespace().filter_map(|word| word.split_once('='));
+    let names = ["THALWEG_LISTEN", "THALWEG_COORDINATOR_LISTEN", "THALWEG_HTTP"];
+    let variables = Vec::from_iter(words.filter(|(name, _)| names.contains(name)));
+    for (machine, address) in [("both", "10.231.3.1"), ("ipv4", "10.231.3.2")] {
+        lab.machine(machine, &[(0, address)]);
+        let ip = |words: &str| lab.on(machine, "ip").args(words.split(' ')).output().expect("ip runs").stdout;
+        if machine == "ipv4" {
+            ip("-6 address flush dev lo");
+        }
+        let thalweg = || {
+            let mut command = lab.on(machine, binary());
+            command.envs(variables.clone());
+            command
+        };
+        let _node = Running::start(thalweg(), &dir.path().join(machine), "--broker-id 1");
+
+        let has_ipv6 = !ip("-6 address show dev lo").is_empty();
+        let mut lines = vec!["health".to_owned()];
+        for host in [address].into_iter().chain(has_ipv6.then_some("[::1]")) {
+            lines.push(format!("health --http {host}:9644"));
+            lines.push(format!("topic create t --if-not-exists -b {host}:9092"));
+            lines.push(format!("coordinator list --coordinators {host}:9093"));
+        }
+        for line in lines {
+            let run = || thalweg().args(line.split(' ')).output().expect("it runs");
+            until_value(&line, run, |output| output.status.success());
+        }
+    }
+}
+
 /// Goal: without any setting a client hears addresses of the network that it came in on, and rules go before that. Method:
 /// two brokers in two networks, bound to everything; a client in each network, and one that a rule is for.
 #[test]

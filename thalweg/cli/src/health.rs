@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 
 use clap::Args;
 use thalweg_admin::failure::Failure;
+use thalweg_world::net::own_address;
 
 use crate::shared::output::print_line;
-use crate::shared::own_node::{HTTP, ask, reachable, split};
+use crate::shared::own_node::{HTTP, ask, split};
 
 #[derive(Debug, Args)]
 #[command(after_help = "The exit code is 0 once the node serves requests and has caught up after its start.")]
@@ -22,7 +23,7 @@ pub struct Health {
 impl Health {
     pub fn run(self) -> Result<(), Failure> {
         let page = if self.live { "/health/live" } else { "/health/ready" };
-        let address = reachable(self.http);
+        let address = own_address(self.http);
         let answer = ask(address, page).map_err(|error| {
             Failure::no_cluster(format!("no node answers at http://{address}: {error}; see --http, and the node's log"))
         })?;

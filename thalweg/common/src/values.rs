@@ -102,7 +102,7 @@ pub fn socket_address(text: &str) -> Result<SocketAddr, String> {
         Some(("localhost", port)) => format!("127.0.0.1:{port}"),
         _ => text.trim().to_owned(),
     };
-    address.parse().map_err(|_| "expected IP:PORT, localhost:PORT, or :PORT for all interfaces".to_owned())
+    address.parse().map_err(|_| "expected IP:PORT, localhost:PORT, or :PORT for all IPv4 interfaces".to_owned())
 }
 
 const SIZE_ENDINGS: [&str; 5] = [".bytes", ".bytes.per.second", ".throttled.rate", ".buffer.size", ".receive.size"];

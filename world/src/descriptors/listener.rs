@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{Budget, Purpose};
-use crate::net::keep_alive;
+use crate::net::{canonical, keep_alive};
 
 /// A listener that closes connections beyond its share at once.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl BudgetedListener {
                         // It fails only if the peer is gone, which the first read shows.
                         let _ = keep_alive(&stream);
                         let slot = ConnectionSlot { _open: Arc::clone(&self.open) };
-                        return (BudgetedStream { stream, slot }, peer);
+                        return (BudgetedStream { stream, slot }, canonical(peer));
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}

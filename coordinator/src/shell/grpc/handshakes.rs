@@ -10,6 +10,7 @@ use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use thalweg_node_tls::{Limited, Mode, NodeTls, Stream, claimed};
 use thalweg_world::descriptors::{Budget, Purpose};
+use thalweg_world::net::canonical;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
@@ -40,7 +41,7 @@ pub fn incoming(
     let (mut strangers, refusals) = (Strangers::default(), Arc::new(Refusals::default()));
     let strangers_max = (Budget::current().share(Purpose::Grpc) / 2).clamp(1, STRANGERS_MAX) as usize;
     let mut start = move |stream: Tracked| {
-        let address = stream.tcp().peer_addr().ok()?;
+        let address = canonical(stream.tcp().peer_addr().ok()?);
         let evicted = strangers.admit(address.ip(), strangers_max);
         let accepting = accept(stream, address, Arc::clone(&tls), Arc::clone(&refusals), evicted);
         Some(AbortOnDropHandle::new(tokio::spawn(accepting)))

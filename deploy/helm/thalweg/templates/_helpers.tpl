@@ -122,12 +122,12 @@
   {{- $peers = append $peers (printf "%d@%s" $peer (last $addresses)) }}
 {{- end }}
 {{- $protocol := empty ($root.Values.security).secretName | ternary "PLAINTEXT" "SASL_SSL" }}
-{{- $listen := list (printf "%s://0.0.0.0:9092" $protocol) }}
+{{- $listen := list (printf "%s://[::]:9092" $protocol) }}
 {{- $advertised := list (printf "%s:9092" (include "thalweg.hostPattern" $root | replace "{id}" (toString $id))) }}
 {{- $isExternal := ($root.Values.external).enabled }}
 {{- if $isExternal }}
   {{- $address := include "thalweg.externalAddress" . | fromJson }}
-  {{- $listen = append $listen "EXTERNAL://0.0.0.0:9094" }}
+  {{- $listen = append $listen "EXTERNAL://[::]:9094" }}
   {{- /* The brackets admit an IPv6 address, and are dropped from any host. */}}
   {{- $advertised = append $advertised (printf "EXTERNAL://[%s]:%s" ($address.host | default "${HOST_IP}") $address.port) }}
 {{- end -}}

@@ -121,7 +121,7 @@ spec:
             - {name: THALWEG_CONSOLE_HOSTS, value: {{ join "," . | quote }}}
             {{- end }}
             {{- if (.Values.schemaRegistry).enabled }}
-            - {name: THALWEG_SCHEMA_REGISTRY_LISTEN, value: "0.0.0.0:8081"}
+            - {name: THALWEG_SCHEMA_REGISTRY_LISTEN, value: "[::]:8081"}
             {{- end }}
             {{- if $secret }}
             {{- include "thalweg.adminVariables" . | nindent 12 }}

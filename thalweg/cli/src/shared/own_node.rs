@@ -1,7 +1,7 @@
 //! Asks the node on this machine through the pages of its HTTP port that need no login.
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use thalweg_common::values;
 use thalweg_model::NodeId;
 use thalweg_node::config::environment::{image_root, variables};
 use thalweg_node::startup::addresses::{Addresses, Listener, PAGE};
+use thalweg_world::net::own_address;
 
 /// What a command finds around it.
 pub enum Surroundings {
@@ -32,7 +33,7 @@ pub fn surroundings() -> &'static Surroundings {
 }
 
 fn addresses(http: &str) -> Option<Addresses> {
-    let answer = ask(reachable(values::socket_address(http).ok()?), PAGE).ok()?;
+    let answer = ask(own_address(values::socket_address(http).ok()?), PAGE).ok()?;
     let (_, body) = split(&answer).filter(|(status, _)| *status == 200)?;
     serde_json::from_str(body).ok()
 }
@@ -40,7 +41,7 @@ fn addresses(http: &str) -> Option<Addresses> {
 /// The bootstrap addresses for a command with these kinds of security; `None` if the node has no broker.
 pub fn bootstrap(node: &Addresses, has_tls: bool, has_sasl: bool) -> Option<String> {
     let listener = listener(node, has_tls, has_sasl)?;
-    let bound = reachable(listener.address).to_string();
+    let bound = own_address(listener.address).to_string();
     Some(match listener.advertised.as_ref().filter(|name| listener.has_tls && **name != bound) {
         Some(name) => format!("{bound},{name}"),
         None => bound,
@@ -52,20 +53,12 @@ pub fn bootstrap(node: &Addresses, has_tls: bool, has_sasl: bool) -> Option<Stri
 /// `None` if the command must use the advertised host, because the certificate may list no other.
 pub fn bound_broker(node: &Addresses, has_tls: bool, has_sasl: bool) -> Option<(NodeId, SocketAddr)> {
     let listener = listener(node, has_tls, has_sasl).filter(|one| !one.has_tls || one.advertised.is_none())?;
-    Some((NodeId(node.broker_id?), reachable(listener.address)))
+    Some((NodeId(node.broker_id?), own_address(listener.address)))
 }
 
 /// Of the listeners that fit best, the one for replication is preferred: the other brokers' addresses for it work inside containers.
 fn listener(node: &Addresses, has_tls: bool, has_sasl: bool) -> Option<&Listener> {
     node.listeners.iter().min_by_key(|one| (one.has_tls != has_tls, one.has_sasl != has_sasl))
-}
-
-pub fn reachable(listen: SocketAddr) -> SocketAddr {
-    match listen {
-        SocketAddr::V4(v4) if v4.ip().is_unspecified() => SocketAddr::from((Ipv4Addr::LOCALHOST, v4.port())),
-        SocketAddr::V6(v6) if v6.ip().is_unspecified() => SocketAddr::from((Ipv6Addr::LOCALHOST, v6.port())),
-        other => other,
-    }
 }
 
 pub fn ask(address: SocketAddr, page: &str) -> std::io::Result<String> {
@@ -92,13 +85,6 @@ const ANSWER_BYTES_MAX: u64 = 64 << 10;
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_wildcard_is_asked_on_this_machine() {
-        for (listen, asked) in [("0.0.0.0:1", "127.0.0.1:1"), ("[::]:1", "[::1]:1"), ("10.0.0.1:1", "10.0.0.1:1")] {
-            assert_eq!(reachable(listen.parse().unwrap()).to_string(), asked);
-        }
-    }
 
     #[test]
     fn only_an_http_answer_has_a_status() {

@@ -118,8 +118,11 @@ impl Overrides {
     pub(super) fn take_image_defaults(&mut self, environment: &BTreeMap<String, String>) -> Overrides {
         let is_default =
             |name: &str, default: &str, value: String| value == default && environment.get(name) == Some(&value);
-        let is_listen_default = matches!(&self.listen[..], [Listen { name: None, address }]
-            if is_default("THALWEG_LISTEN", "0.0.0.0:9092", address.to_string()));
+        // Images that were built from an earlier one have the second address.
+        let is_wildcard = |name: &str, port: u16, address: &SocketAddr| {
+            ["[::]", "0.0.0.0"].iter().any(|host| is_default(name, &format!("{host}:{port}"), address.to_string()))
+        };
+        let is_listen_default = matches!(&self.listen[..], [Listen { name: None, address }] if is_wildcard("THALWEG_LISTEN", 9092, address));
         let data_dir = image_root(environment).unwrap_or_else(|| "/".into()).join("var/lib/thalweg");
         Overrides {
             data_dir: self
@@ -128,7 +131,7 @@ impl Overrides {
             listen: if is_listen_default { std::mem::take(&mut self.listen) } else { Vec::new() },
             coordinator_listen: self
                 .coordinator_listen
-                .take_if(|at| is_default("THALWEG_COORDINATOR_LISTEN", "0.0.0.0:9093", at.to_string())),
+                .take_if(|at| is_wildcard("THALWEG_COORDINATOR_LISTEN", 9093, at)),
             ..Overrides::default()
         }
     }

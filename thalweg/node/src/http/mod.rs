@@ -21,7 +21,7 @@ use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use thalweg_broker::topic_metrics::MetricsDetail;
 use thalweg_world::descriptors::{BudgetedListener, Purpose};
-use tokio::net::TcpListener;
+use thalweg_world::net;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -47,7 +47,7 @@ pub async fn start(
     stop: CancellationToken,
     security: Option<HttpSecurity>,
 ) -> Result<SocketAddr> {
-    let listener = TcpListener::bind(listen).await.with_context(|| {
+    let listener = net::listen(listen).with_context(|| {
         format!("cannot listen on {listen} for HTTP; choose another address with --http or http.listen")
     })?;
     let address = listener.local_addr()?;

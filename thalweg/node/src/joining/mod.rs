@@ -15,7 +15,7 @@ use thalweg_broker::config::security::Protocol;
 use thalweg_coordinator::JoinToken;
 use thalweg_node_tls::Mode;
 use thalweg_world::fs;
-use tokio::net::TcpSocket;
+use thalweg_world::net::try_bind;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
@@ -150,10 +150,11 @@ fn check_listeners(config: &NodeConfig, address: &str, mode: Option<Mode>) -> Re
     // Of a name that does not resolve the caller hears when it is called.
     let Some(local) = local_address(address).filter(|local| !local.is_loopback()) else { return Ok(()) };
     let unreachable = |what: &str, flag: &str, listen: SocketAddr| {
-        let port = listen.port();
+        let (port, any) = (listen.port(), if local.is_ipv6() { "[::]" } else { "0.0.0.0" });
         anyhow!(
             "the cluster at {address} cannot reach this node: {what} listens on {listen}, for this machine alone; give {flag} \
-             0.0.0.0:{port} or {local}:{port}"
+             {any}:{port} or {}",
+            SocketAddr::new(local, port)
         )
     };
     // Without node identity, brokers cannot use each other's secured listeners.
@@ -193,13 +194,6 @@ fn check_ports_are_free(config: &NodeConfig) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Binds without listening, so that no client connects and no other process is kept from the port.
-fn try_bind(address: SocketAddr) -> std::io::Result<()> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)
 }
 
 /// From which of this machine's addresses another one is reached. Nothing is sent.

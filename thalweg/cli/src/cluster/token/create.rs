@@ -88,7 +88,10 @@ fn join_line(address: &str, token_file: &str, is_secured: bool) -> String {
         [kafka, grpc, http] => {
             (format!("thalweg-{}", kafka.port()), format!("{kafka} --coordinator-listen {grpc} --http {http}"))
         }
-        _ => ("thalweg-data".to_owned(), "0.0.0.0:9092 --coordinator-listen 0.0.0.0:9093".to_owned()),
+        _ => {
+            let any = if address.starts_with('[') { "'[::]'" } else { "0.0.0.0" };
+            ("thalweg-data".to_owned(), format!("{any}:9092 --coordinator-listen {any}:9093"))
+        }
     };
     // One open broker would open the whole cluster.
     let listen = match is_secured {
@@ -127,6 +130,14 @@ fn duration_ms(text: &str) -> Result<i64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_joining_node_listens_in_the_family_of_the_cluster() {
+        for (address, any) in [("[fd00::1]:9093", "'[::]'"), ("10.0.0.1:9093", "0.0.0.0")] {
+            let line = join_line(address, "t", false);
+            assert!(line.contains(&format!("--listen {any}:9092 --coordinator-listen {any}:9093")), "{line}");
+        }
+    }
 
     #[test]
     fn only_the_secured_join_line_names_the_metrics_principal() {

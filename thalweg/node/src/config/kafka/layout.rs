@@ -1,6 +1,6 @@
 //! Translates the Kafka properties for a node's roles, ids, listeners and quorum.
 
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use thalweg_broker::config::Properties;
@@ -70,11 +70,11 @@ fn apply_listeners(settings: &Settings, config: &mut NodeConfig) -> Result<()> {
         let address = public.public_address();
         ensure!(address.is_some() || public.port == listener.port, "advertised.listeners needs a host for {name}");
         if controllers.contains(name) {
-            config.coordinator.listen = listener.bind_address()?;
+            config.coordinator.listen = listener.bind_address(&listeners)?;
             config.coordinator.advertised = address;
             continue;
         }
-        listen.push(Listen { name: Some(name.clone()), address: listener.bind_address()? });
+        listen.push(Listen { name: Some(name.clone()), address: listener.bind_address(&listeners)? });
         if let Some(address) = address {
             advertise.push(format!("{name}://{address}").parse().map_err(|cause: String| anyhow!(cause))?);
         }
@@ -184,10 +184,15 @@ impl Endpoint {
         Some(Endpoint { name, host: host.to_owned(), port: port.parse().ok()? })
     }
 
-    fn bind_address(&self) -> Result<SocketAddr> {
+    /// As in Kafka, a wildcard takes both families. It stays IPv4 if another of `all` has its port for IPv6 (KIP-797).
+    fn bind_address(&self, all: &[Endpoint]) -> Result<SocketAddr> {
         let text = format!("{}:{}", self.host, self.port);
         let resolve = || text.to_socket_addrs().ok()?.min_by_key(SocketAddr::is_ipv6);
-        let address = values::socket_address(&text).ok().or_else(resolve);
+        let mut address = values::socket_address(&text).ok().or_else(resolve);
+        let shares_port = self.port > 0 && all.iter().any(|other| other.port == self.port && other.host.contains(':'));
+        if let Some(wildcard) = address.as_mut().filter(|address| address.ip().is_unspecified() && !shares_port) {
+            wildcard.set_ip(Ipv6Addr::UNSPECIFIED.into());
+        }
         address.with_context(|| format!("listeners: cannot resolve {}; omit the host to use all interfaces", self.host))
     }
 

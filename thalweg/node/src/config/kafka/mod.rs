@@ -15,7 +15,7 @@ mod zookeeper;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -137,7 +137,7 @@ pub fn import(
             || (config.from_kafka.is_alone && defaults::is_closed_to_brokers(config));
         config.coordinator.listen = match own_voter_port {
             Some(port) if zookeeper.is_some() || port == zookeeper::UNUSUAL_PORT => {
-                SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))
+                SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))
             }
             None if must_move && defaults::is_alone(config) => SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             Some(_) | None => default_coordinator,

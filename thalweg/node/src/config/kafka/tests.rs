@@ -29,10 +29,10 @@ fn a_combined_node_gets_its_listeners_quorum_and_directories() {
     let listeners = config.listeners().unwrap().into_iter();
     let listeners: Vec<_> =
         listeners.map(|one| format!("{} {} {}", one.name, one.address, one.advertised.unwrap())).collect();
-    assert_eq!(listeners, ["PLAINTEXT 0.0.0.0:9092 a:9092", "HOST 127.0.0.1:29092 localhost:29092"]);
+    assert_eq!(listeners, ["PLAINTEXT [::]:9092 a:9092", "HOST 127.0.0.1:29092 localhost:29092"]);
     assert_eq!((config.broker.id, config.coordinator.id), (Some(0), Some(1)));
     assert_eq!(config.coordinator.peers, ["1@a:9093", "2@b:9093"]);
-    assert_eq!(config.coordinator.listen.to_string(), "0.0.0.0:9093");
+    assert_eq!(config.coordinator.listen.to_string(), "[::]:9093");
     assert_eq!(config.data_dir, Path::new("/none/a"));
     assert_eq!(config.broker.log_dirs, [Path::new("/none/a/logs"), Path::new("/none/b/logs")]);
     assert_eq!(config.parsed_properties().unwrap().number("log.retention.ms"), 7_200_000);
@@ -49,7 +49,6 @@ fn a_broker_gets_the_controllers_addresses() {
 fn unsafe_settings_are_refused_without_showing_secrets() {
     for (text, reason) in [
         ("zookeeper.connect=z:2181 broker.id=2", "its own cluster"),
-        ("delete.topic.enable=false", "ACL"),
         ("create.topic.policy.class.name=a.B", "Java plugins"),
         ("ssl.keystore.key=secret", "PEM"),
         ("ssl.keystore.credentials=secret", "TLS listener"),
@@ -63,7 +62,7 @@ fn unsafe_settings_are_refused_without_showing_secrets() {
         let error = of_file(text).unwrap_err().to_string();
         assert!(error.contains(reason) && !error.contains("secret"), "{text}: {error}");
     }
-    of_file("delete.topic.enable=TRUE controller.quorum.bootstrap.servers=localhost:9093").unwrap();
+    of_file("delete.topic.enable=FALSE controller.quorum.bootstrap.servers=localhost:9093").unwrap();
 }
 
 #[test]
@@ -110,12 +109,20 @@ fn a_directory_with_kafkas_data_is_refused() {
 }
 
 #[test]
+fn a_wildcard_takes_both_families_unless_its_port_has_an_ipv6_listener() {
+    let environment = "KAFKA_LISTENERS=A://:1,B://0.0.0.0:2,C://0.0.0.0:3,D://[::1]:3 KAFKA_LOG_DIRS=/none";
+    let (config, _) = load(ConfigFile::None, environment, Overrides::default()).unwrap();
+    let bound = Vec::from_iter(config.broker.listen.iter().map(|one| one.address.to_string()));
+    assert_eq!(bound, ["[::]:1", "[::]:2", "0.0.0.0:3", "[::1]:3"]);
+}
+
+#[test]
 fn variables_override_the_defaults_of_the_image() {
     let environment = "THALWEG_LISTEN=0.0.0.0:9092 KAFKA_CFG_LISTENERS=A://:1 KAFKA_LOG_DIRS=/none KAFKA_PORT=tcp://a:1 \
                        KAFKA_HEAP_OPTS=-Xmx1g KAFKA_NUM_PARTITONS=2";
     let image = Overrides { listen: vec!["0.0.0.0:9092".parse().unwrap()], ..Overrides::default() };
     let (config, import) = load(ConfigFile::None, environment, image).unwrap();
-    assert_eq!(config.broker.listen, ["A://0.0.0.0:1".parse().unwrap()]);
+    assert_eq!(config.broker.listen, ["A://[::]:1".parse().unwrap()]);
     assert_eq!(import.not_needed, ["KAFKA_HEAP_OPTS"]);
     assert_eq!(import.warnings, ["ignoring unknown variables: KAFKA_NUM_PARTITONS"]);
 }
@@ -163,8 +170,8 @@ impl Container {
     fn defaults(&self) -> Overrides {
         Overrides {
             data_dir: Some(self.path("var/lib/thalweg")),
-            coordinator_listen: Some("0.0.0.0:9093".parse().unwrap()),
-            listen: vec!["0.0.0.0:9092".parse().unwrap()],
+            coordinator_listen: Some("[::]:9093".parse().unwrap()),
+            listen: vec!["[::]:9092".parse().unwrap()],
             ..Overrides::default()
         }
     }
@@ -172,8 +179,8 @@ impl Container {
     /// `@ROOT` in a variable is the container's root.
     fn load_with(&self, variables: &str, flags: Overrides) -> Result<(NodeConfig, Import)> {
         let environment = format!(
-            "THALWEG_IMAGE_ROOT=@ROOT THALWEG_DATA_DIR=@ROOT/var/lib/thalweg THALWEG_LISTEN=0.0.0.0:9092 \
-             THALWEG_COORDINATOR_LISTEN=0.0.0.0:9093 {variables}"
+            "THALWEG_IMAGE_ROOT=@ROOT THALWEG_DATA_DIR=@ROOT/var/lib/thalweg THALWEG_LISTEN=[::]:9092 \
+             THALWEG_COORDINATOR_LISTEN=[::]:9093 {variables}"
         );
         let overrides = Overrides { rack: flags.rack, set: flags.set, kafka_env: flags.kafka_env, ..self.defaults() };
         load(ConfigFile::None, &environment.replace("@ROOT", &self.0.path().to_string_lossy()), overrides)
@@ -392,7 +399,7 @@ fn a_lone_zookeeper_broker_starts_and_one_of_several_is_told_what_to_add() {
     let lone = with("KAFKA_ADVERTISED_HOST_NAME=a KAFKA_ADVERTISED_PORT=1 KAFKA_CREATE_TOPICS=t:3:1:compact,u");
     let (config, warnings) = Container::new(&[]).start(&lone).unwrap();
     let listener = config.listeners().unwrap().remove(0);
-    assert_eq!(format!("{} {}", listener.address, listener.advertised.unwrap()), "0.0.0.0:9092 a:1");
+    assert_eq!(format!("{} {}", listener.address, listener.advertised.unwrap()), "[::]:9092 a:1");
     let topics = config.from_kafka.topics.iter().map(|one| (&*one.name, one.partition_count, one.configs.len()));
     assert_eq!(topics.collect::<Vec<_>>(), [("t", Some(3), 1), ("u", None, 0)]);
     assert!(warnings.contains("KAFKA_CONTROLLER_QUORUM_VOTERS") && config.coordinator.listen.ip().is_loopback());
@@ -411,7 +418,7 @@ fn a_lone_zookeeper_broker_starts_and_one_of_several_is_told_what_to_add() {
         let variables = with(&format!("KAFKA_BROKER_ID={id} KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9190,2@b:9191"));
         Container::new(&[]).start(&variables).unwrap().0
     };
-    assert_eq!(member(2).coordinator.listen.to_string(), "0.0.0.0:9191");
+    assert_eq!(member(2).coordinator.listen.to_string(), "[::]:9191");
     assert_eq!((member(3).roles, member(3).broker.coordinators.len()), (vec![Role::Broker], 2));
 }
 
@@ -428,7 +435,7 @@ fn three_numbered_zookeeper_brokers_find_each_other() {
         let host = |id: u8| pattern.replace('#', &id.to_string());
         let (config, warnings) = Container::new(&[]).start(&broker(id, &host(id), "")).unwrap();
         assert_eq!(config.coordinator.peers, [1, 2, 3].map(|id| format!("{id}@{}:9190", host(id))));
-        assert_eq!(config.coordinator.listen.to_string(), "0.0.0.0:9190");
+        assert_eq!(config.coordinator.listen.to_string(), "[::]:9190");
         assert!(warnings.contains(&format!("KAFKA_CONTROLLER_QUORUM_VOTERS: 1@{}:9190,", host(1))), "{warnings}");
     }
 
@@ -474,7 +481,7 @@ fn numbered_brokers_without_zookeeper_connect_are_told_what_to_add() {
     member.start(&broker(2, "KAFKA_ZOOKEEPER_CONNECT=z:2181")).unwrap();
     assert!(member.start(&broker(2, "")).unwrap().1.contains(voters));
     let (config, warnings) = member.start(&broker(2, &format!("KAFKA_CONTROLLER_QUORUM_VOTERS={voters}"))).unwrap();
-    assert_eq!(config.coordinator.listen.to_string(), "0.0.0.0:9190");
+    assert_eq!(config.coordinator.listen.to_string(), "[::]:9190");
     assert!(!warnings.contains(voters), "{warnings}");
 }
 
@@ -482,7 +489,7 @@ fn numbered_brokers_without_zookeeper_connect_are_told_what_to_add() {
 fn the_default_port_of_the_coordinator_gives_way_only_to_a_listener() {
     let address = |variables| Container::new(&[]).start(variables).unwrap().0.coordinator.listen.to_string();
     assert_eq!(address("KAFKA_LISTENERS=A://:9093,B://:9094"), "127.0.0.1:0");
-    assert_eq!(address("KAFKA_LISTENERS=A://:9092"), "0.0.0.0:9093");
+    assert_eq!(address("KAFKA_LISTENERS=A://:9092"), "[::]:9093");
 }
 
 #[test]

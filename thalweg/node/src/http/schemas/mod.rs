@@ -22,6 +22,7 @@ use thalweg_node_tls::Mode;
 use thalweg_schema_registry::Registry;
 use thalweg_security::tls::ServerFiles;
 use thalweg_world::descriptors::{BudgetedListener, Purpose};
+use thalweg_world::net;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -74,7 +75,7 @@ impl Port {
                  `thalweg security init`, and do not set http.security=off; or give --schema-registry off"
             );
         }
-        let listener = TcpListener::bind(listen).await.map_err(|error| {
+        let listener = net::listen(listen).map_err(|error| {
             let cause = if error.kind() == ErrorKind::AddrInUse { "the port is in use".to_owned() } else { error.to_string() };
             anyhow!("cannot listen on {listen} for the schema registry: {cause}; choose another address with --schema-registry")
         })?;
