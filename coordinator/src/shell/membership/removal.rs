@@ -39,7 +39,7 @@ pub(crate) async fn remove(
 /// Removes one coordinator, without giving its vote to a spare.
 ///
 /// # Errors
-/// The quorum would be lost, or as [`Members::remove`].
+/// The quorum would be lost, a broker that is not drained would stop with it, or as [`Members::remove`].
 pub(crate) async fn remove_coordinator(members: &Members, id: u64) -> Result<(), MembersError> {
     let own = members.clone();
     let change = async move {
@@ -47,9 +47,37 @@ pub(crate) async fn remove_coordinator(members: &Members, id: u64) -> Result<(),
         if voters.len() > 1 {
             without(&voters, &[], &[id]).map_err(refused)?;
         }
+        // `Members::remove` refuses the last voter with the better reason.
+        if !matches!(voters[..], [only] if only.id == id) {
+            check_no_broker_stops(&own, id).await?;
+        }
         own.remove(id).await
     };
     members.shared.turns.alone(change).await
+}
+
+async fn check_no_broker_stops(members: &Members, id: u64) -> Result<(), MembersError> {
+    let stored = members.shared.machine().state().coordinator(id).cloned();
+    let address = match (members.membership().get_node(&id), stored) {
+        // Its node has been told to exit, and only the rest of an interrupted removal is left.
+        (_, Some(stored)) if stored.removed => return Ok(()),
+        (Some(member), _) => member.address.clone(),
+        (None, Some(spare)) => spare.address,
+        (None, None) => return Ok(()),
+    };
+    let broker = if id == members.me.node_id {
+        *members.me.broker.lock()
+    } else {
+        members.network.broker_beside(id, &address).await
+    };
+    let Some(broker) = broker.filter(|broker| broker.0 < 0 || check_drained(members, *broker).is_err()) else {
+        return Ok(());
+    };
+    let name = if broker.0 < 0 { "a broker that is starting".to_owned() } else { format!("broker {broker}") };
+    Err(refused(format!(
+        "the node of coordinator {id} also runs {name}, which would stop; remove the whole node with `thalweg node remove \
+         coordinator/{id}`, or first restart it with --roles broker and --coordinators"
+    )))
 }
 
 async fn decide(members: &Members, request: &RemoveNodesRequest) -> Result<RemoveNodesResponse, MembersError> {
@@ -92,6 +120,7 @@ async fn decide(members: &Members, request: &RemoveNodesRequest) -> Result<Remov
         let is_known = members.shared.machine().state().coordinator(*id).is_some();
         if is_known || members.membership().get_node(id).is_some() {
             members.decide(Kind::RetireCoordinator(RetireCoordinator { id: *id })).await?;
+            members.me.stops.expect_removal(*id);
         }
     }
     if !change.drop.is_empty() {

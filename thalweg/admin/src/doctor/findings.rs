@@ -12,6 +12,7 @@ use thalweg_wire::obstacles::DirWrites;
 
 use super::clients;
 use crate::commands::Commands;
+use crate::health::quorum::{ADD_VOTERS, VOTERS_MIN, survive_no_failure};
 
 /// One thing that was looked at.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -109,6 +110,12 @@ fn of_listeners(about: &str, report: &NodeReport, commands: &Commands) -> Vec<Fi
         }
     };
     report.listeners.iter().map(check).collect()
+}
+
+/// A single node is not expected to survive a failure.
+pub(super) fn of_voters(voter_count: usize, broker_count: usize) -> Option<Finding> {
+    let is_fragile = (1..VOTERS_MIN).contains(&voter_count) && voter_count.max(broker_count) > 1;
+    is_fragile.then(|| Finding::warning("coordinators", survive_no_failure(voter_count), ADD_VOTERS))
 }
 
 fn of_clock(about: &str, broker_ms: i64, sent_at: Timestamp, round_trip_ms: i64) -> Finding {
@@ -226,6 +233,12 @@ mod tests {
     use thalweg_model::{LeaderEpoch, NodeId, TopicId};
 
     use super::*;
+
+    #[test]
+    fn too_few_voters_are_a_warning_unless_there_is_one_node() {
+        let warns = |(voter_count, broker_count)| of_voters(voter_count, broker_count).is_some();
+        assert_eq!([(1, 1), (1, 3), (2, 1), (3, 3), (0, 3)].map(warns), [false, true, true, false, false]);
+    }
 
     fn healthy() -> NodeReport {
         let listener = |address: &str, advertised: Option<&str>| ListenerReport {

@@ -65,6 +65,9 @@ pub async fn diagnose_after(
         Ok(of_topics) => found.extend(of_topics),
         Err(failure) => found.push(Finding::unchecked("topics", failure.message())),
     }
+    if let Ok((quorum, _)) = admin.quorum_state().await {
+        found.extend(findings::of_voters(quorum.current_voters.len(), cluster.brokers.len()));
+    }
     found.extend(racks::examine(admin, cluster, commands).await);
     found.extend(transactions::examine(admin, cluster, commands).await);
     found.extend(groups::examine(admin, commands).await);

@@ -152,6 +152,15 @@ fn state_and_remedy(voter: &MemberHealth, commands: &Commands) -> (String, Strin
     (format!("coordinator {id} at {address} {state}"), remedy)
 }
 
+/// The warning for fewer than [`VOTERS_MIN`] voters.
+pub fn survive_no_failure(voter_count: usize) -> String {
+    format!("{voter_count} voter(s) survive no failure: the coordinators lose their quorum if one stops")
+}
+
+/// The fewest voters whose quorum survives a failure.
+pub const VOTERS_MIN: usize = 3;
+pub const ADD_VOTERS: &str =
+    "start nodes with the coordinator role until there are three, and do not set coordinators=1";
 const HAS_QUORUM: &str = "the coordinators have a quorum";
 const BROKERS_ASKED: usize = 3;
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);

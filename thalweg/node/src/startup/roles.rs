@@ -15,6 +15,7 @@ use thalweg_model::{NodeId, TopicId};
 use thalweg_proto::v1::BrokerAccess;
 use thalweg_world::Clock;
 use thalweg_world::disk::RealDisk;
+use thalweg_world::net::own_address;
 use tokio::sync::watch;
 
 use crate::node::config::{CoordinatorSection, NodeConfig, Role, log_dirs};
@@ -41,12 +42,14 @@ pub async fn start_coordinator(
     )?;
     let (section, tls) = (&config.coordinator, config.tls.clone());
     let peers = section.parsed_peers()?;
+    let has_broker = config.has_role(Role::Broker);
     let (rack, is_isolated) = (config.broker.rack.clone(), config.from_kafka.is_isolated);
     let guess = section.advertised.is_none().then(|| reachable_at(section, &peers)).flatten();
     let host = Host {
         new_broker: new_broker(config, properties)?,
         seed: config.join.join.clone(),
         candidates: if guess.is_some() { candidates(section.listen) } else { Vec::new() },
+        keeps_topics: !properties.read(keys::DELETE_TOPIC_ENABLE),
     };
 
     let config = CoordinatorConfig {
@@ -65,6 +68,9 @@ pub async fn start_coordinator(
     };
     if let Some(rack) = rack {
         coordinator.set_rack(rack);
+    }
+    if has_broker {
+        coordinator.set_broker(None);
     }
     Ok(coordinator)
 }
@@ -143,7 +149,7 @@ pub fn broker_config(
         ([], Some(own)) => {
             let peers = config.coordinator.parsed_peers()?.into_iter();
             let others = peers.filter(|peer| peer.id != config.coordinator.number()).map(|peer| peer.address);
-            std::iter::once(own.local_addr().to_string()).chain(others).collect()
+            std::iter::once(own_address(own.local_addr()).to_string()).chain(others).collect()
         }
         (others, _) => others.to_vec(),
     };
