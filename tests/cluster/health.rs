@@ -106,6 +106,28 @@ fn paste(text: &str) -> String {
     lines.into_iter().map(|line| Cli::nowhere().ok(line).err).collect()
 }
 
+/// Goal: the manual's loop restarts a safe broker, and ends without a restart if a topic has one replica.
+#[test]
+fn the_loop_of_a_rolling_restart_ends_also_if_no_waiting_helps() {
+    let trio = Trio::started();
+    let cli = Cli::at(&trio.kafka[0]);
+    let manual = include_str!("../../docs/operate/upgrading.md");
+    let script = manual.split("```sh\n").nth(1).unwrap().split("```").next().unwrap();
+    let script = script.replace("systemctl restart thalweg", "echo restarted").replace("thalweg ", "\"$0\" ");
+    let restarts = || {
+        let mut shell = thalweg_tests::tethered("sh");
+        shell.args(["-c", &script]).arg(thalweg_tests::node::binary()).env("THALWEG_BROKERS", &trio.kafka[0]);
+        shell.output().unwrap().stdout == b"restarted\n"
+    };
+    until("a restart", restarts);
+
+    cli.ok("topic create scratch -p 3 -r 1");
+    let never = cli.run_until("broker safe-to-restart 2 --format json", |ran| ran.code == 5);
+    assert!(never.out.contains("scratch\"") && never.err.ends_with("--accept-outage=scratch\n"), "{never:?}");
+    assert!(!restarts());
+    cli.run_until("broker safe-to-restart 2 --accept-outage=scratch", |ran| ran.code == 0);
+}
+
 /// Goal: a leader that has lost its followers does not pass for a quorum. Method: one follower hangs, then both die.
 #[test]
 fn dead_voters_show_in_health_doctor_list_metrics_and_safe_to_restart() {

@@ -39,6 +39,11 @@ impl Failure {
         Failure { code: 4, error_code: None, message: message.into() }
     }
 
+    /// A condition does not hold, and waiting will not change that.
+    pub fn never(message: impl Into<String>) -> Failure {
+        Failure { code: 5, error_code: None, message: message.into() }
+    }
+
     /// Nothing answers at `addresses`. `tried` says for how long they were tried, and where they came from.
     pub fn unreachable(addresses: &str, cause: &str, fault: Option<ConnectionFault>, tried: &str) -> Failure {
         let remedy = match fault {

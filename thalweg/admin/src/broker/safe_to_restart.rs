@@ -14,7 +14,7 @@ use crate::failure::{Failure, is_denial};
 use crate::health::brokers::replacement;
 use crate::health::obstacles::Survey;
 use crate::health::partitions::without_arriving_replicas;
-use crate::health::quorum::survey_quorum;
+use crate::health::quorum::{ADD_VOTERS, VOTERS_MIN, survey_quorum};
 use crate::health::token_keys;
 
 /// How to treat a voter of a healthy quorum of one or two, which no restart can keep.
@@ -24,11 +24,47 @@ pub enum SmallQuorum {
     Allow,
 }
 
-/// The reasons why a broker must not stop now; empty if it may.
+/// Whether a broker may stop.
+#[derive(Debug, Default)]
+pub struct Verdict {
+    /// Why it must not stop now; empty if it may.
+    pub reasons: Vec<String>,
+    /// The topics that lack a replica to spare even with all of them in sync, except the accepted ones.
+    pub blocking_topics: BTreeSet<String>,
+    /// It runs one of so few voters that the quorum needs each.
+    pub has_needed_voter: bool,
+}
+
+impl Verdict {
+    /// Whether no waiting makes the stop safe.
+    pub fn is_never(&self) -> bool {
+        self.has_needed_voter || !self.blocking_topics.is_empty()
+    }
+
+    /// The failure for a stop that is never safe, with the ways out.
+    pub fn refusal(&self, id: NodeId) -> Failure {
+        let mut remedies = Vec::new();
+        if !self.blocking_topics.is_empty() {
+            let names = Vec::from_iter(self.blocking_topics.iter().map(String::as_str).take(TOPICS_SHOWN_MAX));
+            let (shown, accepted) = match self.blocking_topics.len() - names.len() {
+                0 => (names.join(", "), names.join(",")),
+                more => (format!("{} and {more} more", names.join(", ")), format!("'{EVERY_TOPIC}'")),
+            };
+            remedies.push(format!(
+                "give topic(s) {shown} more replicas than min.insync.replicas, or add --accept-outage={accepted}"
+            ));
+        }
+        remedies.extend(self.has_needed_voter.then(|| ADD_VOTERS.to_owned()));
+        let (reasons, remedies) = (self.reasons.join("; "), remedies.join("; "));
+        Failure::never(format!("broker {id} is not safe to restart, however long you wait: {reasons}; {remedies}"))
+    }
+}
+
+/// Judges the stop of a broker. The topics in `accepted` may have the outage that no waiting avoids; `*` stands for all.
 ///
 /// # Errors
 /// No broker answers, or the request is denied.
-pub async fn reasons(admin: &Admin, id: NodeId, small: SmallQuorum) -> Result<Vec<String>, Failure> {
+pub async fn judge(admin: &Admin, id: NodeId, small: SmallQuorum, accepted: &[String]) -> Result<Verdict, Failure> {
     // The survey would report a denial as a lost quorum.
     if let Err(error) = admin.explain_any_broker().await
         && error.code().is_some_and(is_denial)
@@ -42,9 +78,12 @@ pub async fn reasons(admin: &Admin, id: NodeId, small: SmallQuorum) -> Result<Ve
         survey = Survey::of_unfenced(admin, &cluster).await;
     }
     cluster.brokers.retain(|id, _| !survey.is_unavailable(*id));
+    let mut has_needed_voter = false;
     let of_quorum = match survey_quorum(admin, &cluster).await {
         // Without a quorum, the metadata does not show which replicas are in sync.
-        Some(report) if report.leader.is_none() => return Ok(Vec::from_iter(quorum_reason(&report, None, small))),
+        Some(report) if report.leader.is_none() => {
+            return Ok(Verdict { reasons: Vec::from_iter(quorum_reason(&report, None, small)), ..Verdict::default() });
+        }
         Some(report) => {
             let broker = match survey.reports.get(&id) {
                 Some(own) => Some(BrokerHealth { coordinator_id: own.coordinator_id, ..BrokerHealth::default() }),
@@ -52,7 +91,10 @@ pub async fn reasons(admin: &Admin, id: NodeId, small: SmallQuorum) -> Result<Ve
                 None if survey.is_unavailable(id) => None,
                 None => admin.broker_health(id).await.ok().flatten(),
             };
-            quorum_reason(&report, broker.as_ref(), small)
+            let reason = quorum_reason(&report, broker.as_ref(), small);
+            has_needed_voter =
+                reason.is_some() && small == SmallQuorum::Refuse && runs_needed_voter(&report, broker.as_ref());
+            reason
         }
         None => None,
     };
@@ -64,12 +106,14 @@ pub async fn reasons(admin: &Admin, id: NodeId, small: SmallQuorum) -> Result<Ve
     let names = cluster.topics.keys().map(String::as_str);
     let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await?;
     let min_isrs = min_isrs.iter().map(|(topic, least)| (topic.clone(), usize::try_from(*least).unwrap_or(1)));
-    let mut of_partitions = partition_reasons(&cluster, &min_isrs.collect(), id);
+    let Verdict { reasons: mut of_partitions, blocking_topics, .. } =
+        judge_partitions(&cluster, &min_isrs.collect(), id, accepted);
     if !of_partitions.is_empty() && !impaired.is_empty() {
         let ids = list(impaired);
         of_partitions.push(format!("broker(s) {ids} do not respond, have a stuck disk or cannot reach a replica"));
     }
-    Ok(of_quorum.into_iter().chain(of_partitions).chain(token_keys::restart_reason(&survey, id)).collect())
+    let reasons = of_quorum.into_iter().chain(of_partitions).chain(token_keys::restart_reason(&survey, id)).collect();
+    Ok(Verdict { reasons, blocking_topics, has_needed_voter })
 }
 
 /// `None` unless a broker other than `id` is excluded. Leaders report its backlog only once that is older than its limit (REPLICATION D5),
@@ -126,15 +170,38 @@ fn quorum_reason(report: &QuorumReport, broker: Option<&BrokerHealth>, small: Sm
     })
 }
 
-fn partition_reasons(cluster: &Metadata, min_isrs: &BTreeMap<String, usize>, id: NodeId) -> Vec<String> {
+/// A member without a vote that responds is about to get one.
+fn runs_needed_voter(report: &QuorumReport, broker: Option<&BrokerHealth>) -> bool {
+    let own = broker.and_then(|broker| broker.coordinator_id);
+    let expected = report.members.iter().filter(|member| member.is_voter || member.state != MemberState::Unreachable);
+    expected.count() < VOTERS_MIN && report.voters().any(|voter| Some(voter.id) == own)
+}
+
+fn judge_partitions(
+    cluster: &Metadata,
+    min_isrs: &BTreeMap<String, usize>,
+    id: NodeId,
+    accepted: &[String],
+) -> Verdict {
+    let mut blocking_topics = BTreeSet::new();
     let mut only_copy = Vec::new();
     let mut too_few = Vec::new();
     let mut unread = Vec::new();
     for topic in cluster.topics.values() {
         let least = min_isrs.get(&topic.name).copied();
+        let is_accepted = accepted.iter().any(|name| *name == topic.name || name == EVERY_TOPIC);
         for partition in topic.partitions.iter().filter(|partition| partition.isr.contains(&id)) {
             let name = || format!("{}-{}", topic.name, partition.index);
             let rest = others(cluster, partition, id);
+            // The replicas include those that a move is still copying.
+            let rest_max = partition.replicas.len().saturating_sub(1);
+            let has_no_spare = rest_max < least.unwrap_or(1).max(1);
+            if has_no_spare && !is_accepted {
+                blocking_topics.insert(topic.name.clone());
+            } else if has_no_spare && rest == rest_max {
+                continue;
+            }
+
             if rest == 0 {
                 only_copy.push(name());
             } else if least.is_none() {
@@ -152,10 +219,8 @@ fn partition_reasons(cluster: &Metadata, min_isrs: &BTreeMap<String, usize>, id:
     };
     let missing = "without it these partitions fall below min.insync.replicas and refuse acks=all:";
     let unknown = said(&unread, "min.insync.replicas could not be read for");
-    [said(&only_copy, "it has the only copy in sync of"), said(&too_few, missing), unknown]
-        .into_iter()
-        .flatten()
-        .collect()
+    let reasons = [said(&only_copy, "it has the only copy in sync of"), said(&too_few, missing), unknown];
+    Verdict { reasons: reasons.into_iter().flatten().collect(), blocking_topics, has_needed_voter: false }
 }
 
 /// In-sync replicas on other brokers that live.
@@ -170,6 +235,8 @@ fn others(cluster: &Metadata, partition: &PartitionInfo, id: NodeId) -> usize {
 }
 
 const SHOWN_MAX: usize = 5;
+const TOPICS_SHOWN_MAX: usize = 20;
+const EVERY_TOPIC: &str = "*";
 
 #[cfg(test)]
 mod tests {
@@ -177,6 +244,48 @@ mod tests {
 
     use super::*;
     use crate::health::fixture::cluster;
+
+    fn partition_reasons(cluster: &Metadata, min_isrs: &BTreeMap<String, usize>, id: NodeId) -> Vec<String> {
+        judge_partitions(cluster, min_isrs, id, &[]).reasons
+    }
+
+    #[test]
+    fn only_an_outage_that_no_waiting_avoids_is_never_and_can_be_accepted() {
+        for (replicas, isr, least, accepted, expected) in [
+            (&[1][..], &[1][..], 1, "other", "never"),
+            (&[1], &[1], 2, "t", "safe"),
+            (&[1, 2], &[1, 2], 2, "other", "never"),
+            (&[1, 2], &[1, 2], 2, "*", "safe"),
+            (&[1, 2], &[1], 2, "t", "not yet"),
+            (&[1, 2], &[1], 1, "other", "not yet"),
+            (&[1, 2, 3], &[1, 2], 2, "*", "not yet"),
+            (&[2], &[2], 1, "other", "safe"),
+        ] {
+            let (cluster, min_isrs) = (cluster(&[1, 2, 3], replicas, isr), [("t".to_owned(), least)].into());
+            let verdict = judge_partitions(&cluster, &min_isrs, NodeId(1), &[accepted.to_owned()]);
+            let found = match (verdict.is_never(), verdict.reasons.is_empty()) {
+                (true, false) => "never",
+                (false, false) => "not yet",
+                (false, true) => "safe",
+                (true, true) => "never, without a reason",
+            };
+            assert_eq!(found, expected, "{replicas:?} {isr:?} {least} {accepted}");
+        }
+    }
+
+    #[test]
+    fn a_voter_is_never_spared_unless_three_vote_or_are_about_to() {
+        use MemberState::{Behind, Ok, Unreachable};
+        let is_needed = |third: Option<(bool, MemberState)>, coordinator_id| {
+            let member = |(id, (is_voter, state))| MemberHealth { id, is_voter, state, ..Default::default() };
+            let members = (1..).zip([(true, Ok); 2].into_iter().chain(third)).map(member).collect();
+            let broker = BrokerHealth { coordinator_id, ..Default::default() };
+            runs_needed_voter(&QuorumReport { members, ..Default::default() }, Some(&broker))
+        };
+        assert!(is_needed(None, Some(1)) && is_needed(Some((false, Unreachable)), Some(1)));
+        assert!(!is_needed(None, None), "it runs no coordinator");
+        assert!(!is_needed(Some((true, Unreachable)), Some(1)) && !is_needed(Some((false, Behind)), Some(1)));
+    }
 
     #[test]
     fn a_member_of_the_isr_that_is_silent_stuck_or_cut_off_does_not_count() {

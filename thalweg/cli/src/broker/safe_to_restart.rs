@@ -3,21 +3,25 @@
 use clap::Args;
 use serde_json::json;
 use thalweg_admin::broker::live_broker;
-use thalweg_admin::broker::safe_to_restart::{SmallQuorum, reasons};
+use thalweg_admin::broker::safe_to_restart::{SmallQuorum, judge};
 use thalweg_admin::failure::Failure;
 use thalweg_client::Metadata;
 use thalweg_model::NodeId;
 
+use crate::shared::accepted_outage::AcceptedOutage;
 use crate::shared::connection::Connection;
 use crate::shared::output::{Output, note, print_value};
 
 #[derive(Debug, Args)]
 #[command(after_help = "The exit code is 0 if other brokers can lead its partitions, acks=all still succeeds, and\n\
-                        the coordinators keep their majority.")]
+                        the coordinators keep their majority. It is 1 if that does not hold yet, and 5 if waiting cannot\n\
+                        help: a topic has too few replicas, or the node runs one of fewer than three voters.")]
 pub struct SafeToRestart {
     /// The broker's id, or its HOST or HOST:PORT as `broker list` shows it
     #[arg(value_name = "BROKER")]
     broker: String,
+    #[command(flatten)]
+    accepted: AcceptedOutage,
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -31,16 +35,28 @@ impl SafeToRestart {
             Ok(id) => live_broker(&client, NodeId(id))?,
             Err(_) => live_broker_at(&client.metadata(), &self.broker)?,
         };
-        let reasons = reasons(&client.admin(), id, SmallQuorum::Refuse).await?;
+        let verdict = judge(&client.admin(), id, SmallQuorum::Refuse, &self.accepted.topics).await?;
+        let reasons = &verdict.reasons;
         if self.output.format.is_data() {
-            print_value(self.output.format, &json!({"broker": id.0, "safe": reasons.is_empty(), "reasons": reasons}))?;
+            let view = json!({
+                "broker": id.0,
+                "safe": reasons.is_empty(),
+                "reasons": reasons,
+                "never": verdict.is_never(),
+                "blocking_topics": verdict.blocking_topics,
+            });
+            print_value(self.output.format, &view)?;
         }
         if reasons.is_empty() {
-            note(&format!("broker {id} is safe to restart"));
+            let exception = if self.accepted.topics.is_empty() { "" } else { ", except for any accepted outage" };
+            note(&format!("broker {id} is safe to restart{exception}"));
             return Ok(());
         }
+        if verdict.is_never() {
+            return Err(verdict.refusal(id));
+        }
         let health = self.connection.commands().line("cluster health");
-        let remedy = format!("fix what {health} reports; if it reports nothing, add replicas or coordinators");
+        let remedy = format!("wait, or fix what {health} reports");
         Err(Failure::failed(format!("broker {id} is not safe to restart: {}; {remedy}", reasons.join("; "))))
     }
 }

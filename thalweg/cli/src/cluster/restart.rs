@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use thalweg_admin::broker::safe_to_restart::{SmallQuorum, reasons};
+use thalweg_admin::broker::safe_to_restart::{SmallQuorum, judge};
 use thalweg_admin::failure::Failure;
 use thalweg_client::admin::Admin;
 use thalweg_model::NodeId;
 
+use crate::shared::accepted_outage::AcceptedOutage;
 use crate::shared::connection::Connection;
 use crate::shared::dev_control;
 use crate::shared::output::note;
@@ -26,6 +27,8 @@ pub struct Restart {
     /// How long to wait until a broker is safe to restart, in seconds or as 5m
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = thalweg_common::values::seconds)]
     patience: u64,
+    #[command(flatten)]
+    accepted: AcceptedOutage,
     #[command(flatten)]
     connection: Connection,
 }
@@ -57,9 +60,10 @@ impl Restart {
     async fn until_spared(&self, admin: &Admin, node: NodeId) -> Result<(), Failure> {
         let deadline = Instant::now() + Duration::from_secs(self.patience);
         loop {
-            let why = match reasons(admin, node, SmallQuorum::Allow).await {
-                Ok(reasons) if reasons.is_empty() => return Ok(()),
-                Ok(reasons) => reasons.join("; "),
+            let why = match judge(admin, node, SmallQuorum::Allow, &self.accepted.topics).await {
+                Ok(verdict) if verdict.reasons.is_empty() => return Ok(()),
+                Ok(verdict) if verdict.is_never() => return Err(verdict.refusal(node)),
+                Ok(verdict) => verdict.reasons.join("; "),
                 // The broker that was asked may be the one that has just stopped.
                 Err(failure) => failure.message().to_owned(),
             };
