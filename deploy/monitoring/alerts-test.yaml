@@ -11,6 +11,24 @@ tests:
       - expr: count(ALERTS{alertname="ThalwegNoCoordinatorLeads", alertstate="firing"})
         eval_time: 4m
         exp_samples: [{labels: "{}", value: 1}]
+  - name: a healthy cluster hides no fault of another, by whichever label they differ
+    interval: 1m
+    input_series:
+      - {series: 'up{job="thalweg",cluster="healthy"}', values: 1x20}
+      - {series: 'thalweg_coordinator_leader{cluster="healthy"}', values: 1x20}
+      - {series: 'thalweg_group_partitions_paused{cluster="healthy",group="g",topic="t"}', values: 1x20}
+      - {series: 'thalweg_group_lag_seconds{cluster="a",group="g",topic="t"}', values: 400x20}
+      - {series: 'thalweg_coordinator_leader{cluster="a"}', values: 0x20}
+      - {series: 'up{job="thalweg",cluster="healthy",namespace="b"}', values: 0x20}
+      - {series: 'up{job="thalweg",cluster="healthy",app_kubernetes_io_instance="c"}', values: 0x20}
+    promql_expr_test:
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname=~".*(Leads|GroupBehind)", alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{cluster="a"}', value: 1}
+          - {labels: '{cluster="healthy",namespace="b"}', value: 1}
+          - {labels: '{cluster="healthy",app_kubernetes_io_instance="c"}', value: 1}
+          - {labels: '{cluster="a",group="g",topic="t"}', value: 1}
   - name: a clock that stays behind is reported
     interval: 1m
     input_series:

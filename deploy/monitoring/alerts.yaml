@@ -14,7 +14,7 @@ groups:
         annotations:
           remedy: thalweg cluster health names them; bring the brokers back that have their replicas
           summary: "{{ $value }} partitions have no leader: nobody can write or read them"
-        expr: max(thalweg_coordinator_partitions_offline) > 0
+        expr: max by (cluster, namespace, app_kubernetes_io_instance) (thalweg_coordinator_partitions_offline) > 0
         for: 30s
         labels:
           severity: critical
@@ -70,7 +70,7 @@ groups:
         annotations:
           remedy: start coordinators until more than half of them run
           summary: "no coordinator leads: nothing can be changed, and no new leaders of partitions are chosen"
-        expr: (sum(thalweg_coordinator_leader) or vector(0)) < 1
+        expr: (sum by (cluster, namespace, app_kubernetes_io_instance) (thalweg_coordinator_leader) or 0 * group by (cluster, namespace, app_kubernetes_io_instance) (up{job="thalweg"}) or on() vector(0)) < 1
         for: 30s
         labels:
           severity: critical
@@ -78,7 +78,7 @@ groups:
         annotations:
           remedy: thalweg cluster health names them and says what to do
           summary: "{{ $value }} voting coordinators do not respond to their leader"
-        expr: max(thalweg_coordinator_voters_silent) > 0
+        expr: max by (cluster, namespace, app_kubernetes_io_instance) (thalweg_coordinator_voters_silent) > 0
         for: 2m
         labels:
           severity: warning
@@ -110,7 +110,7 @@ groups:
         annotations:
           remedy: see the kernel's log; stop the broker in order, so that others lead
           summary: a flush of {{ $labels.instance }} has been running for {{ $value }} s
-        expr: thalweg_oldest_unflushed_seconds > 1 unless on (instance) thalweg_saturated{resource='disk'} == 1
+        expr: thalweg_oldest_unflushed_seconds > 1 unless on (cluster, namespace, app_kubernetes_io_instance, instance) thalweg_saturated{resource='disk'} == 1
         for: 10s
         labels:
           severity: critical
@@ -125,7 +125,7 @@ groups:
       - alert: ThalwegSaturated
         annotations:
           remedy: thalweg doctor has the details; set a quota for these clients, or add capacity
-          summary: work on {{ $labels.instance }} keeps waiting for {{ $labels.resource }}{{ range printf `sort_desc(thalweg_saturated_client_percent{instance=%q,resource=%q})` $labels.instance $labels.resource | query }}; {{ .Labels.client }} uses {{ .Value }}%{{ end }}
+          summary: work on {{ $labels.instance }} keeps waiting for {{ $labels.resource }}{{ range printf `sort_desc(thalweg_saturated_client_percent{cluster=%q,instance=%q,resource=%q})` $labels.cluster $labels.instance $labels.resource | query }}; {{ .Labels.client }} uses {{ .Value }}%{{ end }}
         expr: thalweg_saturated == 1
         for: 5m
         labels:
@@ -142,7 +142,7 @@ groups:
         annotations:
           remedy: thalweg group describe GROUP; thalweg group explain GROUP
           summary: "{{ $labels.group }} is {{ $value }} s behind in {{ $labels.topic }}"
-        expr: max by (group, topic) (thalweg_group_lag_seconds) > 300 unless on (group, topic) thalweg_group_partitions_paused
+        expr: max by (cluster, namespace, app_kubernetes_io_instance, group, topic) (thalweg_group_lag_seconds) > 300 unless on (cluster, namespace, app_kubernetes_io_instance, group, topic) thalweg_group_partitions_paused
         for: 10m
         labels:
           severity: warning
@@ -150,7 +150,7 @@ groups:
         annotations:
           remedy: thalweg group describe GROUP names the cause and the remedy
           summary: "{{ $labels.group }} is stuck, falls behind or cannot finish a rebalance"
-        expr: max by (group) (thalweg_group_problem{condition!~"no_members|lost_records|paused"}) > 0
+        expr: max by (cluster, namespace, app_kubernetes_io_instance, group) (thalweg_group_problem{condition!~"no_members|lost_records|paused"}) > 0
         for: 10m
         labels:
           severity: warning
@@ -158,7 +158,7 @@ groups:
         annotations:
           remedy: thalweg group describe GROUP; resume the group, or raise the topic's retention
           summary: retention will soon delete records that the paused group {{ $labels.group }} has not read
-        expr: max by (group) (thalweg_group_problem{condition="paused"}) > 0
+        expr: max by (cluster, namespace, app_kubernetes_io_instance, group) (thalweg_group_problem{condition="paused"}) > 0
         for: 1m
         labels:
           severity: warning
@@ -166,7 +166,7 @@ groups:
         annotations:
           remedy: thalweg group describe GROUP; raise the topic's retention, or delete an unused group
           summary: records were deleted before {{ $labels.group }} committed them
-        expr: max by (group) (thalweg_group_problem{condition="lost_records"}) > 0
+        expr: max by (cluster, namespace, app_kubernetes_io_instance, group) (thalweg_group_problem{condition="lost_records"}) > 0
         for: 1m
         labels:
           severity: warning
@@ -174,7 +174,7 @@ groups:
         annotations:
           remedy: thalweg doctor says why its dead letters cannot be written
           summary: "{{ $labels.group }} gets no new records from {{ $value }} partitions of {{ $labels.topic }}"
-        expr: sum by (group, topic) (thalweg_share_group_partitions_stopped) > 0
+        expr: sum by (cluster, namespace, app_kubernetes_io_instance, group, topic) (thalweg_share_group_partitions_stopped) > 0
         for: 1m
         labels:
           severity: critical
@@ -182,7 +182,7 @@ groups:
         annotations:
           remedy: thalweg doctor names the group and the cause
           summary: "{{ $labels.instance }} cannot write dead letters, so a queue will stop"
-        expr: rate(thalweg_share_dead_letter_failures_total[2m]) > 0
+        expr: rate(thalweg_share_dead_letter_failures_total[3m]) > 0
         for: 5m
         labels:
           severity: warning
@@ -190,7 +190,7 @@ groups:
         annotations:
           remedy: thalweg group describe GROUP; raise the topic's retention, add workers, or delete an unused group
           summary: records of {{ $labels.topic }} were deleted before {{ $labels.group }} processed them
-        expr: time() - max by (group, topic) (thalweg_share_group_deleted_timestamp_seconds > 0) < 3600
+        expr: time() - max by (cluster, namespace, app_kubernetes_io_instance, group, topic) (thalweg_share_group_deleted_timestamp_seconds > 0) < 3600
         for: 0m
         labels:
           severity: critical
@@ -278,7 +278,7 @@ groups:
         annotations:
           remedy: thalweg cluster health gives the cause
           summary: a link cannot read its source, or has stopped copying a topic
-        expr: max(thalweg_link_topics_failed + thalweg_link_sources_failing) > 0
+        expr: max by (cluster, namespace, app_kubernetes_io_instance) (thalweg_link_topics_failed + thalweg_link_sources_failing) > 0
         for: 5m
         labels:
           severity: critical

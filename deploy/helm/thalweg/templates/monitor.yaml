@@ -9,6 +9,8 @@ metadata:
   {{- end }}
 spec:
   jobLabel: app.kubernetes.io/name
+  # The alerts and the dashboard tell the releases of one namespace apart by it.
+  podTargetLabels: [app.kubernetes.io/instance]
   selector:
     matchLabels: {{ include "thalweg.labels" . }}
   podMetricsEndpoints:

@@ -1,4 +1,7 @@
-//! The panels of the dashboard and the alerts.
+//! The panels of the dashboard and the alerts, as for one cluster; see [`super::clusters`].
+//!
+//! A rate needs two samples, and Prometheus takes one a minute by default, so no window is shorter than three minutes. Grafana's
+//! `$__rate_interval` would not do: it is one minute unless the data source is told the scrape interval.
 
 /// A picture of the dashboard.
 pub struct Panel {
@@ -42,21 +45,21 @@ pub const PANELS: &[Panel] = &[
     number("Partitions without a leader", &[("max(thalweg_coordinator_partitions_offline)", "")]),
     number("Partitions under min.insync.replicas", &[("sum(thalweg_partitions_under_min_isr)", "")]),
     number("Under-replicated partitions", &[("sum(thalweg_partitions_under_replicated)", "")]),
-    lines("Produced", "Bps", &[("rate(thalweg_produced_bytes_total[1m])", "{{instance}}")]),
-    lines("Fetched by consumers", "Bps", &[("rate(thalweg_fetched_bytes_total[1m])", "{{instance}}")]),
+    lines("Produced", "Bps", &[("rate(thalweg_produced_bytes_total[3m])", "{{instance}}")]),
+    lines("Fetched by consumers", "Bps", &[("rate(thalweg_fetched_bytes_total[3m])", "{{instance}}")]),
     lines(
         "Time to answer a produce request",
         "s",
         &[
-            ("histogram_quantile(0.5, sum by (le) (rate(thalweg_produce_seconds_bucket[1m])))", "half"),
-            ("histogram_quantile(0.99, sum by (le) (rate(thalweg_produce_seconds_bucket[1m])))", "99 %"),
+            ("histogram_quantile(0.5, sum by (le) (rate(thalweg_produce_seconds_bucket[3m])))", "half"),
+            ("histogram_quantile(0.99, sum by (le) (rate(thalweg_produce_seconds_bucket[3m])))", "99 %"),
         ],
     ),
     lines(
         "One flush",
         "s",
         &[(
-            "histogram_quantile(0.99, sum by (le, instance) (rate(thalweg_flush_seconds_bucket[1m])))",
+            "histogram_quantile(0.99, sum by (le, instance) (rate(thalweg_flush_seconds_bucket[3m])))",
             "99 % {{instance}}",
         )],
     ),
@@ -69,40 +72,40 @@ pub const PANELS: &[Panel] = &[
     lines(
         "Records written by topic",
         "cps",
-        &[("clamp_min(deriv(sum by (topic) (thalweg_topic_high_watermark_sum)[1m:10s]), 0)", "{{topic}}")],
+        &[("clamp_min(deriv(sum by (topic) (thalweg_topic_high_watermark_sum)[3m:1m]), 0)", "{{topic}}")],
     ),
     lines("Bytes kept by topic", "bytes", &[("sum by (topic) (thalweg_topic_log_bytes)", "{{topic}}")]),
     lines("Room in log directories", "bytes", &[("thalweg_log_dir_free_bytes", "{{instance}} {{dir}}")]),
-    lines("Requests by kind", "reqps", &[("sum by (api) (rate(thalweg_requests_total[1m])) > 0", "{{api}}")]),
-    lines("Copied to followers", "Bps", &[("rate(thalweg_replica_bytes_sent_total[1m])", "{{instance}}")]),
+    lines("Requests by kind", "reqps", &[("sum by (api) (rate(thalweg_requests_total[3m])) > 0", "{{api}}")]),
+    lines("Copied to followers", "Bps", &[("rate(thalweg_replica_bytes_sent_total[3m])", "{{instance}}")]),
     lines(
         "Replicas leave and enter the in-sync replicas",
         "cps",
-        &[("sum(rate(thalweg_isr_shrinks_total[1m]))", "leave"), ("sum(rate(thalweg_isr_expands_total[1m]))", "enter")],
+        &[("sum(rate(thalweg_isr_shrinks_total[3m]))", "leave"), ("sum(rate(thalweg_isr_expands_total[3m]))", "enter")],
     ),
     lines("Records that the last replica lacks", "short", &[("thalweg_replica_lag_records", "{{instance}}")]),
     lines("Connections", "none", &[("thalweg_connections", "{{instance}}")]),
     lines(
         "One change of the coordinators",
         "s",
-        &[("histogram_quantile(0.99, sum by (le) (rate(thalweg_coordinator_commit_seconds_bucket[1m])))", "99 %")],
+        &[("histogram_quantile(0.99, sum by (le) (rate(thalweg_coordinator_commit_seconds_bucket[3m])))", "99 %")],
     ),
-    lines("Rebalances of groups", "cps", &[("sum(rate(thalweg_coordinator_rebalances_total[1m]))", "")]),
+    lines("Rebalances of groups", "cps", &[("sum(rate(thalweg_coordinator_rebalances_total[3m]))", "")]),
     lines("Memory", "bytes", &[("process_resident_memory_bytes{job=\"thalweg\"}", "{{instance}}")]),
-    lines("Processors", "none", &[("rate(process_cpu_seconds_total{job=\"thalweg\"}[1m])", "{{instance}}")]),
+    lines("Processors", "none", &[("rate(process_cpu_seconds_total{job=\"thalweg\"}[3m])", "{{instance}}")]),
     lines(
         "Bytes in the bucket",
         "bytes",
         &[("sum(thalweg_tier_bucket_bytes)", "uploaded"), ("sum(thalweg_tier_pending_bytes)", "to upload")],
     ),
     lines("Longest wait for an upload", "s", &[("thalweg_tier_pending_seconds", "{{instance}}")]),
-    lines("Traffic with the bucket", "Bps", &[("sum by (kind) (rate(thalweg_bucket_bytes_total[1m]))", "{{kind}}")]),
+    lines("Traffic with the bucket", "Bps", &[("sum by (kind) (rate(thalweg_bucket_bytes_total[3m]))", "{{kind}}")]),
     lines(
         "Requests to the bucket",
         "reqps",
         &[
-            ("sum by (kind) (rate(thalweg_bucket_requests_total[1m]))", "{{kind}}"),
-            ("sum(rate(thalweg_bucket_errors_total[1m]))", "failed"),
+            ("sum by (kind) (rate(thalweg_bucket_requests_total[3m]))", "{{kind}}"),
+            ("sum(rate(thalweg_bucket_errors_total[3m]))", "failed"),
         ],
     ),
     lines("Lag of links, in records", "short", &[("sum(thalweg_link_lag_records)", "")]),
@@ -176,8 +179,8 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "ThalwegNoCoordinatorLeads",
-        // With every coordinator down there is no series to sum.
-        expression: "(sum(thalweg_coordinator_leader) or vector(0)) < 1",
+        // With every coordinator down there is no series to sum, and without targets there is none at all.
+        expression: "(sum(thalweg_coordinator_leader) or 0 * group(up{job=\"thalweg\"}) or on() vector(0)) < 1",
         lasting: "30s",
         severity: "critical",
         summary: "no coordinator leads: nothing can be changed, and no new leaders of partitions are chosen",
@@ -239,7 +242,7 @@ pub const ALERTS: &[Alert] = &[
         severity: "warning",
         // The clients are no labels of the alert, which would begin anew whenever they change.
         summary: "work on {{ $labels.instance }} keeps waiting for {{ $labels.resource }}\
-            {{ range printf `sort_desc(thalweg_saturated_client_percent{instance=%q,resource=%q})` $labels.instance $labels.resource | query }}\
+            {{ range printf `sort_desc(thalweg_saturated_client_percent{cluster=%q,instance=%q,resource=%q})` $labels.cluster $labels.instance $labels.resource | query }}\
             ; {{ .Labels.client }} uses {{ .Value }}%{{ end }}",
         remedy: "thalweg doctor has the details; set a quota for these clients, or add capacity",
     },
@@ -293,7 +296,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "ThalwegDeadLettersFail",
-        expression: "rate(thalweg_share_dead_letter_failures_total[2m]) > 0",
+        expression: "rate(thalweg_share_dead_letter_failures_total[3m]) > 0",
         lasting: "5m",
         severity: "warning",
         summary: "{{ $labels.instance }} cannot write dead letters, so a queue will stop",

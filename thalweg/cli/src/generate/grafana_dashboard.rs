@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::catalog::{Kind, PANELS, Panel};
+use super::clusters::{LABELS, keep_apart, matchers, select};
 
 pub fn dashboard() -> String {
     let mut panels = Vec::new();
@@ -25,15 +26,41 @@ pub fn dashboard() -> String {
         "editable": true,
         "refresh": "10s",
         "time": {"from": "now-30m", "to": "now"},
+        "templating": {"list": Vec::from_iter((0..LABELS.len()).map(variable))},
         "panels": panels,
     });
     // A tree of our own always has a text.
     format!("{whole:#}\n")
 }
 
+/// The variable of the label at `index`. It offers the values that fit the variables before it.
+fn variable(index: usize) -> Value {
+    let (label, name) = LABELS[index];
+    let selector = format!("job=\"thalweg\",{}", matchers(&LABELS[..index]));
+    json!({
+        "name": name,
+        "type": "query",
+        "datasource": source(),
+        "query": format!("label_values(up{{{}}}, {label})", selector.trim_end_matches(',')),
+        // When the time range changes.
+        "refresh": 2,
+        "includeAll": true,
+        // Also matches series without the label.
+        "allValue": ".*",
+        "current": {"text": "All", "value": "$__all"},
+    })
+}
+
+fn source() -> Value {
+    json!({"type": "prometheus", "uid": "prometheus"})
+}
+
 fn grafana_panel(id: usize, panel: &Panel, place: &Value) -> Value {
-    let source = json!({"type": "prometheus", "uid": "prometheus"});
+    let source = source();
+    let cluster = LABELS.map(|(label, _)| format!("{{{{{label}}}}}")).join(" ");
     let targets = ('A'..).zip(panel.lines).map(|(name, (expression, legend))| {
+        let expression = select(&keep_apart(expression));
+        let legend = if legend.contains("{{instance}}") { (*legend).to_owned() } else { format!("{legend} {cluster}") };
         json!({"refId": name.to_string(), "expr": expression, "legendFormat": legend, "datasource": source})
     });
     json!({

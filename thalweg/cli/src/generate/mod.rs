@@ -1,6 +1,7 @@
 //! `thalweg generate`: files for other programs, from the names of metrics that this version has.
 
 mod catalog;
+mod clusters;
 mod grafana_dashboard;
 mod prometheus_alerts;
 

@@ -4,13 +4,14 @@ use serde_json::{Value, json};
 use thalweg_admin::failure::Failure;
 
 use super::catalog::{ALERTS, Alert};
+use super::clusters::keep_apart;
 use crate::shared::output::yaml;
 
 pub fn alerts() -> Result<String, Failure> {
     let rules = ALERTS.iter().map(|Alert { name, expression, lasting, severity, summary, remedy }| {
         json!({
             "alert": name,
-            "expr": expression,
+            "expr": keep_apart(expression),
             "for": lasting,
             "labels": {"severity": severity},
             "annotations": {"summary": summary, "remedy": remedy},
