@@ -304,9 +304,8 @@ fn an_old_copy_of_a_data_directory_brings_no_key_back() {
 fn a_move_that_continues_under_a_cleaner_leader_brings_no_key_back() {
     let (cluster, cli) = cluster(2);
     produce(&cli, "gone=1");
-    for _ in 0..4 {
-        produce(&cli, &format!("filler={}", "x".repeat(500_000)));
-    }
+    // A throttled copy still takes a batch each second, and must not end before the leader changes.
+    produce(&cli, &vec![format!("filler={}", "x".repeat(500_000)); 60].join(" "));
     produce(&cli, "gone= filler= kept=1");
     cli.ok(&format!("cluster config set {THROTTLE} 1 --broker 1"));
     let _compact = cli.start("topic compact t");
