@@ -23,7 +23,7 @@ pub(super) async fn confirm_leader(
     channel: Channel,
 ) -> Result<tonic::Response<v1::AlterConfigsResponse>, tonic::Status> {
     AdminClient::new(channel)
-        .alter_configs(v1::AlterConfigsRequest { resources: Vec::new(), validate_only: true })
+        .alter_configs(v1::AlterConfigsRequest { resources: Vec::new(), validate_only: true, ..Default::default() })
         .await
 }
 
