@@ -140,7 +140,9 @@ mod tests {
 
     /// Takes all the MiB that the holder can get.
     fn fill(budget: &Arc<Budget>, holder: Holder) -> Vec<Reservation> {
-        std::iter::from_fn(|| budget.reserve(holder.clone(), MIB).now_or_never()?.ok()).collect()
+        // Otherwise tokio makes the task yield after 128 locks.
+        let reserve = || tokio::task::coop::unconstrained(budget.reserve(holder.clone(), MIB));
+        std::iter::from_fn(|| reserve().now_or_never()?.ok()).collect()
     }
 
     #[tokio::test]
