@@ -1,5 +1,7 @@
 //! Authorization and audit of the quota APIs.
 
+use std::collections::BTreeMap;
+
 use thalweg_model::acl::ResourceType::Cluster;
 use thalweg_model::audit::{Change, Changes, NONE, joined, shortened};
 use thalweg_model::quota::{QuotaEntity, QuotaKey};
@@ -11,6 +13,7 @@ use thalweg_wire::messages::{
 use super::Access;
 use super::audit::Audited;
 use super::guard::{Admission, Guarded, whole};
+use crate::api::admin::address_quotas;
 use crate::api::services::Services;
 use crate::config::connections::{ADDRESS_RATE, address_key, parse_address};
 use crate::machine::image::{ConfigScope, Image};
@@ -58,21 +61,26 @@ fn changes<'a>(image: &'a Image, entry: &'a QuotaAlteration) -> impl Iterator<It
         None => format!("the default {}", part.entity_type),
     });
     let entity = shortened(&joined(parts, " and ")).to_owned();
+    let stored = stored(image, &entry.entity).unwrap_or_default();
     entry.ops.iter().map(move |op| {
-        let before = stored(image, &entry.entity, &op.key).unwrap_or_else(|| NONE.to_owned());
+        let before = stored.get(op.key.as_str()).map_or(NONE, String::as_str);
         let after = if op.remove { NONE.to_owned() } else { op.value.to_string() };
         Change::from(format!("{entity}: {}", op.key)).before(before).after(after)
     })
 }
 
-fn stored(image: &Image, entity: &[EntityData], key: &str) -> Option<String> {
+/// The entity's limits, by key.
+fn stored(image: &Image, entity: &[EntityData]) -> Option<BTreeMap<&'static str, String>> {
     if let [only] = entity
         && only.entity_type == "ip"
     {
         let address = only.entity_name.as_deref().map(parse_address).transpose().ok()?;
         let setting = address.map_or_else(|| ADDRESS_RATE.to_owned(), address_key);
-        return image.overrides(&ConfigScope::BrokerDefault).get(&setting).cloned();
+        return Some(
+            [(address_quotas::KEY, image.overrides(&ConfigScope::BrokerDefault).get(&setting)?.clone())].into(),
+        );
     }
     let entity = QuotaEntity::from_parts(entity.iter().map(EntityData::pair)).ok()?;
-    Some(image.quotas.as_ref()?.value(&entity, QuotaKey::from_name(key)?)?.to_string())
+    let limit = |key: QuotaKey| Some((key.name(), image.quotas.as_ref()?.value(&entity, key)?.to_string()));
+    Some(QuotaKey::ALL.into_iter().filter_map(limit).collect())
 }

@@ -47,4 +47,4 @@ pub fn entries(image: &Image) -> impl Iterator<Item = EntryData> {
 }
 
 pub const IP: &str = "ip";
-const KEY: &str = "connection_creation_rate";
+pub(crate) const KEY: &str = "connection_creation_rate";

@@ -1,6 +1,6 @@
 //! Admin requests.
 
-mod address_quotas;
+pub(crate) mod address_quotas;
 pub mod alter_client_quotas;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;

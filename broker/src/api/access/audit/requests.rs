@@ -53,9 +53,10 @@ audited! {
         }),
         |response| response.results.iter().map(|topic| topic.error_code);
     DeleteRecordsRequest:
-        |request, _, services| request.topics.iter().flat_map(|topic| {
+        |request, image, services| request.topics.iter().flat_map(|topic| {
+            let known = image.topic(&topic.name);
             by_partition(format!("{:.255}: log start offsets", topic.name), topic.partitions.iter().map(move |one| {
-                let replica = services.partitions.partition(&topic.name, PartitionIndex(one.partition_index));
+                let replica = known.and_then(|_| services.partitions.partition(&topic.name, PartitionIndex(one.partition_index)));
                 let after = if one.offset == -1 { "end".to_owned() } else { offset(one.offset) };
                 (one.partition_index, or_none(replica.map(|replica| replica.log_start_offset())), after)
             }))
@@ -95,8 +96,9 @@ audited! {
             .map(|result| result.error_code).chain([response.error_code]);
     AlterPartitionReassignmentsRequest:
         |request, image| request.topics.iter().flat_map(|topic| {
+            let known = image.topic(&topic.name);
             by_partition(format!("{:.255}: replicas", topic.name), topic.partitions.iter().map(move |one| {
-                let known = image.partition(&topic.name, PartitionIndex(one.partition_index));
+                let known = known.and_then(|known| known.partitions.get(&PartitionIndex(one.partition_index)));
                 let after = one.replicas.as_ref().map_or_else(|| "cancelled".to_owned(), list);
                 (one.partition_index, or_none(known.map(|known| list(&known.replicas))), after)
             }))
@@ -212,8 +214,9 @@ fn election<'a>(image: &'a Image, request: &'a messages::ElectLeadersRequest) ->
         _ => "unknown",
     };
     let named = request.topic_partitions.iter().flatten().flat_map(move |topic| {
+        let known = image.topic(&topic.topic);
         let leaders = topic.partitions.iter().map(move |index| {
-            let known = image.partition(&topic.topic, PartitionIndex(*index));
+            let known = known.and_then(|known| known.partitions.get(&PartitionIndex(*index)));
             let preferred = known.and_then(|known| known.replicas.first()).filter(|_| is_preferred);
             let after = preferred.map_or_else(|| "any".to_owned(), ToString::to_string);
             (*index, or_none(known.and_then(|known| known.leader)), after)
