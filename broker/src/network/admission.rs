@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use thalweg_proto::stamp::Stamp;
-use thalweg_world::net::keep_alive;
+use thalweg_world::net::{canonical, keep_alive};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -41,7 +41,8 @@ impl Admission {
         // It fails if the peer is gone already.
         let configured = stream.set_nodelay(true).and_then(|()| keep_alive(&stream));
         let Ok(local) = configured.and_then(|()| stream.local_addr()) else { return };
-        let (services, address) = (&self.services, peer.ip().to_canonical());
+        let (peer, local) = (canonical(peer), canonical(local));
+        let (services, address) = (&self.services, peer.ip());
         let ticket = self.clients.admit(services, &stream, address);
         let seat = match &self.nodes {
             Some(nodes) if ticket.is_err() => nodes.seat(&stream, address).await,

@@ -300,7 +300,9 @@ impl Connection {
 /// The gRPC address of the node in this container, if it has no broker through which to discover it.
 fn lone_coordinator() -> Option<String> {
     let Surroundings::Node(node) = own_node::surroundings() else { return None };
-    node.coordinator.filter(|_| node.listeners.is_empty()).map(|address| own_node::reachable(address).to_string())
+    node.coordinator
+        .filter(|_| node.listeners.is_empty())
+        .map(|address| thalweg_world::net::own_address(address).to_string())
 }
 
 async fn connect_until(config: ClientConfig, security: Security, deadline: Instant) -> Result<Client, ClientError> {
