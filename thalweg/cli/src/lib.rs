@@ -2,7 +2,7 @@
 //! `kafka_scripts` is a second front end above the nouns, and runs their verbs.
 //!
 //! Data goes to stdout, everything else to stderr. Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found,
-//! 4 no cluster there, 130 interrupted before the end.
+//! 4 no cluster there, 5 no waiting helps, 130 interrupted before the end.
 #![doc(hidden)]
 
 mod acl;
