@@ -140,8 +140,14 @@ pub async fn record_members(dir: CoordinatorDir, coordinator: &Coordinator) -> I
     let (mut recorded, failures) = (dir.members(), Lasting::new());
     loop {
         if let Some(members) = coordinator.other_members().filter(|members| *members != recorded) {
-            let dir = dir.clone();
-            let written = tokio::task::spawn_blocking(move || dir.write_members(&members).map(|()| members)).await;
+            // The write of an earlier call outlives that call, and uses the same temporary file.
+            static WRITING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+            let (dir, turn) = (dir.clone(), WRITING.lock().await);
+            let write = move || {
+                let _turn = turn;
+                dir.write_members(&members).map(|()| members)
+            };
+            let written = tokio::task::spawn_blocking(write).await;
             match written.unwrap_or_else(|cause| Err(cause.into())) {
                 Ok(members) => {
                     recorded = members;
