@@ -16,11 +16,12 @@ pub fn warnings_during_change(log: &str) -> Vec<&str> {
 /// Long enough that a loaded machine causes no election and no fencing.
 pub const PATIENT_SETTINGS: [&str; 2] = ["coordinator.election.timeout.ms=5000", "broker.session.timeout.ms=60000"];
 
-const TIMEOUTS: [&str; 11] = [
+const TIMEOUTS: [&str; 12] = [
     "no response within",
     "no response for",
     "no login within",
     "in time",
+    "keep-alive timed out",
     "answer too late",
     "broker is slow",
     "the network threads hang",
