@@ -39,7 +39,7 @@ impl Commands {
 
     /// `thalweg`, `words` and the connection flags, in backticks.
     pub fn line(&self, words: &str) -> String {
-        let separator = words.find(" -- ").filter(|at| !words[..*at].contains(['\'', '"']));
+        let separator = unquoted(words).find(" -- ");
         let (head, tail) = words.split_at(separator.unwrap_or(words.len()));
         format!("`thalweg {head}{}{tail}`", self.flags_of(words))
     }
@@ -65,10 +65,28 @@ impl Commands {
     }
 
     fn is_missing_from(&self, words: &str) -> bool {
-        let has_target =
-            [self.flags_of(words).as_str(), " -b ", " --profile ", " --help"].iter().any(|flag| words.contains(flag));
+        let plain = unquoted(words);
+        let has_target = plain.contains(&unquoted(&self.flags_of(words)))
+            || [" -b ", " --profile ", " --help"].iter().any(|flag| plain.contains(flag));
         !has_target && !OFFLINE.iter().any(|command| words.starts_with(command))
     }
+}
+
+/// Replaces each byte that a shell takes as quoted, so that users' text is never taken for a flag.
+fn unquoted(words: &str) -> String {
+    let (mut quote, mut is_escaped) = (None, false);
+    let plain = words.bytes().map(|byte| {
+        let is_plain = quote.is_none() && !is_escaped && byte.is_ascii();
+        match (quote, byte) {
+            _ if is_escaped => is_escaped = false,
+            (None | Some(b'"'), b'\\') => is_escaped = true,
+            (None, b'\'' | b'"') => quote = Some(byte),
+            (Some(open), _) if open == byte => quote = None,
+            _ => {}
+        }
+        if is_plain { char::from(byte) } else { '_' }
+    });
+    plain.collect()
 }
 
 const USE_GRPC: &[&str] = &[
@@ -117,6 +135,7 @@ mod tests {
             ("run: thalweg cluster upgrade finalize", "run: `thalweg cluster upgrade finalize -b a:1`"),
             ("`thalweg group describe -- -x`", "`thalweg group describe -b a:1 -- -x`"),
             ("`thalweg group describe 'a -- b'`", "`thalweg group describe 'a -- b' -b a:1`"),
+            ("`thalweg group alter --set k='é -b ' -- -x`", "`thalweg group alter --set k='é -b ' -b a:1 -- -x`"),
         ] {
             assert_eq!(commands.complete(message), completed);
             assert_eq!(commands.complete(completed), completed);
