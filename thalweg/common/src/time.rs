@@ -25,6 +25,13 @@ pub(crate) fn since_epoch(text: &str) -> Option<SignedDuration> {
     if text.contains(' ') {
         text = text.replace(" +", "+").replace(" -", "-").replace(' ', "T").into();
     }
+    // RFC 3339 allows a fraction of any length, and jiff one of nanoseconds.
+    if let Some(start) = text.find(['.', ',']).map(|point| point + 1) {
+        let digit_count = text[start..].bytes().take_while(u8::is_ascii_digit).count();
+        if digit_count > 9 {
+            text.to_mut().replace_range(start + 9..start + digit_count, "");
+        }
+    }
     let (civil, offset_s) = match Pieces::parse(&*text) {
         Ok(pieces) => (
             DateTime::from_parts(pieces.date(), pieces.time().unwrap_or(Time::MIN)),

@@ -122,6 +122,10 @@ impl<'a> Parser<'a> {
             return Ok(Test::Text(text, orders));
         }
 
+        if !is_equality && is_shaped_as_time(&text) {
+            return Err(format!("{text:.40} is not a valid time; correct it, or quote it to compare strings"));
+        }
+
         // Postal codes and phone numbers are equal only as text.
         let is_code = is_equality && matches!(text.as_bytes(), [b'+', ..] | [b'0', b'0'..=b'9', ..]);
         if let Some(number) = Decimal::parse(&text).filter(|_| !is_code) {
@@ -230,6 +234,12 @@ impl<'a> Parser<'a> {
         let place = if self.rest.is_empty() { "the end".to_owned() } else { format!("'{:.40}'", self.rest) };
         format!("expected {what} at {place}; write conditions such as: customer.id == 42 and status != \"paid\"")
     }
+}
+
+/// A date with nothing or a time after it, whatever the values of their parts.
+fn is_shaped_as_time(text: &str) -> bool {
+    let shape = text.replace(|character: char| character.is_ascii_digit(), "0").to_ascii_uppercase();
+    shape == "0000-00-00" || shape.starts_with("0000-00-00T00:")
 }
 
 /// For an operand that has another meaning in other languages, as in `a==1&b==2`, `a==x,y`, `a==x*` or `a!=NULL`.

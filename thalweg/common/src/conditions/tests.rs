@@ -80,6 +80,8 @@ fn times_are_compared_whatever_their_offsets() {
     ];
     let failing = ["at > 2026-01-31T23:45:00Z", "backup == 2026-01-31", "id == 2026-01-31", "none < 2026-01-31"];
     check(json, &holding, &failing);
+    let holding = ["at > 2026-01-31T12:00:00Z and at < 2026-01-31T12:00:00.2Z", "at < '2026-02-30'"];
+    check(r#"{"at": "2026-01-31T13:00:00.123456789012+01:00"}"#, &holding, &["at == 2026-02-30"]);
 }
 
 #[test]
@@ -131,6 +133,8 @@ fn an_error_says_what_was_expected_and_where() {
         ("a == [1]", "a value"),
         ("a < true", "a number, a time or a string at 'true'"),
         ("a>1&b<2", "a string at '1&b<2'"),
+        ("a > 2026-02-30", "2026-02-30 is not a valid time"),
+        ("a <= 2026-01-31T25:00:00Z", "not a valid time"),
         ("a==x&&y", "or contains at the end"),
         ("a == 1 order == 2", "'and' or 'or' at 'order == 2'"),
         ("a == 1 or", "a field at the end"),
