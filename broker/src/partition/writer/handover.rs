@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime};
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::{Append, Moment, PartitionWriter, RequiredAcks};
 use crate::machine::replication::handover::{Admission, Handover, Request};
@@ -89,6 +89,10 @@ impl PartitionWriter {
                 break;
             }
             self.partition.waiters.tell();
+            if deliveries.is_paused() && deliveries.are_in_flight() {
+                let tp = self.partition.tp();
+                info!(%tp, "ordered queues pause until their workers have acknowledged, for a change of leader or a stop");
+            }
         }
 
         let after = self.replica.handover();

@@ -6,6 +6,7 @@ use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::{PlacementReport, PlanStep, StepProgress};
 use thalweg_model::{NodeId, TopicId};
+use thalweg_wire::placement::PlacedPartition;
 
 use crate::broker::obstacles::first_names;
 
@@ -62,11 +63,7 @@ pub async fn progress_of(admin: &Admin, report: &PlacementReport, steps: &[PlanS
 
 /// Infers a step's state from the placement. Its own `progress` may come from an earlier report.
 pub fn seen(report: &PlacementReport, step: &PlanStep) -> StepProgress {
-    let topic = report.topics.iter().find(|topic| topic.name == step.topic && topic.id == step.topic_id);
-    let index = usize::try_from(step.partition).ok();
-    let Some(partition) = topic.zip(index).and_then(|(topic, index)| topic.partitions.get(index)) else {
-        return StepProgress::Overtaken;
-    };
+    let Some(partition) = partition_of(report, step) else { return StepProgress::Overtaken };
     let is_moving = !partition.adding.is_empty() || !partition.removing.is_empty();
     let is_there = partition.replicas.iter().filter(|id| !partition.removing.contains(id)).eq(&step.to);
     match (is_moving, is_there) {
@@ -75,6 +72,28 @@ pub fn seen(report: &PlacementReport, step: &PlanStep) -> StepProgress {
         (false, false) if partition.replicas == step.from => StepProgress::Waiting,
         (true | false, false) => StepProgress::Overtaken,
     }
+}
+
+fn partition_of<'a>(report: &'a PlacementReport, step: &PlanStep) -> Option<&'a PlacedPartition> {
+    let topic = report.topics.iter().find(|topic| topic.name == step.topic && topic.id == step.topic_id)?;
+    topic.partitions.get(usize::try_from(step.partition).ok()?)
+}
+
+/// A note that names the partitions whose planned leader has not taken over, because a plan does not wait long for that.
+pub fn pending_leaders(report: &PlacementReport, steps: &[PlanStep]) -> Option<String> {
+    let is_pending = |step: &&PlanStep| {
+        let has_moved = step.to.first() != step.from.first() && seen(report, step) == StepProgress::Done;
+        has_moved && partition_of(report, step).is_some_and(|partition| partition.leader.as_ref() != step.to.first())
+    };
+    let names =
+        Vec::from_iter(steps.iter().filter(is_pending).map(|step| format!("{}-{}", step.topic, step.partition)));
+    (!names.is_empty()).then(|| {
+        format!(
+            "the planned leader does not lead {} yet; a change of leader waits for followers that are behind, and for \
+             the workers of an ordered queue",
+            first_names(&names)
+        )
+    })
 }
 
 /// Removes the steps whose topics no longer exist, and returns a note that names those. `report` must be confirmed.
@@ -125,4 +144,28 @@ pub struct ProgressView<'a> {
     pub bytes: u64,
     pub copied_bytes: u64,
     pub steps: &'a [PlanStep],
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn only_a_made_move_whose_leader_has_not_changed_is_named() {
+        let partitions =
+            [(1, [2, 1]), (2, [2, 1]), (1, [1, 2])].map(|(id, ids)| json!({"leader": id, "replicas": ids}));
+        let report = from_value(json!({"topics": [{"name": "jobs", "partitions": partitions}]})).unwrap();
+        let step = |partition| PlanStep {
+            topic: "jobs".into(),
+            partition,
+            from: vec![1, 2],
+            to: vec![2, 1],
+            ..PlanStep::default()
+        };
+        let steps = [0, 1, 2].map(step);
+        assert!(pending_leaders(&report, &steps).unwrap().contains("lead jobs-0 yet"));
+        assert_eq!(pending_leaders(&report, &steps[1..]), None);
+    }
 }

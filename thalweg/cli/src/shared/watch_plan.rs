@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use thalweg_admin::broker::obstacles::first_names;
 use thalweg_admin::failure::Failure;
-use thalweg_admin::rebalance::progress::{PlanProgress, progress_of, seen, skip_deleted};
+use thalweg_admin::rebalance::progress::{PlanProgress, pending_leaders, progress_of, seen, skip_deleted};
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::{PlacementReport, PlanStep, StepProgress};
 use thalweg_common::format::{bytes, list};
@@ -107,7 +107,8 @@ pub async fn follow(admin: &Admin, steps: &[PlanStep]) -> Result<Vec<String>, Fa
                 note("");
             }
             let mut left = Vec::from_iter(steps.iter().filter(|step| !made.contains(&destination(step))).cloned());
-            skip_deleted(&report, &mut left).iter().for_each(|line| note(line));
+            let notes = [skip_deleted(&report, &mut left), pending_leaders(&report, steps)];
+            notes.iter().flatten().for_each(|line| note(line));
             return Ok(left.iter().map(|step| format!("{}-{}", step.topic, step.partition)).collect());
         }
         // Each look reads the placement of the whole cluster.
