@@ -1,6 +1,7 @@
 """POST ingest/TOPIC, with the requests that log shippers send."""
 
 import base64
+import contextlib
 import gzip
 import http.client
 import json
@@ -171,6 +172,26 @@ class Open(unittest.TestCase):
         self.assertEqual(values(self.node, "kept"), [])
         self.assertNotIn("missing", self.node.cli("topic", "list"))
 
+    def test_a_body_that_is_not_stored_uses_no_quota(self):
+        node = self.node = dev(self.addCleanup)
+        node.cli("topic", "create", "logs", "-p", "1")
+        node.cli(*"quota set --client-id thalweg-console --produce 1000".split())
+        cut = begin(self, "logs", b"1\n", 2 << 20)
+        cut.sock.shutdown(socket.SHUT_WR)
+        self.assertEqual(cut.getresponse().status, 408)
+        self.assertEqual(post(node, "logs", "x" * (2 << 20), JSON)[0], 400)
+        self.assertEqual(post(node, "logs", "x" * (2 << 20))[0], 422)
+        self.assertEqual(post(node, "logs", json.dumps("x" * 900_000))[0], 200)
+        self.assertEqual(post(node, "logs", "1")[0], 429)
+
+    def test_a_topic_with_small_batches_refuses_none(self):
+        for topic, limit in [("usual", 1 << 20), ("narrow", 20_000)]:
+            self.node.cli("topic", "create", topic, "-p", "1", "-c", f"max.message.bytes={limit}")
+            self.assertEqual(post(self.node, topic, "12345678\n" * 20_000)[0], 200)
+        doctor = subprocess.run([BINARY, "doctor", "-b", self.node.kafka], capture_output=True, text=True).stdout
+        self.assertIn("every partition has a leader", doctor)
+        self.assertNotIn("topic narrow", doctor)
+
     def test_each_refusal_is_counted_and_doctor_names_it(self):
         node = dev(self.addCleanup)
         refusals = [
@@ -279,6 +300,27 @@ class Outage(unittest.TestCase):
         stored = values(node, "logs")
         self.assertEqual((stored[0], stored[-1]), ("0", "3"))
         self.assertTrue("1" not in stored or reply["data"]["failed"][0]["may_be_stored"])
+
+    def test_a_stop_cuts_off_no_request_that_is_being_stored(self):
+        node, other, _ = start_cluster(self.addCleanup)
+        node.cli("topic", "create", "logs", "-p", "3", "-r", "3")
+        body, statuses = (json.dumps("x" * 10_000) + "\n") * 200, []
+
+        def ship():
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                while 503 not in statuses:
+                    statuses.append(post(node, "logs", body)[0])
+
+        with ThreadPoolExecutor(4) as pool:
+            for _ in range(4):
+                pool.submit(ship)
+            until(lambda: statuses.count(200) >= 4)
+            began = time.monotonic()
+            node.stop()
+            # On a busy machine, a request may take longer than the stop waits.
+            is_prompt = time.monotonic() - began < 5
+        count = int(other.cli("topic", "consume", "logs", "-e", "--count-only"))
+        (self.assertEqual if is_prompt else self.assertGreaterEqual)(count, 200 * statuses.count(200))
 
     def test_a_request_waits_out_a_failover_and_stores_its_records_once(self):
         node, _, last = start_cluster(self.addCleanup)

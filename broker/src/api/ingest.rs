@@ -55,6 +55,12 @@ impl Services {
         Some((limit.time_for(bytes as f64), window))
     }
 
+    /// The topic's `max.message.bytes`.
+    #[doc(hidden)]
+    pub fn batch_bytes_max(&self, topic: &str) -> usize {
+        usize::try_from(self.topic_config(&self.image(), topic).max_message_bytes).unwrap_or(0)
+    }
+
     /// Counts a response, and tells the log and `doctor` of any but the status 200. `topic` may be empty.
     #[doc(hidden)]
     pub fn note_ingest(&self, peer: SocketAddr, user: Option<&str>, topic: &str, status: u16, error: &str) {

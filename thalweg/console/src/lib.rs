@@ -39,6 +39,7 @@ use tracing::{info, warn};
 use self::call::{Call, Input};
 use self::error::{ApiError, Result};
 use self::ingest::Intake;
+pub use self::ingest::Writes as PostedWrites;
 pub use self::schemas::OutsideRegistry;
 use self::schemas::Schemas;
 use self::sessions::{Link, Sessions, Token};
@@ -91,6 +92,7 @@ pub fn router(
     settings: Settings,
     broker: Option<&Broker>,
     coordinator: Option<&Coordinator>,
+    posted_writes: PostedWrites,
     stop: CancellationToken,
 ) -> anyhow::Result<Router> {
     let is_name = |host: &str| host.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
@@ -116,7 +118,7 @@ pub fn router(
         sessions: Mutex::default(),
         calls: Arc::new(Semaphore::new(CALLS_MAX)),
         logins: Arc::new(Semaphore::new(LOGINS_MAX)),
-        intake: Intake::new(broker.map(|broker| Arc::clone(broker.services()))),
+        intake: Intake::new(broker.map(|broker| Arc::clone(broker.services())), posted_writes),
         stop,
     });
     tokio::spawn(Arc::clone(&console).keep_ticking());

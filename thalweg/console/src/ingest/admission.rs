@@ -112,11 +112,20 @@ impl Admission {
         now - outage.since
     }
 
-    /// Counts a request that takes `cost` at the rate of its quota, of which a user can save up to `window`.
-    pub fn charge(&mut self, now: Instant, user: &str, leader: NodeId, cost: Duration, window: Duration) {
+    /// Counts a request that takes `cost` at the rate of its quota, of which a user can save up to `window`. Returns when
+    /// it is paid for.
+    pub fn charge(&mut self, now: Instant, user: &str, leader: NodeId, cost: Duration, window: Duration) -> Instant {
         let earliest = now.checked_sub(window).unwrap_or(now);
         let end = self.pauses.entry(user.to_owned()).or_default().entry(leader).or_insert(earliest);
         *end = earliest.max(*end) + cost;
+        *end
+    }
+
+    /// Takes back `cost` of a charge that returned `paid_at`, except for the time that has passed.
+    pub fn refund(&mut self, now: Instant, user: &str, leader: NodeId, cost: Duration, paid_at: Instant) {
+        if let Some(end) = self.pauses.get_mut(user).and_then(|ends| ends.get_mut(&leader)) {
+            *end = end.checked_sub(cost.min(paid_at.saturating_duration_since(now))).unwrap_or(now);
+        }
     }
 
     /// A broker has imposed a pause. It also counts what the user sends by other ways.
@@ -249,6 +258,19 @@ mod tests {
         let admitted = Choice { key: None, random: 0, admitted_to: Some(1) };
         assert_eq!(admission.decide(at(100), &source("a"), &topic(&[1, 2]), admitted), Verdict::Write(place(1, 2)));
         assert_eq!(decide(admission, 110, "a", &[1]), Verdict::Write(place(0, 1)));
+    }
+
+    #[test]
+    fn a_refund_does_not_shorten_the_pause_of_a_later_request() {
+        let (admission, seconds) = (&mut Admission::default(), Duration::from_secs);
+        let paid_at = admission.charge(at(10), "a", NodeId(1), seconds(100), seconds(1));
+        admission.refund(at(20), "a", NodeId(1), seconds(100), paid_at);
+        assert_eq!(decide(admission, 20, "a", &[1]), Verdict::Write(place(0, 1)));
+
+        let paid_at = admission.charge(at(30), "a", NodeId(1), seconds(100), seconds(1));
+        admission.charge(at(200), "a", NodeId(1), seconds(51), seconds(1));
+        admission.refund(at(200), "a", NodeId(1), seconds(100), paid_at);
+        assert_eq!(decide(admission, 200, "a", &[1]), Verdict::Throttled(seconds(50)));
     }
 
     #[test]

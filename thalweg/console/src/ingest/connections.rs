@@ -23,9 +23,16 @@ type Slot = Arc<OnceCell<Arc<Connections>>>;
 /// All requests share the client. A producer serves one at a time, because a broker refuses a whole batch for one bad record.
 pub struct Connections {
     pub client: Client,
-    /// With the broker that each is connected to.
-    idle: Mutex<Vec<(NodeId, Producer, OwnedSemaphorePermit)>>,
+    idle: Mutex<Vec<(ProducerFit, Producer, OwnedSemaphorePermit)>>,
     idle_room: Arc<Semaphore>,
+}
+
+/// The requests that an idle producer suits.
+#[derive(Clone, Copy, PartialEq)]
+pub struct ProducerFit {
+    /// The one that it is connected to.
+    pub broker: NodeId,
+    pub batch_bytes: usize,
 }
 
 impl Pool {
@@ -49,15 +56,15 @@ impl Pool {
 }
 
 impl Connections {
-    pub fn take_producer(&self, broker: NodeId) -> Option<Producer> {
+    pub fn take_producer(&self, wanted: ProducerFit) -> Option<Producer> {
         let mut idle = lock(&self.idle);
-        let position = idle.iter().rposition(|(connected, ..)| *connected == broker)?;
+        let position = idle.iter().rposition(|(fit, ..)| *fit == wanted)?;
         Some(idle.remove(position).1)
     }
 
-    pub fn return_producer(&self, broker: NodeId, producer: Producer) {
+    pub fn return_producer(&self, fit: ProducerFit, producer: Producer) {
         if let Ok(permit) = Arc::clone(&self.idle_room).try_acquire_owned() {
-            lock(&self.idle).push((broker, producer, permit));
+            lock(&self.idle).push((fit, producer, permit));
         }
     }
 }

@@ -18,6 +18,7 @@ use super::connections::{Connections, Pool, lock};
 use super::memory::{Budget, Holder, Reservation};
 use super::report::Report;
 use super::store::{Target, Write, memory_bytes};
+use super::writes::Writes;
 use crate::Console;
 use crate::error::{ApiError, Result};
 use crate::sessions::Token;
@@ -35,6 +36,7 @@ pub struct Intake {
     bodies: Arc<Budget>,
     records: Arc<Budget>,
     pool: Pool,
+    writes: Writes,
 }
 
 pub struct Post {
@@ -58,8 +60,18 @@ struct Route {
     asked_at: Instant,
 }
 
+/// What a request has paid of its user's quota before its body came. `unused_bytes` are refunded when it is dropped.
+struct Advance<'a> {
+    intake: &'a Intake,
+    user: &'a str,
+    place: Place,
+    unused_bytes: usize,
+    /// When the pause ended with this request. `None` without a quota.
+    paid_at: Option<Instant>,
+}
+
 impl Intake {
-    pub fn new(services: Option<Arc<Services>>) -> Intake {
+    pub fn new(services: Option<Arc<Services>>, writes: Writes) -> Intake {
         Intake {
             services,
             admission: Arc::default(),
@@ -68,6 +80,7 @@ impl Intake {
             bodies: Arc::default(),
             records: Arc::default(),
             pool: Pool::new(),
+            writes,
         }
     }
 
@@ -89,6 +102,7 @@ impl Intake {
         arrival: &mut Arrival,
     ) -> std::result::Result<Report, Refused> {
         let Post { token, login, target, encoding } = post;
+        drop(self.writes.enter()?);
         let declared_bytes = arrival.declared_bytes()?.unwrap_or(0);
         let mut route = in_time(async {
             let connections = self.pool.of(token, login.as_ref(), &console.upstream).await?;
@@ -97,11 +111,13 @@ impl Intake {
         })
         .await?;
         // Before the body, so that a request that must wait or is refused holds no memory.
+        let user = &target.source.user;
         let charge = |place| {
-            self.charge(&target.source.user, place, declared_bytes);
-            place
+            let paid_at = self.charge(user, place, declared_bytes);
+            Advance { intake: self, user, place, unused_bytes: declared_bytes, paid_at }
         };
-        let admitted = self.admit(target, &mut route, None, charge).await?;
+        let mut advance = self.admit(target, &mut route, None, charge).await?;
+        let admitted = advance.place;
 
         let (body, body_memory) = arrival.read(&self.bodies, &target.source).await?;
         let (records, memory) = self.parse(target, admitted.leader, *encoding, body).await?;
@@ -110,16 +126,20 @@ impl Intake {
         let key_bytes = target.key.as_ref().map_or(0, Bytes::len);
         let bytes: usize = records.iter().flatten().map(|value| key_bytes + value.len()).sum();
         let begin = |place| {
-            self.charge(&target.source.user, place, bytes.saturating_sub(declared_bytes));
+            self.charge(user, place, bytes.saturating_sub(declared_bytes));
             Write::begin(&self.admission, target.clone(), place)
         };
         let write = self.admit(target, &mut route, Some(admitted.partition), begin).await?;
+        let _entry = self.writes.enter()?;
+        advance.unused_bytes = declared_bytes.saturating_sub(bytes);
+        drop(advance);
+        let batch_bytes_max = self.services.as_ref().map(|services| services.batch_bytes_max(&target.source.topic));
 
         // In a task, so that a sender that leaves does not stop the write in the middle.
         let now = console.settings.clock.bounds().latest;
         let storing = console.stop.clone().run_until_cancelled_owned(async move {
             let _memory = memory;
-            write.store(&route.connections, records, now).await
+            write.store(&route.connections, records, batch_bytes_max, now).await
         });
         let stored = tokio::spawn(storing).await.map_err(crashed)?;
         Ok(stored.ok_or_else(|| ApiError::unavailable("this node is shutting down"))??)
@@ -169,11 +189,9 @@ impl Intake {
     }
 
     /// A broker reports its pause only in a response, and many requests could be admitted before that.
-    fn charge(&self, user: &str, place: Place, bytes: usize) {
-        let cost = self.services.as_ref().and_then(|services| services.produce_cost(user, CLIENT_ID, bytes));
-        if let Some((cost, window)) = cost {
-            lock(&self.admission).charge(Instant::now(), user, place.leader, cost, window);
-        }
+    fn charge(&self, user: &str, place: Place, bytes: usize) -> Option<Instant> {
+        let (cost, window) = self.services.as_ref()?.produce_cost(user, CLIENT_ID, bytes)?;
+        Some(lock(&self.admission).charge(Instant::now(), user, place.leader, cost, window))
     }
 
     async fn parse(
@@ -200,6 +218,16 @@ impl Intake {
                 return Ok((records, memory));
             }
             text_bytes = DECOMPRESSED_BYTES_MAX;
+        }
+    }
+}
+
+impl Drop for Advance<'_> {
+    /// Otherwise one host whose bodies are cut off or invalid would use up the quota of all hosts of its user.
+    fn drop(&mut self) {
+        let Some((paid_at, services)) = self.paid_at.zip(self.intake.services.as_ref()) else { return };
+        if let Some((cost, _)) = services.produce_cost(self.user, CLIENT_ID, self.unused_bytes) {
+            lock(&self.intake.admission).refund(Instant::now(), self.user, self.place.leader, cost, paid_at);
         }
     }
 }

@@ -13,6 +13,7 @@ mod intake;
 mod memory;
 mod report;
 mod store;
+mod writes;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub use self::intake::Intake;
 use self::intake::{Post, Refused};
 use self::report::Report;
 use self::store::Target;
+pub use self::writes::Writes;
 use crate::call::Input;
 use crate::command_line::CommandLine;
 use crate::error::{ApiError, Result};

@@ -8,7 +8,7 @@ use thalweg_client::{ClientError, Producer, ProducerConfig, ProducerRecord, Time
 
 use super::admission::{Admission, PROGRESS_TIMEOUT, Place, Source};
 use super::body::{Record, VALUE_BYTES_MAX};
-use super::connections::{Connections, lock};
+use super::connections::{Connections, ProducerFit, lock};
 use super::report::{Fault, Report};
 use crate::error::Result;
 
@@ -37,9 +37,19 @@ impl Write {
     ///
     /// # Errors
     /// Nothing was sent.
-    pub async fn store(mut self, connections: &Connections, records: Vec<Record>, now: Timestamp) -> Result<Report> {
+    pub async fn store(
+        mut self,
+        connections: &Connections,
+        records: Vec<Record>,
+        batch_bytes_max: Option<usize>,
+        now: Timestamp,
+    ) -> Result<Report> {
         let Place { partition, leader } = self.place;
-        let producer = connections.take_producer(leader).map_or_else(|| self.new_producer(connections), Ok)?;
+        // The producer would split a batch that the topic refuses, but `doctor` would report each refusal.
+        let batch_bytes = batch_bytes_max.map_or(BATCH_BYTES, |max| (max / 2).clamp(1, BATCH_BYTES));
+        let fit = ProducerFit { broker: leader, batch_bytes };
+        let producer =
+            connections.take_producer(fit).map_or_else(|| self.new_producer(connections, batch_bytes), Ok)?;
         let template = ProducerRecord {
             partition: Some(partition),
             key: self.target.key.clone(),
@@ -77,7 +87,7 @@ impl Write {
             report.add(result);
         }
         if let Some(producer) = producer.filter(|_| !report.status().is_server_error()) {
-            connections.return_producer(leader, producer);
+            connections.return_producer(fit, producer);
         }
         Ok(report)
     }
@@ -98,12 +108,12 @@ impl Write {
         }
     }
 
-    fn new_producer(&self, connections: &Connections) -> thalweg_client::Result<Producer> {
+    fn new_producer(&self, connections: &Connections, batch_bytes: usize) -> thalweg_client::Result<Producer> {
         let config = ProducerConfig {
             create_topics: false,
             // Batches leave when they are full, and the last one with the flush.
             linger: Duration::from_secs(1),
-            batch_bytes: BATCH_BYTES,
+            batch_bytes,
             in_flight_max: 1,
             request_bytes_max: BUFFER_BYTES,
             buffer_bytes: BUFFER_BYTES,

@@ -267,7 +267,8 @@ async fn serve(
     // Ends with the runtime.
     tokio::spawn(memory::return_freed());
     let console = http::console::settings(config, &properties, schemas.for_console(), clocks.clock().clone())?;
-    let console = thalweg_console::router(console, broker.as_ref(), coordinator, stop.clone())?;
+    let posted_writes = thalweg_console::PostedWrites::default();
+    let console = thalweg_console::router(console, broker.as_ref(), coordinator, posted_writes.clone(), stop.clone())?;
     let services = broker.as_ref().map(|broker| Arc::clone(broker.services()));
     let exposition = Arc::new(exposition);
     http::diagnostics::install(config, &exposition, services.as_deref(), coordinator)?;
@@ -315,6 +316,9 @@ async fn serve(
     };
     shutdown.reached(Stage::Requested);
     info!("stopping");
+    if outcome.is_ok() {
+        posted_writes.finish().await;
+    }
     if let Some(broker) = node.broker {
         if let Err(error) = &outcome {
             removal::warn_of_replicas(error, &broker);
