@@ -40,6 +40,15 @@ fn each_change_has_its_values_before_and_after() {
 }
 
 #[test]
+fn a_refused_change_over_grpc_differs_from_one_that_was_made() {
+    let server = Server::start(&[]);
+    assert_eq!(server.cli.run("coordinator remove 1").code, 1);
+    assert_logged(&server, &["admin_result", r#"api=RemoveCoordinator errors={"INVALID_REQUEST": 1}"#]);
+    server.cli.ok("cluster token create");
+    assert_logged(&server, &["admin_result", "api=CreateToken errors={}"]);
+}
+
+#[test]
 fn a_commit_without_a_member_is_a_reset_once_the_group_has_had_members() {
     let server = Server::start(&[]);
     server.cli.ok_with("topic produce t", b"a\nb\n");

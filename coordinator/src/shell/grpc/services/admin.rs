@@ -35,153 +35,174 @@ impl Admin for Services {
         &self,
         request: Request<CreateTopicsRequest>,
     ) -> Result<Response<CreateTopicsResponse>, Status> {
-        self.audit(&request, "CreateTopics");
-        let CreateTopicsRequest { topics, validate_only, timeout_ms: _ } = request.into_inner();
-        let topics: Vec<NewTopic> = topics.into_iter().map(|topic| self.resolved(topic)).collect();
-        let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-        let command = v1::CreateTopics { topics, partitions_max: self.settings.partitions_per_topic_max };
-        let (outcome, index) = self.decided(Kind::CreateTopics(command), validate_only).await?;
-        let topics = match outcome {
-            Outcome::CreatedTopics(topics) => topics,
-            other => {
-                let error = refusal(other);
-                let failed = |name| CreatedTopic { name, error: Some(error.clone()), ..CreatedTopic::default() };
-                names.into_iter().map(failed).collect()
-            }
+        let audit = self.audit(&request, "CreateTopics");
+        let answer = async move {
+            let CreateTopicsRequest { topics, validate_only, timeout_ms: _ } = request.into_inner();
+            let topics: Vec<NewTopic> = topics.into_iter().map(|topic| self.resolved(topic)).collect();
+            let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+            let command = v1::CreateTopics { topics, partitions_max: self.settings.partitions_per_topic_max };
+            let (outcome, index) = self.decided(Kind::CreateTopics(command), validate_only).await?;
+            let topics = match outcome {
+                Outcome::CreatedTopics(topics) => topics,
+                other => {
+                    let error = refusal(other);
+                    let failed = |name| CreatedTopic { name, error: Some(error.clone()), ..CreatedTopic::default() };
+                    names.into_iter().map(failed).collect()
+                }
+            };
+            Ok(Response::new(CreateTopicsResponse { topics, index }))
         };
-        Ok(Response::new(CreateTopicsResponse { topics, index }))
+        audit.with_result(answer).await
     }
 
     async fn delete_topics(
         &self,
         request: Request<DeleteTopicsRequest>,
     ) -> Result<Response<DeleteTopicsResponse>, Status> {
-        self.audit(&request, "DeleteTopics");
-        let DeleteTopicsRequest { topics } = request.into_inner();
-        let named = topics.clone();
-        let (outcome, index) = if self.keeps_topics {
-            // Only the leader's file counts, as only the active controller's does in Kafka.
-            self.barrier().await?;
-            let message = format!("coordinator {} has delete.topic.enable=false", self.node_id);
-            (Outcome::Refused(error(ErrorCode::TopicDeletionDisabled, message)), 0)
-        } else {
-            self.decided(Kind::DeleteTopics(v1::DeleteTopics { topics }), false).await?
+        let audit = self.audit(&request, "DeleteTopics");
+        let answer = async move {
+            let DeleteTopicsRequest { topics } = request.into_inner();
+            let named = topics.clone();
+            let (outcome, index) = if self.keeps_topics {
+                // Only the leader's file counts, as only the active controller's does in Kafka.
+                self.barrier().await?;
+                let message = format!("coordinator {} has delete.topic.enable=false", self.node_id);
+                (Outcome::Refused(error(ErrorCode::TopicDeletionDisabled, message)), 0)
+            } else {
+                self.decided(Kind::DeleteTopics(v1::DeleteTopics { topics }), false).await?
+            };
+            let topics = match outcome {
+                Outcome::DeletedTopics(topics) => topics,
+                other => {
+                    let error = refusal(other);
+                    let failed = |topic: v1::TopicRef| DeletedTopic {
+                        name: topic.name,
+                        topic_id: topic.topic_id,
+                        error: Some(error.clone()),
+                    };
+                    named.into_iter().map(failed).collect()
+                }
+            };
+            Ok(Response::new(DeleteTopicsResponse { topics, index }))
         };
-        let topics = match outcome {
-            Outcome::DeletedTopics(topics) => topics,
-            other => {
-                let error = refusal(other);
-                let failed = |topic: v1::TopicRef| DeletedTopic {
-                    name: topic.name,
-                    topic_id: topic.topic_id,
-                    error: Some(error.clone()),
-                };
-                named.into_iter().map(failed).collect()
-            }
-        };
-        Ok(Response::new(DeleteTopicsResponse { topics, index }))
+        audit.with_result(answer).await
     }
 
     async fn create_partitions(
         &self,
         request: Request<CreatePartitionsRequest>,
     ) -> Result<Response<CreatePartitionsResponse>, Status> {
-        self.audit(&request, "CreatePartitions");
-        let CreatePartitionsRequest { topics, validate_only } = request.into_inner();
-        let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-        let command = v1::CreatePartitions { topics, partitions_max: self.settings.partitions_per_topic_max };
-        let (outcome, index) = self.decided(Kind::CreatePartitions(command), validate_only).await?;
-        let topics = match outcome {
-            Outcome::GrownTopics(topics) => topics,
-            other => {
-                let error = refusal(other);
-                names.into_iter().map(|name| GrownTopic { name, error: Some(error.clone()) }).collect()
-            }
+        let audit = self.audit(&request, "CreatePartitions");
+        let answer = async move {
+            let CreatePartitionsRequest { topics, validate_only } = request.into_inner();
+            let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+            let command = v1::CreatePartitions { topics, partitions_max: self.settings.partitions_per_topic_max };
+            let (outcome, index) = self.decided(Kind::CreatePartitions(command), validate_only).await?;
+            let topics = match outcome {
+                Outcome::GrownTopics(topics) => topics,
+                other => {
+                    let error = refusal(other);
+                    names.into_iter().map(|name| GrownTopic { name, error: Some(error.clone()) }).collect()
+                }
+            };
+            Ok(Response::new(CreatePartitionsResponse { topics, index }))
         };
-        Ok(Response::new(CreatePartitionsResponse { topics, index }))
+        audit.with_result(answer).await
     }
 
     async fn alter_configs(
         &self,
         request: Request<AlterConfigsRequest>,
     ) -> Result<Response<AlterConfigsResponse>, Status> {
-        self.audit(&request, "AlterConfigs");
-        let AlterConfigsRequest { mut resources, validate_only, file_defaults } = request.into_inner();
-        resources.iter_mut().flat_map(|one| &mut one.changes).for_each(|change| trim(&mut change.value));
-        let named: Vec<(i32, String)> = resources.iter().map(|one| (one.kind, one.name.clone())).collect();
-        let command = v1::AlterConfigs { resources, file_defaults };
-        let (outcome, index) = self.decided(Kind::AlterConfigs(command), validate_only).await?;
-        let resources = match outcome {
-            Outcome::AlteredConfigs(resources) => resources,
-            other => {
-                let error = refusal(other);
-                let failed = |(kind, name)| AlteredConfig { kind, name, error: Some(error.clone()) };
-                named.into_iter().map(failed).collect()
-            }
+        let audit = self.audit(&request, "AlterConfigs");
+        let answer = async move {
+            let AlterConfigsRequest { mut resources, validate_only, file_defaults } = request.into_inner();
+            resources.iter_mut().flat_map(|one| &mut one.changes).for_each(|change| trim(&mut change.value));
+            let named: Vec<(i32, String)> = resources.iter().map(|one| (one.kind, one.name.clone())).collect();
+            let command = v1::AlterConfigs { resources, file_defaults };
+            let (outcome, index) = self.decided(Kind::AlterConfigs(command), validate_only).await?;
+            let resources = match outcome {
+                Outcome::AlteredConfigs(resources) => resources,
+                other => {
+                    let error = refusal(other);
+                    let failed = |(kind, name)| AlteredConfig { kind, name, error: Some(error.clone()) };
+                    named.into_iter().map(failed).collect()
+                }
+            };
+            Ok(Response::new(AlterConfigsResponse { resources, index }))
         };
-        Ok(Response::new(AlterConfigsResponse { resources, index }))
+        audit.with_result(answer).await
     }
 
     async fn elect_leaders(
         &self,
         request: Request<ElectLeadersRequest>,
     ) -> Result<Response<ElectLeadersResponse>, Status> {
-        self.audit(&request, "ElectLeaders");
-        let is_preferred = request.get_ref().election() == v1::elect_leaders_request::Election::Preferred;
-        let (outcome, index) = self.decided(Kind::ElectLeaders(request.into_inner()), false).await?;
-        Ok(Response::new(match outcome {
-            Outcome::ElectedLeaders(mut partitions) => {
-                let index = if is_preferred { self.await_handovers(&mut partitions).await } else { index };
-                ElectLeadersResponse { error: Some(ok()), partitions, index }
-            }
-            other => ElectLeadersResponse { error: Some(refusal(other)), index, ..ElectLeadersResponse::default() },
-        }))
+        let audit = self.audit(&request, "ElectLeaders");
+        let answer = async move {
+            let is_preferred = request.get_ref().election() == v1::elect_leaders_request::Election::Preferred;
+            let (outcome, index) = self.decided(Kind::ElectLeaders(request.into_inner()), false).await?;
+            Ok(Response::new(match outcome {
+                Outcome::ElectedLeaders(mut partitions) => {
+                    let index = if is_preferred { self.await_handovers(&mut partitions).await } else { index };
+                    ElectLeadersResponse { error: Some(ok()), partitions, index }
+                }
+                other => ElectLeadersResponse { error: Some(refusal(other)), index, ..ElectLeadersResponse::default() },
+            }))
+        };
+        audit.with_result(answer).await
     }
 
     async fn alter_reassignments(
         &self,
         request: Request<AlterReassignmentsRequest>,
     ) -> Result<Response<AlterReassignmentsResponse>, Status> {
-        self.audit(&request, "AlterReassignments");
-        let _turn = self.shared.turns.placement.lock().await;
-        let (outcome, index) = self.decided(Kind::AlterReassignments(request.into_inner()), false).await?;
-        Ok(Response::new(match outcome {
-            Outcome::Reassigned(partitions) => AlterReassignmentsResponse { error: Some(ok()), partitions, index },
-            other => AlterReassignmentsResponse {
-                error: Some(refusal(other)),
-                index,
-                ..AlterReassignmentsResponse::default()
-            },
-        }))
+        let audit = self.audit(&request, "AlterReassignments");
+        let answer = async move {
+            let _turn = self.shared.turns.placement.lock().await;
+            let (outcome, index) = self.decided(Kind::AlterReassignments(request.into_inner()), false).await?;
+            Ok(Response::new(match outcome {
+                Outcome::Reassigned(partitions) => AlterReassignmentsResponse { error: Some(ok()), partitions, index },
+                other => AlterReassignmentsResponse {
+                    error: Some(refusal(other)),
+                    index,
+                    ..AlterReassignmentsResponse::default()
+                },
+            }))
+        };
+        audit.with_result(answer).await
     }
 
     async fn operate(&self, request: Request<OperateRequest>) -> Result<Response<OperateResponse>, Status> {
-        self.audit(&request, "Operate");
-        let kind = match request.into_inner().kind {
-            Some(operate_request::Kind::StartPlan(command)) => Kind::StartPlan(command),
-            Some(operate_request::Kind::EndPlan(command)) => Kind::EndPlan(command),
-            Some(operate_request::Kind::MarkBroker(command)) => Kind::MarkBroker(command),
-            Some(operate_request::Kind::UnregisterBroker(command)) => Kind::UnregisterBroker(command),
-            None => return Err(Status::invalid_argument("nothing is ordered")),
-        };
-        let _turn = self.shared.turns.placement.lock().await;
-        if let Kind::MarkBroker(mark) = &kind
-            && mark.draining == Some(true)
-        {
-            self.barrier().await?;
-            if let Err(reason) = blocking(|| check_drain(self.shared.view().state(), &[NodeId(mark.broker_id)])) {
-                return Ok(Response::new(OperateResponse {
-                    error: Some(error(ErrorCode::InvalidRequest, reason)),
-                    index: 0,
-                }));
+        let audit = self.audit(&request, "Operate");
+        let answer = async move {
+            let kind = match request.into_inner().kind {
+                Some(operate_request::Kind::StartPlan(command)) => Kind::StartPlan(command),
+                Some(operate_request::Kind::EndPlan(command)) => Kind::EndPlan(command),
+                Some(operate_request::Kind::MarkBroker(command)) => Kind::MarkBroker(command),
+                Some(operate_request::Kind::UnregisterBroker(command)) => Kind::UnregisterBroker(command),
+                None => return Err(Status::invalid_argument("nothing is ordered")),
+            };
+            let _turn = self.shared.turns.placement.lock().await;
+            if let Kind::MarkBroker(mark) = &kind
+                && mark.draining == Some(true)
+            {
+                self.barrier().await?;
+                if let Err(reason) = blocking(|| check_drain(self.shared.view().state(), &[NodeId(mark.broker_id)])) {
+                    return Ok(Response::new(OperateResponse {
+                        error: Some(error(ErrorCode::InvalidRequest, reason)),
+                        index: 0,
+                    }));
+                }
             }
-        }
-        let (outcome, index) = self.decided(kind, false).await?;
-        let error = match outcome {
-            Outcome::Done => ok(),
-            other => refusal(other),
+            let (outcome, index) = self.decided(kind, false).await?;
+            let error = match outcome {
+                Outcome::Done => ok(),
+                other => refusal(other),
+            };
+            Ok(Response::new(OperateResponse { error: Some(error), index }))
         };
-        Ok(Response::new(OperateResponse { error: Some(error), index }))
+        audit.with_result(answer).await
     }
 
     async fn describe_coordinators(
@@ -242,28 +263,34 @@ impl Admin for Services {
         &self,
         request: Request<AddCoordinatorRequest>,
     ) -> Result<Response<AddCoordinatorResponse>, Status> {
-        self.audit(&request, "AddCoordinator");
-        if !Caller::of(&request).is_some_and(|caller| caller.is_admin()) {
-            require_coordinator(&request, request.get_ref().id)?;
-        }
-        self.barrier().await?;
-        if let error @ Some(_) = self.admission_error(&request) {
-            return Ok(Response::new(AddCoordinatorResponse { error }));
-        }
+        let audit = self.audit(&request, "AddCoordinator");
+        let answer = async move {
+            if !Caller::of(&request).is_some_and(|caller| caller.is_admin()) {
+                require_coordinator(&request, request.get_ref().id)?;
+            }
+            self.barrier().await?;
+            if let error @ Some(_) = self.admission_error(&request) {
+                return Ok(Response::new(AddCoordinatorResponse { error }));
+            }
 
-        let AddCoordinatorRequest { id, address } = request.into_inner();
-        let error = self.told(self.members.add(id, address).await)?;
-        Ok(Response::new(AddCoordinatorResponse { error: Some(error.unwrap_or_else(ok)) }))
+            let AddCoordinatorRequest { id, address } = request.into_inner();
+            let error = self.told(self.members.add(id, address).await)?;
+            Ok(Response::new(AddCoordinatorResponse { error: Some(error.unwrap_or_else(ok)) }))
+        };
+        audit.with_result(answer).await
     }
 
     async fn remove_coordinator(
         &self,
         request: Request<RemoveCoordinatorRequest>,
     ) -> Result<Response<RemoveCoordinatorResponse>, Status> {
-        self.audit(&request, "RemoveCoordinator");
-        self.barrier().await?;
-        let error = self.told(removal::remove_coordinator(&self.members, request.into_inner().id).await)?;
-        Ok(Response::new(RemoveCoordinatorResponse { error: Some(error.unwrap_or_else(ok)) }))
+        let audit = self.audit(&request, "RemoveCoordinator");
+        let answer = async move {
+            self.barrier().await?;
+            let error = self.told(removal::remove_coordinator(&self.members, request.into_inner().id).await)?;
+            Ok(Response::new(RemoveCoordinatorResponse { error: Some(error.unwrap_or_else(ok)) }))
+        };
+        audit.with_result(answer).await
     }
 
     async fn describe_levels(
@@ -288,28 +315,34 @@ impl Admin for Services {
         let described = self.describe_levels(Request::new(DescribeLevelsRequest {})).await?.into_inner();
         let level = if level == 0 { highest(&described) } else { level };
         request.get_mut().level = level;
-        self.audit(&request, "RaiseLevel");
-        if let Some(reason) = incapable(&described, self.members.levels, level) {
-            let error = Some(error(ErrorCode::InvalidUpdateVersion, reason));
-            return Ok(Response::new(RaiseLevelResponse { error, level: described.level, index: 0 }));
-        }
-        match self.ask(Call::RaiseLevel { level, validate_only }).await? {
-            Reply::RaiseLevel(answer) => Ok(Response::new(answer)),
-            _ => Err(mismatch("RaiseLevel")),
-        }
+        let audit = self.audit(&request, "RaiseLevel");
+        let answer = async move {
+            if let Some(reason) = incapable(&described, self.members.levels, level) {
+                let error = Some(error(ErrorCode::InvalidUpdateVersion, reason));
+                return Ok(Response::new(RaiseLevelResponse { error, level: described.level, index: 0 }));
+            }
+            match self.ask(Call::RaiseLevel { level, validate_only }).await? {
+                Reply::RaiseLevel(answer) => Ok(Response::new(answer)),
+                _ => Err(mismatch("RaiseLevel")),
+            }
+        };
+        audit.with_result(answer).await
     }
 
     async fn transfer_leader(
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
-        self.audit(&request, "TransferLeader");
-        self.barrier().await?;
-        let to = Some(request.into_inner().to).filter(|to| *to != 0);
-        let moved = self.members.transfer_leader(to).await;
-        let leader = moved.as_ref().copied().unwrap_or(self.node_id);
-        let error = self.told(moved.map(drop))?;
-        Ok(Response::new(TransferLeaderResponse { error: Some(error.unwrap_or_else(ok)), leader }))
+        let audit = self.audit(&request, "TransferLeader");
+        let answer = async move {
+            self.barrier().await?;
+            let to = Some(request.into_inner().to).filter(|to| *to != 0);
+            let moved = self.members.transfer_leader(to).await;
+            let leader = moved.as_ref().copied().unwrap_or(self.node_id);
+            let error = self.told(moved.map(drop))?;
+            Ok(Response::new(TransferLeaderResponse { error: Some(error.unwrap_or_else(ok)), leader }))
+        };
+        audit.with_result(answer).await
     }
 }
 

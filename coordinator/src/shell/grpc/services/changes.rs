@@ -1,15 +1,17 @@
 //! Audits the changes that operators ask for over gRPC. Brokers audit those that they forward.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::net::SocketAddr;
 
 use openraft::async_runtime::WatchReceiver;
 use thalweg_model::audit::{self, Change, Changes, HIDDEN, NONE, by_partition, list};
-use thalweg_model::{NodeId, topic_config};
+use thalweg_model::{ErrorCode, NodeId, topic_config};
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_change::Op;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::{self, operate_request};
-use tonic::Request;
+use tonic::{Request, Response, Status};
 use tracing::info;
 
 use super::Services;
@@ -25,25 +27,93 @@ pub(super) trait Audited {
 
 impl Services {
     /// Logs the request before it is attempted. Without a certificate, only the stamp tells a broker from an operator.
-    pub(super) fn audit<T: Audited>(&self, request: &Request<T>, method: &str) {
+    pub(super) fn audit<T: Audited>(&self, request: &Request<T>, method: &'static str) -> Audit {
         let subject = Caller::of(request).and_then(|caller| caller.subject.as_ref());
         let is_node = subject.map_or_else(|| stamped::current().is_some(), |subject| !subject.is_admin());
         let leader = self.raft.server_metrics().borrow_watched().current_leader;
         if is_node || leader.is_some_and(|leader| leader != self.node_id) {
-            return;
+            return Audit(None);
         }
 
         let principal = subject.map_or_else(|| "ANONYMOUS".to_owned(), ToString::to_string);
-        let peer = request.extensions().get::<Connection>().and_then(Connection::peer).map(tracing::field::display);
+        let address = request.extensions().get::<Connection>().and_then(Connection::peer);
+        let peer = address.map(tracing::field::display);
         let changes = request.get_ref().changes(self, self.shared.view().state());
-        let (event, listener) = ("admin", "gRPC");
+        let (event, listener, is_logged) = ("admin", LISTENER, !changes.lines.is_empty());
         for Change { what: change, before, after } in changes.lines {
             info!(target: "audit", event, principal, peer, listener, api = %method, change, before, after);
         }
         if changes.skipped_count > 0 {
             info!(target: "audit", event, principal, peer, listener, api = %method, skipped_count = changes.skipped_count);
         }
+        Audit(is_logged.then_some((principal, address, method)))
     }
+}
+
+/// The principal, peer and method of a request that was logged.
+#[must_use]
+pub(super) struct Audit(Option<(String, Option<SocketAddr>, &'static str)>);
+
+impl Audit {
+    /// Logs the errors of the answer, without which a refused change would read like one that was made.
+    pub(super) async fn with_result<R: Answer>(
+        self,
+        answer: impl Future<Output = Result<Response<R>, Status>>,
+    ) -> Result<Response<R>, Status> {
+        let answer = answer.await;
+        let Some((principal, peer, method)) = self.0 else { return answer };
+        let mut counts = BTreeMap::<&str, usize>::new();
+        match &answer {
+            Ok(response) => {
+                let codes =
+                    response.get_ref().errors().filter_map(|one| ErrorCode::from_code(one.code.try_into().ok()?));
+                codes.filter(|code| code.is_error()).for_each(|code| *counts.entry(code.name()).or_default() += 1);
+            }
+            Err(_) => counts.extend([(OUTCOME_UNKNOWN, 1)]),
+        }
+        let errors =
+            format!("{{{}}}", audit::joined(counts.iter().map(|(name, count)| format!("\"{name}\": {count}")), ", "));
+        let peer = peer.map(tracing::field::display);
+        info!(target: "audit", event = "admin_result", principal, peer, listener = LISTENER, api = %method, %errors);
+        answer
+    }
+}
+
+/// The response to an [`Audited`] request.
+pub(super) trait Answer {
+    fn errors(&self) -> impl Iterator<Item = &v1::KafkaError>;
+}
+
+/// Names the field with the error of the whole request, and in brackets the list whose items have their own.
+macro_rules! answers {
+    ($($name:ident: $($error:ident)? $([$items:ident])?;)+) => {$(
+        impl Answer for v1::$name {
+            fn errors(&self) -> impl Iterator<Item = &v1::KafkaError> {
+                std::iter::empty::<&v1::KafkaError>()
+                    $(.chain(&self.$error))?
+                    $(.chain(self.$items.iter().flat_map(|one| &one.error)))?
+            }
+        }
+    )+};
+}
+
+answers! {
+    CreateTopicsResponse: [topics];
+    DeleteTopicsResponse: [topics];
+    CreatePartitionsResponse: [topics];
+    AlterConfigsResponse: [resources];
+    ElectLeadersResponse: error [partitions];
+    AlterReassignmentsResponse: error [partitions];
+    OperateResponse: error;
+    AlterSecurityResponse: error [results];
+    AddCoordinatorResponse: error;
+    RemoveCoordinatorResponse: error;
+    RemoveNodesResponse: error;
+    RaiseLevelResponse: error;
+    TransferLeaderResponse: error;
+    CreateTokenResponse: error;
+    RevokeTokenResponse: error;
+    AcceptClocksResponse: ;
 }
 
 macro_rules! audited {
@@ -227,3 +297,7 @@ fn line(what: impl Display) -> Change {
 fn or_none(value: Option<impl Display>) -> String {
     value.map_or_else(|| NONE.to_owned(), |value| value.to_string())
 }
+
+const LISTENER: &str = "gRPC";
+/// Stands for a gRPC status, after which the change may still take effect.
+const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";

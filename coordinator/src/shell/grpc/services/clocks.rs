@@ -80,14 +80,17 @@ impl Clocks for ClockService {
         &self,
         request: Request<AcceptClocksRequest>,
     ) -> Result<Response<AcceptClocksResponse>, Status> {
-        self.services.audit(&request, "AcceptClocks");
-        let mut table = self.table();
-        for named in &request.get_ref().doubts {
-            if let Some((doubt, is_accepted)) = named.node.and_then(|node| table.doubts.get_mut(&Key::of(node))) {
-                *is_accepted |= is_same(doubt, named);
+        let audit = self.services.audit(&request, "AcceptClocks");
+        let answer = async move {
+            let mut table = self.table();
+            for named in &request.get_ref().doubts {
+                if let Some((doubt, is_accepted)) = named.node.and_then(|node| table.doubts.get_mut(&Key::of(node))) {
+                    *is_accepted |= is_same(doubt, named);
+                }
             }
-        }
-        Ok(Response::new(AcceptClocksResponse { doubts: table.list() }))
+            Ok(Response::new(AcceptClocksResponse { doubts: table.list() }))
+        };
+        audit.with_result(answer).await
     }
 }
 

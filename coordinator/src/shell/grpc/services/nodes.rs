@@ -28,28 +28,31 @@ impl Nodes for Services {
         &self,
         request: Request<CreateTokenRequest>,
     ) -> Result<Response<CreateTokenResponse>, Status> {
-        self.audit(&request, "CreateToken");
-        let keys = Caller::of(&request).map(|caller| caller.tls.keys());
-        let ttl_ms = request.into_inner().ttl_ms;
-        self.barrier().await?;
-        if keys.as_ref().is_some_and(|keys| keys.authority.is_none()) {
-            let message = "the coordinators have no ca.key, so a token cannot buy a certificate; start the new node with \
+        let audit = self.audit(&request, "CreateToken");
+        let answer = async move {
+            let keys = Caller::of(&request).map(|caller| caller.tls.keys());
+            let ttl_ms = request.into_inner().ttl_ms;
+            self.barrier().await?;
+            if keys.as_ref().is_some_and(|keys| keys.authority.is_none()) {
+                let message = "the coordinators have no ca.key, so a token cannot buy a certificate; start the new node with \
                            its own certificate in node.tls.dir, and with --coordinators or --coordinator-peers";
-            let error = Some(error(ErrorCode::InvalidRequest, message));
-            return Ok(Response::new(CreateTokenResponse { error, ..CreateTokenResponse::default() }));
-        }
-        let pin = keys.map(|keys| fingerprint(keys.trust.issuer()));
-        let cluster = self.cluster_id();
-        let token = JoinToken::new(&cluster, rand::random(), rand::random()).with_pin(pin);
-        let command = CreateToken { id: token.id.clone(), secret_hash: token.secret_hash().into(), ttl_ms };
-        let outcome = self.propose(Kind::CreateToken(command)).await?.outcome;
-        if outcome != Outcome::Done {
-            let error = Some(refusal(outcome));
-            return Ok(Response::new(CreateTokenResponse { error, ..CreateTokenResponse::default() }));
-        }
-        let expires_at_ms = self.shared.machine().state().token(&token.id).map_or(0, |stored| stored.expires_at_ms);
-        let (text, id) = (token.to_string(), token.id);
-        Ok(Response::new(CreateTokenResponse { error: Some(ok()), token: text, id, expires_at_ms }))
+                let error = Some(error(ErrorCode::InvalidRequest, message));
+                return Ok(Response::new(CreateTokenResponse { error, ..CreateTokenResponse::default() }));
+            }
+            let pin = keys.map(|keys| fingerprint(keys.trust.issuer()));
+            let cluster = self.cluster_id();
+            let token = JoinToken::new(&cluster, rand::random(), rand::random()).with_pin(pin);
+            let command = CreateToken { id: token.id.clone(), secret_hash: token.secret_hash().into(), ttl_ms };
+            let outcome = self.propose(Kind::CreateToken(command)).await?.outcome;
+            if outcome != Outcome::Done {
+                let error = Some(refusal(outcome));
+                return Ok(Response::new(CreateTokenResponse { error, ..CreateTokenResponse::default() }));
+            }
+            let expires_at_ms = self.shared.machine().state().token(&token.id).map_or(0, |stored| stored.expires_at_ms);
+            let (text, id) = (token.to_string(), token.id);
+            Ok(Response::new(CreateTokenResponse { error: Some(ok()), token: text, id, expires_at_ms }))
+        };
+        audit.with_result(answer).await
     }
 
     async fn list_tokens(&self, _request: Request<ListTokensRequest>) -> Result<Response<ListTokensResponse>, Status> {
@@ -68,13 +71,16 @@ impl Nodes for Services {
         &self,
         request: Request<RevokeTokenRequest>,
     ) -> Result<Response<RevokeTokenResponse>, Status> {
-        self.audit(&request, "RevokeToken");
-        let command = RevokeToken { id: request.into_inner().id };
-        let error = match self.propose(Kind::RevokeToken(command)).await?.outcome {
-            Outcome::Done => ok(),
-            other => refusal(other),
+        let audit = self.audit(&request, "RevokeToken");
+        let answer = async move {
+            let command = RevokeToken { id: request.into_inner().id };
+            let error = match self.propose(Kind::RevokeToken(command)).await?.outcome {
+                Outcome::Done => ok(),
+                other => refusal(other),
+            };
+            Ok(Response::new(RevokeTokenResponse { error: Some(error) }))
         };
-        Ok(Response::new(RevokeTokenResponse { error: Some(error) }))
+        audit.with_result(answer).await
     }
 
     async fn offer(&self, request: Request<OfferRequest>) -> Result<Response<OfferResponse>, Status> {

@@ -13,12 +13,15 @@ impl NodeOperations for Services {
         &self,
         request: Request<RemoveNodesRequest>,
     ) -> Result<Response<RemoveNodesResponse>, Status> {
-        self.audit(&request, "RemoveNodes");
-        self.barrier().await?;
-        Ok(Response::new(match removal::remove(&self.members, request.into_inner()).await {
-            Ok(response) => response,
-            Err(cause) => RemoveNodesResponse { error: self.told(Err(cause))?, ..RemoveNodesResponse::default() },
-        }))
+        let audit = self.audit(&request, "RemoveNodes");
+        let answer = async move {
+            self.barrier().await?;
+            Ok(Response::new(match removal::remove(&self.members, request.into_inner()).await {
+                Ok(response) => response,
+                Err(cause) => RemoveNodesResponse { error: self.told(Err(cause))?, ..RemoveNodesResponse::default() },
+            }))
+        };
+        audit.with_result(answer).await
     }
 
     async fn diagnose(&self, _request: Request<DiagnoseRequest>) -> Result<Response<DiagnoseResponse>, Status> {

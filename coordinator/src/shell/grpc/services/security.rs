@@ -15,12 +15,15 @@ impl Security for Services {
         &self,
         request: Request<AlterSecurityRequest>,
     ) -> Result<Response<AlterSecurityResponse>, Status> {
-        self.audit(&request, "AlterSecurity");
-        let settled = self.propose(Kind::AlterSecurity(request.into_inner())).await?;
-        let (error, results) = match settled.outcome {
-            Outcome::AlteredSecurity(results) => (ok(), results),
-            other => (refusal(other), Vec::new()),
+        let audit = self.audit(&request, "AlterSecurity");
+        let answer = async move {
+            let settled = self.propose(Kind::AlterSecurity(request.into_inner())).await?;
+            let (error, results) = match settled.outcome {
+                Outcome::AlteredSecurity(results) => (ok(), results),
+                other => (refusal(other), Vec::new()),
+            };
+            Ok(Response::new(AlterSecurityResponse { error: Some(error), index: settled.feed_index, results }))
         };
-        Ok(Response::new(AlterSecurityResponse { error: Some(error), index: settled.feed_index, results }))
+        audit.with_result(answer).await
     }
 }
