@@ -129,6 +129,16 @@ fn a_pause_needs_no_describe_on_the_group_and_names_its_user() {
 }
 
 #[test]
+fn a_denial_ends_the_loop_of_a_rolling_restart() {
+    let server = Server::start(&[]);
+    for (password, reason) in [("hunter2", "CLUSTER_AUTHORIZATION_FAILED"), ("wrong", "SASL_AUTHENTICATION_FAILED")] {
+        let alice = Cli::at(&server.external).with_variables(vec![("THALWEG_SASL_PASSWORD".into(), password.into())]);
+        let ran = alice.run("broker safe-to-restart 1 --sasl-user alice --sasl-mechanism PLAIN");
+        assert!(ran.code == 5 && ran.err.contains(reason), "{ran:?}");
+    }
+}
+
+#[test]
 fn a_revocation_reaches_a_waiting_fetch_and_its_session() {
     let server = Server::start(&[]);
     server.cli.ok("topic create t");

@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::json;
 use thalweg_admin::broker::live_broker;
 use thalweg_admin::broker::safe_to_restart::{SmallQuorum, judge};
-use thalweg_admin::failure::Failure;
+use thalweg_admin::failure::{Failure, is_denial};
 use thalweg_client::Metadata;
 use thalweg_model::NodeId;
 
@@ -15,7 +15,7 @@ use crate::shared::output::{Output, note, print_value};
 #[derive(Debug, Args)]
 #[command(after_help = "The exit code is 0 if other brokers can lead its partitions, acks=all still succeeds, and\n\
                         the coordinators keep their majority. It is 1 if that does not hold yet, and 5 if waiting cannot\n\
-                        help: a topic has too few replicas, or the node runs one of fewer than three voters.")]
+                        help: a topic has too few replicas, the node runs one of fewer than three voters, or access is denied.")]
 pub struct SafeToRestart {
     /// The broker's id, or its HOST or HOST:PORT as `broker list` shows it
     #[arg(value_name = "BROKER")]
@@ -30,6 +30,14 @@ pub struct SafeToRestart {
 
 impl SafeToRestart {
     pub async fn run(self) -> Result<(), Failure> {
+        // A loop would repeat a wrong password for ever.
+        self.check().await.map_err(|failure| match failure.error_code() {
+            Some(code) if is_denial(code) => Failure::never(failure.message()).with_error_code(code),
+            Some(_) | None => failure,
+        })
+    }
+
+    async fn check(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let id = match self.broker.parse() {
             Ok(id) => live_broker(&client, NodeId(id))?,
