@@ -36,6 +36,27 @@ fn a_protected_topic_keeps_its_records_until_the_key_is_unset() {
     cli.ok("topic delete t");
 }
 
+/// Goal: a command does not delete records that its dry run, which shows only the refusal, has not named.
+#[test]
+fn a_protected_topic_stops_a_command_before_it_changes_the_others() {
+    let Some(node) = Node::own(&[]) else { return };
+    let cli = Cli::at(node.addr());
+    cli.ok("topic create locked -c deletion.protection=true");
+    cli.ok("topic produce locked --value kept");
+    cli.ok("topic produce first --value kept");
+    for line in [
+        "topic trim first locked --to latest",
+        "topic alter first locked --set retention.ms=1",
+        "topic delete first locked",
+        "topic delete --regex first|locked --yes",
+    ] {
+        assert_refused(&cli, &format!("{line} --dry-run"), "--unset deletion.protection");
+        assert_refused(&cli, line, "--unset deletion.protection");
+        assert!(!cli.ok("topic describe first").out.contains("retention.ms"), "{line}");
+        assert_eq!(cli.ok("topic consume first -e").out, "kept\n", "{line}");
+    }
+}
+
 #[test]
 fn switching_tiering_off_is_a_loss_that_protection_refuses() {
     let Some(node) = Node::own(&[]) else { return };

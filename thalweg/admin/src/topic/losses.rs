@@ -38,7 +38,7 @@ pub fn descriptions(losses: &[LossView]) -> Notes {
 /// The topic is protected.
 pub async fn of_deletion(client: &Client, topic: &TopicInfo) -> Result<LossView, Failure> {
     let (name, count) = (&topic.name, topic.partition_count());
-    protection::check(&client.admin(), name, "its deletion").await?;
+    protection::check_deletion(&client.admin(), &[name.as_str()]).await?;
     let record_count = count_before(client, &[topic], Position::Latest).await;
     let description = format!(
         "This deletes topic {name}: {} in {count} partition(s), its settings, and all groups' offsets in it.",

@@ -7,13 +7,22 @@ use thalweg_model::topic_config::protection::{self, KEY, POLICY, RETENTION_KEYS}
 
 use crate::failure::Failure;
 
-/// Fails as the cluster would refuse `action`. Passes if the user may not read the topic's configuration.
-pub async fn check(admin: &Admin, topic: &str, action: &str) -> Result<(), Failure> {
-    let entries = admin.describe_topics_config([topic], KEY).await.unwrap_or_default();
-    if entries.values().any(|entry| entry.value.as_deref().is_some_and(protection::is_true)) {
-        return Err(Failure::failed(protection::refusal(topic, action)).with_error_code(ErrorCode::PolicyViolation));
+/// Fails as the cluster would refuse `action` on one of `topics`. Passes those whose configuration the user may not read.
+pub async fn check(admin: &Admin, topics: &[&str], action: &str) -> Result<(), Failure> {
+    for some in topics.chunks(TOPICS_AT_ONCE) {
+        for (topic, entry) in admin.describe_topics_config(some.iter().copied(), KEY).await.unwrap_or_default() {
+            if entry.value.as_deref().is_some_and(protection::is_true) {
+                let refusal = Failure::failed(protection::refusal(&topic, action));
+                return Err(refusal.with_error_code(ErrorCode::PolicyViolation));
+            }
+        }
     }
     Ok(())
+}
+
+/// As [`check`].
+pub async fn check_deletion(admin: &Admin, topics: &[&str]) -> Result<(), Failure> {
+    check(admin, topics, "its deletion").await
 }
 
 /// If `settings` turn the protection on, names the values that an edit of a node's file can still shorten.
@@ -39,3 +48,5 @@ pub async fn inherited_note(admin: &Admin, topic: &str, settings: &[(&str, &str)
         )
     })
 }
+
+pub(super) const TOPICS_AT_ONCE: usize = 1_000;

@@ -38,6 +38,10 @@ impl Trim {
     }
 
     pub async fn apply(&self, admin: &Admin) -> Result<(), Failure> {
+        // The leaders would trim the other topics, which neither the refusal nor a dry run shows.
+        if self.topics().len() > 1 && self.cuts.values().any(|(start, to)| to > start) {
+            self.check(admin).await?;
+        }
         let before = self.cuts.iter().filter(|(_, (start, to))| to > start).map(|(tp, (_, to))| (tp.clone(), *to));
         let Err(error) = admin.delete_records(&before.collect()).await else { return Ok(()) };
         // The response has no message.
@@ -49,9 +53,9 @@ impl Trim {
 
     /// Fails if a topic's settings refuse the trim. Passes if the user may not read them.
     pub async fn check(&self, admin: &Admin) -> Result<(), Failure> {
-        let topics = BTreeSet::from_iter(self.cuts.keys().map(|tp| tp.topic.as_str()));
+        let topics = Vec::from_iter(self.topics());
+        protection::check(admin, &topics, "a trim").await?;
         for (topic, policy) in admin.describe_topics_config(topics, "cleanup.policy").await? {
-            protection::check(admin, &topic, "a trim").await?;
             if policy.value.as_deref() == Some("compact") {
                 let message = format!(
                     "topic {topic} is only compacted; produce a null value to delete a key, or set cleanup.policy to \
@@ -61,6 +65,12 @@ impl Trim {
             }
         }
         Ok(())
+    }
+
+    /// The topics that a refusal concerns: those that lose records, or all if none does.
+    fn topics(&self) -> BTreeSet<&str> {
+        let loses_any = self.cuts.values().any(|(start, to)| to > start);
+        self.cuts.iter().filter(|(_, (start, to))| to > start || !loses_any).map(|(tp, _)| tp.topic.as_str()).collect()
     }
 
     pub fn views(&self) -> impl Iterator<Item = CutView<'_>> {

@@ -3,6 +3,7 @@
 use clap::Args;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::topic::{change, losses};
+use thalweg_model::ErrorCode;
 
 use crate::shared::configs::{Changes, warn_of_ignored_changes};
 use crate::shared::connection::Connection;
@@ -32,6 +33,15 @@ impl Alter {
                 lost.extend(losses::of_alteration(&client, name, &changes).await?);
             }
             self.preview.show(&lost)?;
+        } else if self.topics.len() > 1 {
+            // A protected topic ends the dry run too, which then shows no loss of the others.
+            for name in &self.topics {
+                match change::alter(&admin, name, &changes, true, &mut Vec::new()).await {
+                    Err(refusal) if refusal.error_code() == Some(ErrorCode::PolicyViolation) => return Err(refusal),
+                    Err(_) => break,
+                    Ok(_) => {}
+                }
+            }
         }
         for name in &self.topics {
             with_notes(async |notes| change::alter(&admin, name, &changes, is_dry_run, notes).await).await?;

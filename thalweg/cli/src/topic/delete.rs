@@ -3,8 +3,8 @@
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use thalweg_admin::failure::Failure;
-use thalweg_admin::topic::change;
 use thalweg_admin::topic::losses::{self, LossView};
+use thalweg_admin::topic::{change, protection};
 use thalweg_client::admin::Admin;
 use thalweg_client::{Client, ClientError, TopicInfo};
 
@@ -45,6 +45,10 @@ impl Delete {
         if self.preview.dry_run {
             note("nothing was deleted: --dry-run");
             return self.preview.report(&lost);
+        }
+        // A refusal must not come after deletions that the dry run, which it ends too, did not show.
+        if self.topics.len() > 1 {
+            protection::check_deletion(&admin, &Vec::from_iter(self.topics.iter().map(String::as_str))).await?;
         }
         for name in &self.topics {
             with_notes(async |notes| change::delete(&admin, name, self.if_exists || self.regex, notes).await).await?;

@@ -15,6 +15,7 @@ use crate::broker::config::described_broker;
 use crate::configs::key_and_value;
 use crate::failure::Failure;
 use crate::position::Position;
+use crate::topic::protection::TOPICS_AT_ONCE;
 
 /// The caller has validated the changes.
 pub async fn of_alteration(client: &Client, topic: &str, changes: &[ConfigChange]) -> Result<Vec<LossView>, Failure> {
@@ -199,4 +200,3 @@ const SOURCE_TOPIC: i8 = 1;
 const SOURCE_BROKER: i8 = 2;
 const SOURCE_CLUSTER: i8 = 3;
 const NAMED_TOPICS_MAX: usize = 5;
-const TOPICS_AT_ONCE: usize = 1_000;
