@@ -44,3 +44,5 @@ pub const COUNT: &str = keys::MAX_CONNECTIONS.name();
 pub const ADDRESS_COUNT: &str = keys::MAX_CONNECTIONS_PER_IP.name();
 pub const RATE: &str = keys::MAX_CONNECTION_CREATION_RATE.name();
 pub const ADDRESS_RATE: &str = keys::MAX_CONNECTION_CREATION_RATE_PER_IP.name();
+/// Kafka's name for [`ADDRESS_RATE`] as a quota.
+pub(crate) const ADDRESS_QUOTA: &str = "connection_creation_rate";

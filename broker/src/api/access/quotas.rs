@@ -13,9 +13,8 @@ use thalweg_wire::messages::{
 use super::Access;
 use super::audit::Audited;
 use super::guard::{Admission, Guarded, whole};
-use crate::api::admin::address_quotas;
 use crate::api::services::Services;
-use crate::config::connections::{ADDRESS_RATE, address_key, parse_address};
+use crate::config::connections::{ADDRESS_QUOTA, ADDRESS_RATE, address_key, parse_address};
 use crate::machine::image::{ConfigScope, Image};
 
 impl Guarded for DescribeClientQuotasRequest {
@@ -76,9 +75,7 @@ fn stored(image: &Image, entity: &[EntityData]) -> Option<BTreeMap<&'static str,
     {
         let address = only.entity_name.as_deref().map(parse_address).transpose().ok()?;
         let setting = address.map_or_else(|| ADDRESS_RATE.to_owned(), address_key);
-        return Some(
-            [(address_quotas::KEY, image.overrides(&ConfigScope::BrokerDefault).get(&setting)?.clone())].into(),
-        );
+        return Some([(ADDRESS_QUOTA, image.overrides(&ConfigScope::BrokerDefault).get(&setting)?.clone())].into());
     }
     let entity = QuotaEntity::from_parts(entity.iter().map(EntityData::pair)).ok()?;
     let limit = |key: QuotaKey| Some((key.name(), image.quotas.as_ref()?.value(&entity, key)?.to_string()));

@@ -8,7 +8,7 @@ use thalweg_wire::messages::describe_client_quotas::{EntryData, ValueData};
 use crate::api::admin_calls::{self, Refusal};
 use crate::api::config_resource::KIND_BROKER;
 use crate::api::services::Services;
-use crate::config::connections::{ADDRESS_RATE, address_in, address_key, parse_address};
+use crate::config::connections::{ADDRESS_QUOTA as KEY, ADDRESS_RATE, address_in, address_key, parse_address};
 use crate::machine::image::{ConfigScope, Image};
 
 /// Without an `address`, changes the default.
@@ -47,4 +47,3 @@ pub fn entries(image: &Image) -> impl Iterator<Item = EntryData> {
 }
 
 pub const IP: &str = "ip";
-pub(crate) const KEY: &str = "connection_creation_rate";

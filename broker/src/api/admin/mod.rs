@@ -1,6 +1,6 @@
 //! Admin requests.
 
-pub(crate) mod address_quotas;
+mod address_quotas;
 pub mod alter_client_quotas;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
