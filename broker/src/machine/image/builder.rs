@@ -152,6 +152,7 @@ impl ImageBuilder {
             | Kind::Recovery(_)
             | Kind::Streams(_)
             | Kind::GroupPause(_)
+            | Kind::GroupReset(_)
             | Kind::LinkedGroup(_)
             | Kind::SchemaEntry(_)
             | Kind::SchemaHead(_)
