@@ -62,11 +62,19 @@ pub struct DevArguments {
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
     /// error, warn, info, debug, trace, or a filter
-    #[arg(long, env = "THALWEG_LOG", default_value = "warn,openraft=error,audit=info")]
+    #[arg(long, env = "THALWEG_LOG", default_value = LOG_LEVEL)]
     log_level: String,
 }
 
 impl DevArguments {
+    /// Without a setting or a named listener, the node has no users, and audit lines would only fill the terminal.
+    fn without_needless_audit(mut self) -> DevArguments {
+        if self.log_level == LOG_LEVEL && self.set.is_empty() && self.listen.iter().all(|one| one.name.is_none()) {
+            self.log_level = "warn,openraft=error".to_owned();
+        }
+        self
+    }
+
     fn schema_registry(&self) -> SchemaRegistrySection {
         let usual = RegistryAddress(Some(SocketAddr::from(([127, 0, 0, 1], 8081))));
         SchemaRegistrySection {
@@ -104,7 +112,7 @@ pub fn run(arguments: &DevArguments, ignored_variables: Option<String>) -> Resul
     thalweg_node::data_dir::kafka::refuse(&arguments.data_dir)?;
     thalweg_node::data_dir::kafka::refuse(&arguments.data_dir.join("logs"))?;
     demo::prepare(arguments)?;
-    let arguments = &bucket::prepare(secure::prepare(arguments)?)?;
+    let arguments = &bucket::prepare(secure::prepare(arguments)?.without_needless_audit())?;
     if arguments.nodes > 1 {
         return cluster::run(arguments, started);
     }
@@ -182,3 +190,4 @@ const DEVELOPMENT_BUILD: &str =
     "note: this is a development build, which needs more CPU; `make install` makes a release build";
 /// One person waits for one consumer here; Kafka's three seconds serve fleets that start together.
 const DEV_PROPERTIES: &[(&str, &str)] = &[("group.initial.rebalance.delay.ms", "0")];
+const LOG_LEVEL: &str = "warn,openraft=error,audit=info";
