@@ -8,7 +8,6 @@ use thalweg_proto::v1;
 use thalweg_proto::v1::admin_client::AdminClient;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
-use tracing::warn;
 
 use super::group_gateway::code_and_message;
 use super::services::Services;
@@ -146,7 +145,7 @@ where
 }
 
 fn failed(error: CoordinatorError) -> Refusal {
-    warn!(%error, "admin call failed");
+    error.log("admin");
     (error.admin_code(), error.to_string())
 }
 

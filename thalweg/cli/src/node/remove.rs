@@ -23,7 +23,7 @@ use crate::shared::watch_plan::{LineOptions, duration, line};
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "A removed node exits, and does not start again with its data. Repeat the command to continue after an\n\
+    after_help = "A removed node stops, and does not start again with its data. Repeat the command to continue after an\n\
                         interruption. The exit code is 0 once the nodes are gone, also if they were gone before."
 )]
 #[command(mut_arg("timeout", |arg| arg.help("Give up after this time, in seconds or as 30m [default: no limit]")))]
