@@ -1,11 +1,12 @@
 //! `thalweg dev --secure`: the files of `thalweg security init` under the data directory, and settings for clients.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 
 use anyhow::{Result, bail};
 use thalweg_admin::failure::Failure;
 use thalweg_node::process::stdio;
 use thalweg_node::startup::first_user::ADMIN;
+use thalweg_world::net::own_address;
 
 use super::DevArguments;
 use crate::shared::output::note;
@@ -57,8 +58,8 @@ pub fn announce(
     http: SocketAddr,
     registry: &str,
 ) -> String {
-    let brokers = kafka.iter().map(|address| reachable(*address).to_string()).collect::<Vec<_>>().join(",");
-    match settings(arguments, &brokers, reachable(http), registry) {
+    let brokers = kafka.iter().map(|address| own_address(*address).to_string()).collect::<Vec<_>>().join(",");
+    match settings(arguments, &brokers, own_address(http), registry) {
         Ok(settings) => format!("{headline}, with TLS, SCRAM and ACLs\n\n{settings}"),
         Err(error) => format!("{headline} at {brokers}, but the clients' settings are missing: {error:#}"),
     }
@@ -126,10 +127,6 @@ Ctrl-C stops it; the data stays."#,
 
 fn directory(arguments: &DevArguments) -> Result<SecurityDir> {
     SecurityDir::at(&arguments.data_dir.join("security"))
-}
-
-fn reachable(address: SocketAddr) -> SocketAddr {
-    if address.ip().is_unspecified() { (Ipv4Addr::LOCALHOST, address.port()).into() } else { address }
 }
 
 pub const LISTENER: &str = "SASL_SSL";

@@ -20,6 +20,7 @@ use thalweg_broker::{Services, quorum_probe};
 use thalweg_coordinator::Coordinator;
 use thalweg_model::NodeId;
 use thalweg_wire::health::MemberState;
+use thalweg_world::net::own_address;
 
 use crate::node::config::NodeConfig;
 
@@ -39,7 +40,7 @@ impl CatchUpGate {
         let (tls, config) = (config.tls.clone(), &config.coordinator);
         // A coordinator whose store is being rebuilt knows no members yet.
         let peers = config.parsed_peers().unwrap_or_default().into_iter().map(|peer| peer.address);
-        let seeds: Vec<String> = peers.chain([coordinator.local_addr().to_string()]).collect();
+        let seeds: Vec<String> = peers.chain([own_address(coordinator.local_addr()).to_string()]).collect();
         let (is_behind, id) = (Arc::clone(&gate.is_coordinator_behind), config.number());
         is_behind.store(true, Ordering::Relaxed);
         tokio::spawn(async move {

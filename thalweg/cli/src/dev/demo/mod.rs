@@ -5,7 +5,7 @@ mod records;
 mod shop;
 mod workers;
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::thread;
 
@@ -14,6 +14,7 @@ use thalweg_client::{Client, ClientConfig};
 use thalweg_common::text::shell_word;
 use thalweg_model::NodeId;
 use thalweg_node::process::stdio;
+use thalweg_world::net::own_address;
 
 use self::shop::Shop;
 use super::DevArguments;
@@ -48,7 +49,7 @@ pub fn next_steps(kafka: &str, registry: &str) -> String {
 /// The cluster keeps running without the shop, because its user may have changed it on purpose.
 pub fn start(data_dir: &Path, kafka: &[SocketAddr], registry: &str, banner: String) {
     let (data_dir, registry) = (data_dir.to_owned(), registry.to_owned());
-    let kafka: Vec<String> = kafka.iter().map(|address| local(*address).to_string()).collect();
+    let kafka: Vec<String> = kafka.iter().map(|address| own_address(*address).to_string()).collect();
     thread::spawn(move || {
         let mut banner = Some(banner);
         let mut announce = || {
@@ -99,11 +100,4 @@ async fn connect(kafka: &[String]) -> Result<Client> {
         client.metadata().brokers.keys().for_each(|id| client.set_broker_address(*id, address.clone()));
     }
     Ok(client)
-}
-
-fn local(mut address: SocketAddr) -> SocketAddr {
-    if address.ip().is_unspecified() {
-        address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
-    }
-    address
 }

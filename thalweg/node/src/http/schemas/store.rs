@@ -8,6 +8,7 @@ use thalweg_broker::{SchemaClient, Services};
 use thalweg_coordinator::Coordinator;
 use thalweg_proto::v1::{SchemaChange, SchemaChangeResult, SchemaPosition, SchemaUpdate};
 use thalweg_schema_registry::{Store, StoreError};
+use thalweg_world::net::own_address;
 
 use super::access::Metadata;
 use crate::node::config::NodeConfig;
@@ -19,7 +20,7 @@ pub fn of_broker(services: &Services, metadata: Metadata) -> Arc<dyn Store> {
 }
 
 pub fn of_coordinator(coordinator: &Coordinator, config: &NodeConfig, metadata: Metadata) -> Arc<dyn Store> {
-    let address = coordinator.local_addr().to_string();
+    let address = own_address(coordinator.local_addr()).to_string();
     Arc::new(Coordinators(SchemaClient::through(address, config.tls.clone(), Arc::new(move || metadata.level()))))
 }
 
