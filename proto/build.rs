@@ -7,6 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "consumer",
         "diagnosis",
         "extension",
+        "limit",
         "link",
         "record",
         "registry",
@@ -73,6 +74,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "ResetPartition",
         "DescribeResetRequest",
         "DescribeResetResponse",
+        "LimitRecord",
+        "ChangeLimit",
+        "ChangeLimitResponse",
+        "MarkLimit",
+        "SizeReport",
+        "TopicSizes",
+        "LimitBytes",
+        "SourceLimits",
         "ProbeVotersRequest",
         "ProbeVotersResponse",
         "ExpiredOffsets",
@@ -106,6 +115,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .client_attribute("GroupDiagnoses", "#[doc(hidden)]")
         .client_attribute("GroupPauses", "#[doc(hidden)]")
         .client_attribute("GroupResets", "#[doc(hidden)]")
+        .client_attribute("Limits", "#[doc(hidden)]")
         .client_attribute("Reachability", "#[doc(hidden)]")
         .client_attribute("RetentionGroups", "#[doc(hidden)]")
         .boxed(".thalweg.v1.CommandExtension.kind.change_link")
@@ -124,11 +134,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .server_attribute("GroupDiagnoses", "#[doc(hidden)]")
         .server_attribute("GroupPauses", "#[doc(hidden)]")
         .server_attribute("GroupResets", "#[doc(hidden)]")
+        .server_attribute("Limits", "#[doc(hidden)]")
         .server_attribute("Reachability", "#[doc(hidden)]")
         .server_attribute("RetentionGroups", "#[doc(hidden)]")
         .trait_attribute("GroupDiagnoses", "#[doc(hidden)]")
         .trait_attribute("GroupPauses", "#[doc(hidden)]")
         .trait_attribute("GroupResets", "#[doc(hidden)]")
+        .trait_attribute("Limits", "#[doc(hidden)]")
         .trait_attribute("Reachability", "#[doc(hidden)]")
         .trait_attribute("RetentionGroups", "#[doc(hidden)]")
         .out_dir(servers)

@@ -23,6 +23,8 @@ pub mod limits;
 pub mod mutant;
 pub mod offset;
 pub mod partition;
+#[doc(hidden)]
+pub mod prefix_limit;
 pub mod quota;
 pub mod time;
 pub mod topic;

@@ -7,6 +7,7 @@ mod consumer;
 #[doc(hidden)]
 pub mod dismissal;
 pub mod headers;
+mod limit;
 mod link;
 #[doc(hidden)]
 pub mod link_kinds;
@@ -168,6 +169,10 @@ pub const LEVEL_OF_RESETS: u32 = 16;
 /// The level of `deletion.protection`.
 #[doc(hidden)]
 pub const LEVEL_OF_PROTECTION: u32 = 16;
+
+/// The level of limits on topic prefixes.
+#[doc(hidden)]
+pub const LEVEL_OF_LIMITS: u32 = 16;
 
 /// The level of client quotas.
 pub const LEVEL_OF_QUOTAS: u32 = 11;

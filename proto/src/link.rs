@@ -43,7 +43,7 @@ impl LinkedTopicRecord {
 }
 
 impl LinkedItemRecord {
-    /// Equal for all records of one ACL, quota key, group setting, missing item or deleted group.
+    /// Equal for all records of one ACL, quota key, limit, group setting, missing item or deleted group.
     pub fn item_key(&self) -> Vec<u8> {
         let item = match self.content() {
             Some(ItemRef::Acl(acl)) => Item::Acl(AclRecord { removed: false, ..acl.clone() }),
@@ -51,6 +51,7 @@ impl LinkedItemRecord {
             Some(ItemRef::GroupSetting(setting)) => Item::GroupSetting(ConfigRecord { value: None, ..setting.clone() }),
             Some(ItemRef::Missing(missing)) => Item::Missing(missing.clone()),
             Some(ItemRef::DeletedGroup(id)) => Item::DeletedGroup(id.clone()),
+            Some(ItemRef::Limit(name)) => Item::Limit(name.clone()),
             None => return Vec::new(),
         };
         LinkedItemRecord::default().with(item).encode_to_vec()

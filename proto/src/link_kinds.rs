@@ -52,13 +52,13 @@ join_oneofs! {
         FollowItems(v1::SourceItems), StopCopying(v1::LinkedTopicNames), Report(v1::LinkedPartitionReports),
         CancelPromotion(v1::LinkedTopicNames);
     more: NoteMissing(v1::MissingChanges), FollowGroupSettings(v1::SourceGroupSettings), DeleteOffsets(v1::SourceOffsets),
-        ListHeld(v1::HeldOffsetsQuery), Hold(v1::TopicsHold), Rewind(v1::TopicRewind);
+        ListHeld(v1::HeldOffsetsQuery), Hold(v1::TopicsHold), Rewind(v1::TopicRewind), FollowLimits(v1::SourceLimits);
 }
 
 join_oneofs! {
     LinkedItemRecord.item: linked_item_record::Item => Item, ItemRef;
     released: Acl(v1::AclRecord), Quota(v1::QuotaRecord);
-    more: GroupSetting(v1::ConfigRecord), Missing(v1::MissingItem), DeletedGroup(String);
+    more: GroupSetting(v1::ConfigRecord), Missing(v1::MissingItem), DeletedGroup(String), Limit(String);
 }
 
 join_oneofs! {

@@ -13,6 +13,7 @@ mod metrics;
 mod moves;
 mod old_versions;
 mod partial_reads;
+mod prefix_limits;
 mod quorum_away;
 mod recovery;
 mod removal;

@@ -26,6 +26,8 @@ pub mod history;
 pub mod holds;
 pub mod inspect;
 #[doc(hidden)]
+pub mod limit;
+#[doc(hidden)]
 pub mod link;
 #[doc(hidden)]
 pub mod message_set;

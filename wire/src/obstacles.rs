@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::limit::LimitReport;
+
 /// A broker answers from memory, so also while it is fenced or its disks hang.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default)]
@@ -29,6 +31,7 @@ pub struct Obstacles {
     pub token_keys: Option<Vec<TokenKeys>>,
     /// The log directories that stored records in the last 30 s.
     pub writes: Vec<DirWrites>,
+    pub usage: LimitReport,
 }
 
 /// A log directory's recent rates.
@@ -122,6 +125,8 @@ pub enum RefusalCause {
     Post,
     /// Records came over HTTP, and got a status after which log shippers try again.
     PostToRetry,
+    /// A limit on the topic's prefix is full.
+    FullLimit,
     /// Of a later version.
     #[default]
     #[serde(other)]

@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 
 use crate::messages::InspectRequest;
 use crate::{
-    access, clocks, diagnosis, exposure, group_rebalance, health, history, holds, inspect, link, obstacles, paths,
-    pause, placement, queues, reset, tiering,
+    access, clocks, diagnosis, exposure, group_rebalance, health, history, holds, inspect, limit, link, obstacles,
+    paths, pause, placement, queues, reset, tiering,
 };
 
 /// A question whose answer has one type. The client and the broker both take that type from here.
@@ -118,6 +118,7 @@ questions! {
     WantedSpace = 76,
     /// The subject is an `AccessRequest`.
     Access = 90 => access::AccessReport,
+    Caller = 120 => access::CallerReport,
     Exposure = 107 => exposure::ExposureReport,
     /// The subject is a consumer group's id. Returns the plan that would even out its load.
     GroupPlan = 111 => group_rebalance::GroupPlan,
@@ -131,6 +132,9 @@ questions! {
     Pause = 115 => Option<pause::PauseStatus>,
     /// The subject is a group id. Returns `null` if no reset of its offsets is stored.
     LastReset = 116 => Option<reset::LastReset>,
+    Limits = 117 => limit::LimitReport,
+    /// The subject is a `LimitOrder`. Returns `true`.
+    ChangeLimit = 118 => bool,
     /// The subject is a share group's id. Any broker reports on all partitions.
     Queues = 119 => Vec<queues::QueueReport>,
     /// Between brokers. As `Queues`, for the partitions that the broker leads.

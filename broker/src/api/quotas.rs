@@ -16,7 +16,10 @@ pub fn charge(services: &Services, cx: &RequestContext, key: QuotaKey, amount: f
     let pause = with_limit(services, cx, key, |buckets, limit| buckets.charge(services.clock.mono(), limit, amount))?;
     if !pause.is_zero() {
         services.metrics.count_throttle(key, pause);
-        debug!(target: "quota", principal = cx.caller().principal, client_id = cx.client_id(), quota = key.name(), ?pause, "throttled");
+        let caller = cx.caller();
+        let user = caller.principal.strip_prefix("User:").unwrap_or(&caller.principal);
+        services.limit_usage.throttled.lock().note(services.clock.mono(), user, key, pause);
+        debug!(target: "quota", principal = caller.principal, client_id = cx.client_id(), quota = key.name(), ?pause, "throttled");
     }
     Some(pause)
 }

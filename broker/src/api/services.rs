@@ -22,6 +22,7 @@ use super::state::denial_limit::DenialLimit;
 use super::state::disk_status::DiskStatus;
 use super::state::fetch_sessions::SharedSessions;
 use super::state::history::SharedHistory;
+use super::state::limit_usage::SharedUsage;
 use super::state::offsets_readers::OffsetsReaders;
 use super::state::own_clients::OwnClients;
 use super::state::patterns::Patterns;
@@ -72,6 +73,7 @@ pub struct Services {
     pub(crate) history: SharedHistory,
     pub clients: SeenClients,
     pub(crate) refusals: SharedRefusals,
+    pub(crate) limit_usage: SharedUsage,
     pub arrivals: Arc<ConnectionRegistry>,
     /// Set by the process that hosts this broker, which knows the other ports.
     pub exposure: OnceLock<Arc<Exposure>>,
@@ -164,6 +166,7 @@ impl Services {
             history: SharedHistory::default(),
             clients: SeenClients::default(),
             refusals: SharedRefusals::default(),
+            limit_usage: SharedUsage::default(),
             arrivals: Arc::default(),
             exposure: OnceLock::new(),
             clock_report: Mutex::default(),

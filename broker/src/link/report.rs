@@ -29,7 +29,9 @@ pub(crate) async fn of_links(links: &Links, name: &str) -> Vec<LinkReport> {
         reports.push(LinkReport {
             deleted_groups,
             has_acls: items().any(|item| matches!(item, Item::Acl(_))),
-            has_quotas: items().any(|item| matches!(item, Item::Quota(_))),
+            has_quotas: image
+                .linked_items(&link.link_id)
+                .any(|one| matches!(one.content(), Some(ItemRef::Quota(_) | ItemRef::Limit(_)))),
             link: summary(link),
             metadata_index: image.index,
             login_error: links.login(link).await.err(),

@@ -8,6 +8,7 @@ mod builder;
 mod codecs;
 mod compat;
 pub(crate) mod edits;
+pub(crate) mod limits;
 mod links;
 mod security;
 mod spares;
@@ -66,6 +67,9 @@ pub struct Image {
     pub(crate) slow_marks: Arc<BTreeMap<NodeId, v1::SlowMark>>,
     /// `None` while no quota is set.
     pub(crate) quotas: Option<Arc<QuotaTable>>,
+    pub(crate) limits: SharedMap<String, v1::LimitRecord>,
+    /// Invariant: those of `limits` that are full.
+    pub(crate) full_limits: SharedMap<String, v1::LimitRecord>,
     pub(crate) users: SharedMap<Arc<str>, Arc<Credentials>>,
     pub(crate) decoy_key: v1::DecoyKeyRecord,
     /// By role: the last time of enrollment that is revoked.

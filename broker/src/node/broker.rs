@@ -254,6 +254,7 @@ async fn run(
     life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(super::bounds_report::run(Arc::clone(services))));
     life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(super::disk_report::run(Arc::clone(services))));
     life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(super::load_report::run(Arc::clone(services))));
+    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(super::size_report::run(Arc::clone(services))));
     let properties = &services.config.properties;
     let limits = ConnectionLimits::with_overrides(
         properties.read(keys::MAX_CONNECTIONS),

@@ -94,6 +94,7 @@ pub async fn read(services: &Services, detail: MetricsDetail) -> Registry {
     super::tier_metrics::register(&mut registry, services, detail);
     super::hold_metrics::register(&mut registry, services, detail);
     super::saturation_metrics::register(&mut registry, &services.saturation.report());
+    super::limit_metrics::register(&mut registry, &services.limit_usage.report(services));
     super::link_metrics::register(&mut registry, &services.links, detail).await;
     if detail == MetricsDetail::Node {
         return registry;

@@ -11,6 +11,7 @@ mod groups;
 mod health;
 mod history;
 mod inspect;
+mod limits;
 mod links;
 mod log_dirs;
 mod moves;

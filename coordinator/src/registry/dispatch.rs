@@ -10,8 +10,8 @@ use super::protection::{Protection, Review};
 use super::state::State;
 use super::{
     adoption, brokers, configs, consumers, coordinators, deleted_topics, durability, error, features, groups, handover,
-    isr, leaders, links, marks, offline, offsets, pauses, plans, producer_ids, reassignment, replicas, resets,
-    resources, revocations, schemas, shares, slow, streams, tiering, tokens, topics, transactions,
+    isr, leaders, links, marks, offline, offsets, pauses, plans, prefix_limits, producer_ids, reassignment, replicas,
+    resets, resources, revocations, schemas, shares, slow, streams, tiering, tokens, topics, transactions,
 };
 
 /// What a command comes to in this state. Changes nothing, so that "validate only" is the same code.
@@ -108,6 +108,8 @@ fn dispatch(state: &State, context: &Context, kind: &Kind, protection: Protectio
         Kind::DeleteOffsets(command) => offsets::delete_offsets(state, command),
         Kind::ExpireOffsets(command) => offsets::expire_offsets(state, context, command),
         Kind::ChangePause(command) => pauses::change(state, context, command),
+        Kind::ChangeLimit(command) => prefix_limits::change(state, command),
+        Kind::MarkLimit(command) => prefix_limits::mark(state, command),
         Kind::ChangeStreamsGroup(command) => streams::change(state, context, command.clone()),
         Kind::StartAutomaticPlan(command) => plans::start_automatic(state, context, command.clone()),
         Kind::ExpireShareGroups(command) => shares::expire(state, context, command),

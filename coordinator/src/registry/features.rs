@@ -74,6 +74,10 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
         Kind::MarkSlow(_) => super::slow::LEVEL,
         Kind::WithdrawReplicas(_) | Kind::ElectReplica(_) => thalweg_proto::LEVEL_OF_REPAIR,
         Kind::ChangePause(_) => thalweg_proto::LEVEL_OF_PAUSES,
+        Kind::ChangeLimit(_) | Kind::MarkLimit(_) => thalweg_proto::LEVEL_OF_LIMITS,
+        Kind::ChangeLink(change) if matches!(change.content(), Some(ChangeRef::FollowLimits(_))) => {
+            thalweg_proto::LEVEL_OF_LIMITS
+        }
         Kind::ChangeStreamsGroup(_) => thalweg_proto::LEVEL_OF_STREAMS_GROUPS,
         Kind::StartAutomaticPlan(_) => thalweg_proto::LEVEL_OF_AUTO_REBALANCE,
         Kind::CommitHeads(_) | Kind::ClaimBucket(_) | Kind::ForgetTopics(_) => thalweg_proto::LEVEL_OF_TIERING,

@@ -134,6 +134,10 @@ pub(crate) fn store_ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, Rep
             let key = key.int(quota.client_id.is_some().into()).text(quota.client_id()).rest(&quota.key);
             vec![if quota.value.is_none() { Op::Delete { key } } else { put(key) }]
         }
+        Kind::Limit(record) => {
+            let key = Key::new(LIMIT).rest(&record.name);
+            vec![if record.is_removal() { Op::Delete { key } } else { put(key) }]
+        }
         Kind::Revocation(record) => vec![put(Key::new(REVOCATION).rest(&record.role))],
         Kind::DecoyKey(_) => vec![put(vec![DECOY_KEY])],
         Kind::Recovery(_) => vec![put(vec![RECOVERY])],
@@ -283,3 +287,4 @@ const SCRAM_CREDENTIAL: u8 = 101;
 const DECOY_KEY: u8 = 102;
 const REVOCATION: u8 = 103;
 const QUOTA: u8 = 108;
+const LIMIT: u8 = 109;

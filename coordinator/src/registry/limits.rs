@@ -78,6 +78,8 @@ fn check_sizes(kind: &Kind) -> Checked {
         Kind::CommitHeads(request) => check_count(request.changes.len(), PARTITIONS_MAX, "changes"),
         Kind::ForgetTopics(emptied) => check_count(emptied.topic_ids.len(), PARTITIONS_MAX, "topics"),
         Kind::ChangePause(change) => check_pause(change),
+        Kind::ChangeLimit(command) => check_bytes(command, LIMIT_BYTES_MAX),
+        Kind::MarkLimit(command) => check_bytes(command, LIMIT_BYTES_MAX),
         Kind::ChangeLink(change) => links::check(change),
         Kind::ChangeSchemas(change) => schemas::check(change),
         // These store no new names.
@@ -327,6 +329,8 @@ const FIRST_OFFSETS_BYTES_MAX: usize = 32 << 20;
 const ADMIN_BYTES_MAX: usize = 32 << 20;
 /// Of commands that hold only ids, hashes and an address.
 const SMALL_BYTES_MAX: usize = 4 << 10;
+/// Holds the largest valid limit on prefixes.
+const LIMIT_BYTES_MAX: usize = 16 << 10;
 /// A listener on all interfaces has an endpoint for each.
 const REGISTRATION_BYTES_MAX: usize = 1 << 20;
 /// Brokers that are down count until they are removed.

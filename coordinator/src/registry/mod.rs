@@ -36,6 +36,7 @@ mod persistent;
 pub mod placement;
 pub mod plans;
 pub(crate) mod positions;
+pub(crate) mod prefix_limits;
 pub mod producer_ids;
 mod protection;
 mod quotas;

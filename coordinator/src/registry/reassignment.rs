@@ -18,7 +18,7 @@ use super::context::Context;
 use super::election::{Partition, Rules, Succession, apart};
 use super::outcome::Outcome;
 use super::state::{State, record_of_partition};
-use super::{error, handover, min_isr, ok};
+use super::{error, handover, min_isr, ok, prefix_limits};
 
 /// Decides on each partition by itself; the order of the answers is that of the request.
 pub(crate) fn alter_reassignments(
@@ -72,6 +72,9 @@ pub(super) fn decide(
         check_target(state, context, topic, partition, &target, is_factor_fixed)?;
         let origin = partition.origin();
         let (adding, removing) = (apart(&target, &origin), apart(&origin, &target));
+        if target.len() < origin.len() {
+            prefix_limits::check_replicas(state, name, target.len())?;
+        }
         // The target first: its order is that of preference, and it is what is left when the others go.
         let replicas = target.iter().chain(&removing).copied().collect();
         shaped(state, context, topic, partition, replicas, adding, removing)?

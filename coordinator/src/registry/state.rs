@@ -35,6 +35,7 @@ use super::election::Partition;
 use super::links::table::LinkTable;
 use super::pauses::table::Pauses;
 use super::persistent::{Map, shrink, upsert};
+use super::prefix_limits::PrefixLimits;
 use super::resets::Resets;
 use super::schemas::table::SchemaTable;
 use super::security::Security;
@@ -60,6 +61,7 @@ pub struct State {
     pub(crate) streams: StreamsGroups,
     pub(crate) pauses: Pauses,
     pub(super) resets: Resets,
+    pub(crate) limits: PrefixLimits,
     offsets: OffsetTable,
     subscribers: Subscribers,
     next_producer_id: i64,
@@ -327,6 +329,7 @@ impl State {
             Kind::Streams(record) => self.streams.replay(record.clone())?,
             Kind::GroupPause(record) => self.pauses.replay(record),
             Kind::GroupReset(record) => self.resets.replay(record),
+            Kind::Limit(record) => self.limits.replay(record),
             Kind::AutomaticPlans(plans) => self.automatic_plans = Arc::new(plans.clone()),
             Kind::BucketHead(head) => self.tiering.replay_head(head.clone())?,
             Kind::Bucket(bucket) => self.tiering.bucket = *bucket,

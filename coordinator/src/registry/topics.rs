@@ -21,6 +21,7 @@ use super::context::{Context, Seed};
 use super::deleted_topics::first_leader_epoch;
 use super::election::Partition;
 use super::min_isr::{self, MIN_ISR};
+use super::prefix_limits::Allowance;
 use super::protection::Protection;
 use super::resources::{self, ReplicaCounts};
 use super::state::{State, Topic, id_bytes, record_of_partition, topic_id};
@@ -32,6 +33,16 @@ pub(crate) fn create_topics(
     context: &Context,
     topics: &[NewTopic],
     partitions_max: i32,
+) -> (Vec<CreatedTopic>, Vec<Record>) {
+    create_within(state, context, topics, partitions_max, Allowance::limited())
+}
+
+pub(super) fn create_within(
+    state: &State,
+    context: &Context,
+    topics: &[NewTopic],
+    partitions_max: i32,
+    mut allowance: Allowance,
 ) -> (Vec<CreatedTopic>, Vec<Record>) {
     let mut named: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in topics {
@@ -48,8 +59,10 @@ pub(crate) fn create_topics(
         let result = if duplicate {
             Err(error(ErrorCode::InvalidRequest, format!("topic '{}' is named more than once", topic.name)))
         } else {
-            plan(state, context, &created, topic, partitions_max, &mut seed)
-                .and_then(|placed| counts.add(state, &placed.replicas).map(|()| placed))
+            plan(state, context, &created, topic, partitions_max, &mut seed).and_then(|placed| {
+                allowance.add(state, &topic.name, &placed.replicas, || counts.add(state, &placed.replicas))?;
+                Ok(placed)
+            })
         };
         match result {
             Ok(placed) => {
@@ -122,7 +135,9 @@ pub(crate) fn create_partitions(
     topics: &[GrowTopic],
     partitions_max: i32,
 ) -> (Vec<GrownTopic>, Vec<Record>) {
-    grow_if(state, context, topics, partitions_max, |name| super::links::check_growth(state, name))
+    grow_if(state, context, topics, partitions_max, Allowance::limited(), |name| {
+        super::links::check_growth(state, name)
+    })
 }
 
 /// As [`create_partitions`], for the topics that pass `check`.
@@ -131,6 +146,7 @@ pub(super) fn grow_if(
     context: &Context,
     topics: &[GrowTopic],
     partitions_max: i32,
+    mut allowance: Allowance,
     check: impl Fn(&str) -> Result<(), KafkaError>,
 ) -> (Vec<GrownTopic>, Vec<Record>) {
     let mut named: BTreeMap<&str, usize> = BTreeMap::new();
@@ -143,7 +159,8 @@ pub(super) fn grow_if(
         let result = if named.get(topic.name.as_str()).is_some_and(|count| *count > 1) {
             Err(error(ErrorCode::InvalidRequest, format!("topic '{}' is named more than once", topic.name)))
         } else {
-            check(&topic.name).and_then(|()| growth(state, context, topic, partitions_max, &mut seed, &mut counts))
+            check(&topic.name)
+                .and_then(|()| growth(state, context, topic, partitions_max, &mut seed, &mut counts, &mut allowance))
         };
         let outcome = match result {
             Ok(added) => {
@@ -259,6 +276,7 @@ fn growth(
     partitions_max: i32,
     seed: &mut Seed,
     counts: &mut ReplicaCounts,
+    allowance: &mut Allowance,
 ) -> Result<Vec<Record>, KafkaError> {
     let Some(stored) = state.topic(&topic.name) else {
         let message = format!("there is no topic '{}'", topic.name);
@@ -291,7 +309,7 @@ fn growth(
         }
         assigned(state, &topic.assignments, now, Some(factor))?
     };
-    counts.add(state, &replicas)?;
+    allowance.add(state, &topic.name, &replicas, || counts.add(state, &replicas))?;
     // An earlier topic of this name may have had these partitions.
     let leader_epoch = first_leader_epoch(state, &topic.name);
     let partitions = replicas.iter().map(|replicas| on_live(state, replicas, min_isr, leader_epoch));

@@ -229,6 +229,7 @@ impl From<events::Reply> for Reply {
             // Released calls lead only to the first.
             events::Reply::ReportLoad
             | events::Reply::ReportBounds(_)
+            | events::Reply::ReportSizes(_)
             | events::Reply::ChangePause(_)
             | events::Reply::DescribePauses(_) => Self::ReportLoad,
             events::Reply::DescribeLevels(response) => Self::DescribeLevels(response),

@@ -53,6 +53,7 @@ pub enum Call {
     DescribePauses(v1::DescribePausesRequest),
     ReportLoad(v1::LoadReport),
     ReportBounds(v1::BoundsReport),
+    ReportSizes(v1::SizeReport),
     StreamsHeartbeat(Box<v1::StreamsHeartbeat>),
     /// A broker could not create an internal topic of a streams group.
     ReportCreationFailure {
@@ -106,7 +107,7 @@ impl Call {
             | Call::ReportMarkers(_)
             | Call::Transaction(Action::Add(_))
             | Call::RaiseLevel { .. } => true,
-            Call::DescribeConsumers(_) | Call::ReportLoad(_) | Call::ReportBounds(_) => true,
+            Call::DescribeConsumers(_) | Call::ReportLoad(_) | Call::ReportBounds(_) | Call::ReportSizes(_) => true,
             Call::ChangePause(_) | Call::DescribePauses(_) => true,
             // A repeated partial heartbeat could be fenced. After an error, the client sends a full one.
             Call::ConsumerHeartbeats(_) | Call::StreamsHeartbeat(_) => false,
@@ -126,7 +127,9 @@ impl Call {
             Call::DescribeShareGroup(_) => false,
             // Partitions and tasks are granted only through the log (Q6).
             Call::ConsumerHeartbeats(_) | Call::StreamsHeartbeat(_) => true,
-            Call::ReportLoad(_) | Call::ReportBounds(_) | Call::ReportCreationFailure { .. } => true,
+            Call::ReportLoad(_) | Call::ReportBounds(_) | Call::ReportSizes(_) | Call::ReportCreationFailure { .. } => {
+                true
+            }
             Call::DescribeConsumers(_) | Call::RebalanceConsumers(_) => false,
             Call::ChangePause(_) | Call::DescribePauses(_) => false,
             // Decisions go through the log, and partitions ignore an outdated transaction number or marker (T1, T3).
@@ -181,6 +184,7 @@ pub enum Reply {
     DescribePauses(v1::DescribePausesResponse),
     ReportLoad,
     ReportBounds(v1::TimelineUpdate),
+    ReportSizes(v1::LimitBytes),
     StreamsHeartbeat(Box<v1::StreamsHeartbeatResult>),
     ReportCreationFailure,
     DescribeLevels(Vec<v1::NodeLevels>),

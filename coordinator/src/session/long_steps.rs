@@ -55,6 +55,8 @@ fn request_bytes(call: &Call) -> Option<usize> {
         Call::ReportCreationFailure { group_id, failure } => Some(group_id.len() + failure.encoded_len()),
         Call::ReportLoad(report) => Some(report.encoded_len()),
         Call::ReportBounds(report) => Some(report.encoded_len()),
+        // It can start a review of all limits.
+        Call::ReportSizes(_) => None,
         Call::Transaction(action) => Some(Action::encoded_len(action)),
         Call::ReportMarkers(report) => Some(report.encoded_len()),
         Call::ReportUnreachable(_) | Call::DescribeLevels | Call::RaiseLevel { .. } | Call::PollMarkers { .. } => {

@@ -19,6 +19,7 @@ mod growth;
 mod id_expiry;
 mod journal;
 mod levels;
+mod limit_usage;
 mod listing;
 mod logs;
 mod long_steps;
@@ -125,6 +126,7 @@ pub struct Session {
     consumers: consumer::Consumers,
     streams: streams::Streams,
     logs: logs::Logs,
+    limit_usage: limit_usage::LimitUsage,
     plan: plans::PlanRun,
     growth: growth::Growth,
     slow: slow::SlowWatch,
@@ -148,6 +150,7 @@ impl Session {
             consumers: consumer::Consumers::restore(machine.state(), now),
             streams: streams::Streams::restore(machine.state(), now),
             logs: logs::Logs::default(),
+            limit_usage: limit_usage::LimitUsage::default(),
             plan: plans::PlanRun::restore(machine, now),
             growth: growth::Growth::restore(&settings, now),
             slow: slow::SlowWatch::restore(machine.state(), now),
@@ -174,6 +177,7 @@ impl Session {
             .chain(self.shares.next_deadline())
             .chain(self.consumers.next_deadline())
             .chain(self.streams.next_deadline())
+            .chain(self.limit_usage.next_deadline())
             .fold(self.expiry.next_slice, MonoTime::min)
     }
 

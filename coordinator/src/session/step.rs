@@ -71,6 +71,10 @@ impl Session {
             Call::ReportBounds(report) => {
                 out.push(Effect::Reply(ticket, Reply::ReportBounds(self.report_bounds(now, machine.state(), report))));
             }
+            Call::ReportSizes(report) => {
+                let totals = self.report_sizes(now, machine.state(), report, out);
+                out.push(Effect::Reply(ticket, Reply::ReportSizes(totals)));
+            }
             Call::Commit(request) => self.commit(now, machine.state(), ticket, request, out),
             Call::Delete(request) => self.delete_groups(now, machine.state(), ticket, request, out),
             Call::DeleteOffsets(request) => self.delete_offsets(machine.state(), ticket, request, out),
@@ -168,6 +172,7 @@ impl Session {
         self.tick_streams(now, machine, out);
         self.tick_plan(now, machine, out);
         self.tick_growth(now, machine, out);
+        self.tick_limits(now, machine.state(), out);
         self.tick_transactions(now, machine, out);
         self.tick_expiry(now, machine.state(), out);
         if now >= self.next_preferred {

@@ -49,6 +49,34 @@ fn a_local_right_or_quota_fails_the_health_of_a_standby_and_only_warns_on_anothe
 }
 
 #[test]
+fn a_standby_follows_limits_and_a_failback_brings_their_changes_home() {
+    let pair = Pair::start_with(&[], &[]);
+    let (old, new) = (&pair.old, &pair.new);
+    old.ok("topic create orders -p 2");
+    old.ok("limit set shop --prefix ord --partitions 1");
+    for at in [old, new] {
+        at.ok("limit set both --prefix b --partitions 1");
+    }
+    new.ok("limit set stale --prefix s --partitions 1");
+    pair.link("--topics orders --standby");
+    until_shown(new, "limit list", &["shop", "2 of 1"], &[]);
+    until_unhealthy(new, "limit stale");
+    new.ok("limit delete stale");
+
+    old.ok("limit delete both");
+    old.ok("limit set shop --prefix ord --partitions 5");
+    until_shown(new, "limit list", &["2 of 5"], &["both"]);
+    new.run_until("cluster health", |ran| ran.code == 0);
+
+    new.ok("link promote old");
+    new.ok("limit set shop --prefix ord --partitions 9");
+    let back = reverse_line(old, "back", &pair.target);
+    assert_eq!(old.json(&format!("{back} --dry-run"))["quotas"], json!(["limit shop: --prefix=ord --partitions 9"]));
+    old.ok(&back);
+    until_shown(old, "limit list", &["2 of 9"], &[]);
+}
+
+#[test]
 fn a_failback_removes_revoked_rights_and_names_those_that_it_cannot() {
     let pair = Pair::start_with(&AUTHORIZER, &AUTHORIZER);
     let (old, new) = (&pair.old, &pair.new);

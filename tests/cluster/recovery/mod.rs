@@ -80,6 +80,7 @@ fn a_restore_keeps_what_is_newer_than_the_backup_and_repeats_no_number() {
     cli.ok("topic create deleted recreated -r 3");
     cli.ok("user create alice");
     cli.ok("quota set --user alice --produce 1MiB");
+    cli.ok("limit set shop --prefix shop. --partitions 1");
     let acls = cli.json("acl add --principal alice --producer --topic t");
     cli.ok_when_answered(&format!("cluster backup {backup}"));
     assert_eq!(fs::metadata(&backup).unwrap().permissions().mode() & 0o777, 0o600);
@@ -126,6 +127,7 @@ fn a_restore_keeps_what_is_newer_than_the_backup_and_repeats_no_number() {
     assert_eq!(cli.json("acl list"), acls);
     let quotas = cli.json("quota list").to_string();
     assert!(quotas.contains("alice") && quotas.contains("1048576"), "{quotas}");
+    assert!(cli.run("topic create shop.a -p 2").err.contains("limit 'shop'"));
     assert_eq!(cli.json("user list")[0]["name"], "alice");
     for topic in written {
         cli.ok_with(&format!("topic produce {topic}"), b"2\n");

@@ -243,6 +243,8 @@ fn questions(topic_id: &Value) -> Vec<Sample> {
             "rebuild" => (40, replica, 19),
             "tiers" => (50, json!("t"), 0),
             "links" => (60, json!(""), 0),
+            "limits" => (117, json!(""), 0),
+            "limit-order" => (118, json!({"set": {"name": "l", "prefixes": ["none."], "partitions": 1}}), 0),
             "link-order" => (61, json!({"order": "promote", "name": "none", "topics": ["t"], "force": false}), 91),
             "topic-link" => (62, json!("t"), 0),
             "cleaner" => (70, json!({"request": "status", "topic": "t"}), 0),

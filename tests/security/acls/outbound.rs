@@ -33,6 +33,14 @@ fn assert_audited(server: &Server, words: &[&str]) {
 }
 
 #[test]
+fn a_change_of_a_limit_is_audited_with_the_value_that_it_replaces() {
+    let server = Server::start(&[]);
+    server.cli.ok("limit set shop --prefix shop. --partitions 7");
+    server.cli.ok("limit delete shop");
+    assert_audited(&server, &["limit shop", "before=\"--prefix=shop. --partitions 7\""]);
+}
+
+#[test]
 fn the_right_to_change_settings_neither_names_nor_removes_the_bucket() {
     let server = Server::start(&[]);
     server.grant(&[(AlterConfigs, Cluster, CLUSTER_NAME)]);

@@ -337,6 +337,8 @@ impl Probe<'_> {
             "problems" | "extent" | "verify" | "elect" | "rebuild" => (40, document.as_str()),
             "tiers" => (50, "t"),
             "links" => (60, ""),
+            "limits" => (117, ""),
+            "limit-order" => (118, r#"{"delete":"none"}"#),
             "link-order" => (61, r#"{"order":"delete","name":"none"}"#),
             "topic-link" => (62, "t"),
             "cleaner" | "digest" | "compact" => (70, document.as_str()),

@@ -42,6 +42,14 @@ fn a_user_over_its_quota_gets_the_response_at_once_and_is_muted_until_the_quota_
     assert!((10_000_000..10_200_000).contains(&pause_ms), "{pause_ms}");
     assert_eq!(other.call(9, &produce(1)).throttle_time_ms, 0);
     assert!(secured.node.http_get("/metrics").contains("throttled_requests_total{quota=\"producer_byte_rate\"} 1\n"));
+    assert!(
+        secured
+            .node
+            .http_get("/metrics")
+            .contains("user_throttled_seconds_total{user=\"orders\",quota=\"producer_byte_rate\"} 10")
+    );
+    assert_eq!(cli.json("quota list --throttled")[0]["user"], "orders");
+    assert!(cli.run("doctor").out.contains("user orders is throttled by producer_byte_rate"));
     cli.ok("quota delete --user orders");
     let second = user.receive::<ProduceRequest>(9, ids[1]);
     assert_eq!((second.throttle_time_ms, second.responses[0].partition_responses[0].base_offset), (0, 2));

@@ -1,13 +1,16 @@
 //! Client quotas. Arrays of three limits are in the order of [`QuotaKey::ALL`].
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use thalweg_client::Client;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::quota::{EntityName, QuotaEntity, QuotaKey};
+pub use thalweg_wire::limit::ThrottledUser;
 
 use crate::commands::Commands;
-use crate::failure::Failure;
+use crate::failure::{Failure, is_denial};
 use crate::{Notes, revert};
 
 pub type Limits = BTreeMap<QuotaKey, f64>;
@@ -15,6 +18,32 @@ pub type Limits = BTreeMap<QuotaKey, f64>;
 /// In the order of precedence.
 pub async fn list(admin: &Admin) -> Result<Vec<(QuotaEntity, Limits)>, Failure> {
     Ok(admin.quotas().await?.into_iter().rev().collect())
+}
+
+/// The users that quotas have paused in the last ten minutes. `notes` names the brokers that do not respond.
+pub async fn throttled(client: &Client, notes: &mut Notes) -> Result<Vec<ThrottledUser>, Failure> {
+    let (admin, mut users) = (client.admin(), Vec::new());
+    for node in client.fetch_brokers().await?.brokers.keys() {
+        match admin.limit_report(Some(*node)).await {
+            Ok(report) => users.extend(report.throttled),
+            Err(error) if error.code().is_some_and(is_denial) => return Err(error.into()),
+            Err(error) => notes.push(format!("broker {node} is left out: {error}")),
+        }
+    }
+    Ok(merge_throttled(users))
+}
+
+/// Adds up the entries of all brokers, and puts the longest pauses first.
+pub(crate) fn merge_throttled(users: impl IntoIterator<Item = ThrottledUser>) -> Vec<ThrottledUser> {
+    let mut merged = BTreeMap::new();
+    for one in users {
+        let key = (one.user.clone(), one.quota.clone());
+        let sum = merged.entry(key).or_insert_with(|| ThrottledUser { paused_ms: 0, ..one.clone() });
+        (sum.paused_ms, sum.age_ms) = (sum.paused_ms.saturating_add(one.paused_ms), sum.age_ms.min(one.age_ms));
+    }
+    let mut merged = Vec::from_iter(merged.into_values());
+    merged.sort_by_key(|one| Reverse(one.paused_ms));
+    merged
 }
 
 #[derive(Serialize)]

@@ -12,6 +12,7 @@ mod completion;
 mod container;
 mod coordinator;
 mod debug;
+mod definitions;
 mod dev;
 mod doctor;
 mod export;
@@ -19,6 +20,7 @@ mod generate;
 mod group;
 mod health;
 mod kafka_scripts;
+mod limit;
 mod link;
 mod log;
 mod man;
@@ -87,6 +89,12 @@ enum Command {
     /// Limit the throughput and request time of users and client ids
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
+    /// Limit the partitions, replicas and bytes of the topics under a prefix
+    #[command(subcommand)]
+    Limit(limit::LimitCommand),
+    /// Keep teams, topics, users, ACLs, quotas, limits and settings in YAML files
+    #[command(subcommand)]
+    Definitions(definitions::DefinitionsCommand),
     /// Show cluster health; manage configuration, join tokens, upgrades and backups
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -184,6 +192,8 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Security(command) => in_runtime(security::run(command)),
         Command::User(command) => in_runtime(user::run(command)),
         Command::Quota(command) => in_runtime(quota::run(command)),
+        Command::Limit(command) => in_runtime(limit::run(command)),
+        Command::Definitions(command) => in_runtime(definitions::run(command)),
         Command::Acl(command) => in_runtime(acl::run(command)),
         Command::Cluster(command) => in_runtime(cluster::run(command)),
         Command::Broker(command) => in_runtime(broker::run(command)),

@@ -9,6 +9,7 @@ use thalweg_model::{ErrorCode, NodeId, TopicId};
 use thalweg_wire::compaction::CompactionRequest;
 use thalweg_wire::holds::GroupHold;
 use thalweg_wire::inspect::GroupReport;
+use thalweg_wire::limit::LimitOrder;
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
 use thalweg_wire::obstacles::RefusedRequests;
 use thalweg_wire::pause::PauseOrder;
@@ -20,7 +21,7 @@ use super::Access;
 use super::guard::{Admission, Guarded, whole};
 use super::table::{Action, Row};
 use crate::link::report;
-use crate::machine::image::Image;
+use crate::machine::image::{Image, limits};
 
 impl Guarded for InspectRequest {
     fn admit(&mut self, access: &Access<'_>) -> Admission<InspectResponse> {
@@ -97,6 +98,7 @@ pub(super) fn changes(image: &Image, request: &InspectRequest) -> Vec<Change> {
     let replaced = match Question::from_code(request.kind) {
         Some(Question::Order) => serde_json::from_str(&request.subject).ok().and_then(|one| of_order(image, &one)),
         Some(Question::LinkOrder) => serde_json::from_str(&request.subject).ok().and_then(|one| of_link(image, &one)),
+        Some(Question::ChangeLimit) => serde_json::from_str(&request.subject).ok().map(|one| of_limit(image, &one)),
         Some(_) | None => None,
     };
     replaced.into_iter().flatten().chain([order.into()]).collect()
@@ -121,6 +123,15 @@ fn of_order(image: &Image, order: &Order) -> Option<Vec<Change>> {
         }
         Order::End { .. } => None,
     }
+}
+
+fn of_limit(image: &Image, order: &LimitOrder) -> Vec<Change> {
+    let (name, after) = match order {
+        LimitOrder::Set(limit) => (&limit.name, limit.to_string()),
+        LimitOrder::Delete(name) => (name, NONE.to_owned()),
+    };
+    let before = image.limits.get(name).map_or_else(|| NONE.to_owned(), |one| limits::from_record(one).to_string());
+    vec![Change::from(format!("limit {name:.64}")).before(before).after(after)]
 }
 
 /// One line for each setting that an update names, or that a deleted link had.
@@ -206,11 +217,15 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::Diagnostics => on_cluster("diagnostics"),
         Question::BucketHealth | Question::TieredSpace => on_cluster("health"),
         Question::Tiers => on("tiers", ResourceType::Topic, subject.clone()),
+        Question::Limits => on_cluster("limits"),
+        Question::ChangeLimit => on_cluster("limit-order"),
         Question::Links => on_cluster("links"),
         Question::LinkOrder => on_cluster("link-order"),
         Question::TopicLink => on("topic-link", ResourceType::Topic, subject.clone()),
         Question::LinkedSchemas => Need::EachItem,
         Question::DeleteStray => on_cluster("delete-stray"),
+        // It tells only about its own connection.
+        Question::Caller => Need::EachItem,
         Question::Access => on_cluster("access"),
         Question::Exposure => on_cluster("exposure"),
         Question::Replicas => match serde_json::from_str(subject).ok()? {

@@ -165,6 +165,7 @@ table! {
     Inspect("access") => [(Cluster, Describe)];
     Inspect("exposure") => [(Cluster, Describe)];
     Inspect("links") => [(Cluster, Describe)];
+    Inspect("limits") => [(Cluster, DescribeConfigs)];
     Inspect("diagnostics") => [(Cluster, DescribeConfigs)];
     AlterSuperUser => [(Cluster, Alter)].explicit();
     AlterBucket => [(Cluster, Alter)].explicit();
@@ -174,6 +175,7 @@ table! {
     Inspect("compact") => [(Cluster, Alter)].explicit();
     Inspect("delete-stray") => [(Cluster, Alter)].explicit();
     Inspect("link-order") => [(Cluster, Alter)].explicit();
+    Inspect("limit-order") => [(Cluster, Alter)].explicit();
     Http("/metrics") => [(Cluster, Describe)];
     Http("/metrics/*") => [(Cluster, Describe)];
     Http("/health/live") => [];

@@ -10,6 +10,7 @@
 //! - A partition named twice is refused (42): Kafka loses one of the batches.
 //! - From version 10 on, error 6 names the current leader (KIP-951).
 //! - A transactional batch is verified first, and acks 1 counts as -1. From version 12 on it adds its partition to the transaction.
+//! - A topic under a full limit gets error 56, as on a full disk.
 //! - Version 13 names topics by id; an unknown id is error 100.
 
 mod response;
@@ -49,6 +50,7 @@ use crate::api::transactions::verification;
 use crate::machine::api::error_codes;
 use crate::machine::api::offsets_topic::READ_ONLY;
 use crate::machine::api::refusals::is_producer_fault;
+use crate::machine::image::Image;
 use crate::machine::partition::sync_budget::admission_time;
 use crate::partition::ack::{Acks, AppendOutcome};
 use crate::partition::partitions::{LocalTopic, Partition};
@@ -299,12 +301,17 @@ impl PendingProduce {
 
     /// Notes one refusal for each topic.
     fn note_refusals(&self, services: &Services, mut outcomes: &[AppendOutcome]) {
-        let linked = linked_refusal();
+        let (linked, image) = (linked_refusal(), services.next_image());
         for topic in &self.topics {
             let mut of_topic = outcomes.split_off(..topic.partitions.len()).unwrap_or_default().iter();
-            let Some(outcome) = of_topic.find(|one| is_producer_fault(one.error) || **one == linked) else { continue };
+            let full = image.full_limit(&topic.name).map(|limit| full(&limit.name));
+            let cause_of = |outcome: &AppendOutcome| match outcome {
+                _ if *outcome == linked => Some(RefusalCause::LinkedTopic),
+                _ if Some(outcome) == full.as_ref() => Some(RefusalCause::FullLimit),
+                _ => is_producer_fault(outcome.error).then_some(RefusalCause::Records),
+            };
+            let Some((outcome, cause)) = of_topic.find_map(|one| Some((one, cause_of(one)?))) else { continue };
 
-            let cause = if *outcome == linked { RefusalCause::LinkedTopic } else { RefusalCause::Records };
             let error = error_codes::for_version(Api::Produce, self.cx.version(), outcome.error);
             let reason = format!("{}: {}", error.name(), outcome.message.as_deref().unwrap_or(error.message()));
             services.note_refusal(cause, &topic.name, &self.cx.client_name(), &reason);
@@ -320,6 +327,8 @@ pub(crate) struct Checker<'a> {
     history: Option<&'a mut CodecHistory>,
     /// The time spent on batches that need a codec, without waits for the pool.
     codec_time: Duration,
+    /// Only while a limit is full.
+    image: Option<Arc<Image>>,
 }
 
 /// A batch as it is stored, with the header that the producer sent.
@@ -327,11 +336,17 @@ type Checked = Result<(Bytes, BatchHeader), AppendOutcome>;
 
 impl<'a> Checker<'a> {
     pub fn new(services: &'a Services, version: i16, history: Option<&'a mut CodecHistory>) -> Checker<'a> {
-        Checker { services, now: services.clock.bounds().latest, version, history, codec_time: Duration::ZERO }
+        let image =
+            Some(services.next_image()).filter(|image| !image.full_limits.is_empty()).map(|image| Arc::clone(&*image));
+        Checker { services, now: services.clock.bounds().latest, version, history, codec_time: Duration::ZERO, image }
     }
 
     pub async fn check(&mut self, partition: &Partition, batch: Bytes) -> Checked {
         partition.check_leader(LeaderEpoch::NONE).map_err(AppendOutcome::failed)?;
+        if let Some(limit) = self.image.as_ref().and_then(|image| image.full_limit(partition.topic.as_str())) {
+            return Err(full(&limit.name));
+        }
+
         let sent = codec_of(&batch);
         let is_converted = wanted_codec(partition.config().compression_type).is_some_and(|wanted| wanted != sent);
         let arrived = Format::of_produce(self.version, &batch).map(|_| self.now);
@@ -368,6 +383,13 @@ impl<'a> Checker<'a> {
         // Boxed, so that other connections do not carry its state.
         Box::pin(self.services.codec_pool.run(history, batch.len(), || attempt(ProduceRules::UNPACKED_BYTES_MAX))).await
     }
+}
+
+fn full(limit: &str) -> AppendOutcome {
+    let message = format!(
+        "limit '{limit}' is full; trim or delete its topics, shorten their retention, or have the limit raised"
+    );
+    AppendOutcome::failed_because(ErrorCode::KafkaStorageError, message)
 }
 
 /// A malformed batch counts as uncompressed.

@@ -11,6 +11,7 @@ mod group_rebalance;
 mod health;
 mod history;
 mod holds;
+mod limits;
 mod local_retention;
 mod node;
 mod paths;
@@ -90,6 +91,7 @@ async fn answer(
             Holds => Box::pin(holds::report(services, cx, &subject)).await,
             Placement => placement::answer(services, &subject).await.map_err(explained)?,
             Access => access::explain(services, cx, &subject).ok_or(INVALID)?,
+            Caller => access::caller(services, cx),
             Exposure => services.exposure.get().ok_or(INVALID)?.report(services.clock.wall()),
             Queues => reports::visible(services, cx, &subject).await.map_err(explained)?,
             LedQueues => reports::led(services, &subject).await.map_err(explained)?,
@@ -99,6 +101,8 @@ async fn answer(
             ChangePause => Box::pin(pauses::change(services, cx, &subject)).await?,
             Pause => Box::pin(pauses::status(services, cx, subject)).await?,
             LastReset => Box::pin(resets::last(services, cx, subject)).await?,
+            Limits => services.limit_usage.report(services),
+            ChangeLimit => Box::pin(limits::change(services, &subject)).await.map(|()| true).map_err(explained)?,
             Traffic => traffic(services),
             Throughput => services.history.lock().throughput().iter().copied().collect(),
             LagHistory => history::lag_history(services, cx, &subject).await?,

@@ -6,6 +6,7 @@ pub mod denial_limit;
 pub mod disk_status;
 pub mod fetch_sessions;
 pub mod history;
+pub mod limit_usage;
 pub mod offsets_readers;
 pub mod own_clients;
 pub mod patterns;

@@ -11,6 +11,7 @@ use thalweg_wire::link::{LinkPlan, PlannedTopic};
 
 use super::source::{Denials, Source};
 use crate::link::Links;
+use crate::machine::image::limits::from_record;
 use crate::machine::link::follow::group_settings::{GroupSettings, Here};
 use crate::machine::link::follow::items::{Items, Reach};
 use crate::machine::link::follow::offsets::{Offsets, Scope};
@@ -115,6 +116,10 @@ pub(crate) async fn plan(
         Some(value) => format!("{}: {}={value}", one.entity(), one.key),
         None => format!("{}: {} is removed", one.entity(), one.key),
     };
+    let limit = |one: &v1::LimitRecord| match one.is_removal() {
+        false => format!("limit {}: {}", one.name, from_record(one)),
+        true => format!("limit {} is removed", one.name),
+    };
     Ok(LinkPlan {
         schemas: String::new(),
         topics: planned,
@@ -122,7 +127,7 @@ pub(crate) async fn plan(
         group_settings: settings.into_iter().map(line).collect(),
         acls: acls(false),
         removed_acls: acls(true),
-        quotas: changes.quotas.iter().map(quota).collect(),
+        quotas: changes.quotas.iter().map(quota).chain(items.limits.pending.iter().map(limit)).collect(),
         removes_quotas: changes.quotas.iter().any(|one| one.value.is_none()),
         missing: findings.missing.into_iter().take(WARNINGS_PER_KIND_MAX).collect(),
         acl_count: changes.acls.len() as u64,

@@ -9,12 +9,14 @@ use thalweg_client::{Client, ClientError, Metadata, TopicInfo};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::v1;
+use thalweg_wire::limit::LimitReport;
 use thalweg_wire::link::LinkedTopic;
 use thalweg_wire::messages::describe_configs::DescribeConfigsResourceResult;
 
 use crate::cluster::context::ClusterContext;
 use crate::config::authorizer;
 use crate::link::source::check_cluster_id;
+use crate::machine::image::limits::to_record;
 use crate::machine::link::follow::findings::Findings;
 use crate::machine::link::follow::group_settings::{self, SourceSettings};
 use crate::machine::link::follow::items::{Reach, Wanted};
@@ -252,7 +254,10 @@ impl<'a> Source<'a> {
         }
         if local.link.copies_quotas {
             match catalog::quotas(self.client).await {
-                Ok(entries) => wanted.take_quotas(&entries),
+                Ok(entries) => {
+                    wanted.take_quotas(&entries);
+                    self.limits(&mut wanted, denials).await;
+                }
                 Err(error) => denials.explain(&mut wanted, ["quota", "quotas", "DescribeConfigs"], &error),
             }
         }
@@ -264,6 +269,17 @@ impl<'a> Source<'a> {
         self.count(users.len() + wanted.quotas.as_ref().map_or(0, BTreeMap::len));
         wanted.check_users(local, &users);
         wanted
+    }
+
+    /// A source that cannot have limits removes none here.
+    async fn limits(&self, wanted: &mut Wanted, denials: &mut Denials) {
+        match self.client.admin().limit_report(None).await {
+            Ok(LimitReport { has_level, limits, .. }) => {
+                self.count(5 * limits.len());
+                wanted.limits = has_level.then(|| limits.into_iter().map(|usage| to_record(usage.limit)).collect());
+            }
+            Err(error) => denials.explain(wanted, ["quota", "limits", "DescribeConfigs"], &error),
+        }
     }
 
     /// By name, the topics of the source's links from the cluster `id`. Empty if it has none, or does not show them.

@@ -296,11 +296,20 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Follows ACLs and quotas.
+    /// Follows ACLs, quotas and limits.
     async fn follow_items(&mut self, source: &Source<'_>, selection: &Selection, local: &Local) {
         let reach = Reach { local, selection, catalog: &source.catalog, offsets: &self.offsets };
         let wanted = source.items(&self.links.manager, &reach, &mut self.denials).await;
-        let Some(changes) = self.items.changes(self.links.manager.clock.mono(), local, wanted) else { return };
+        let changes = self.items.changes(self.links.manager.clock.mono(), local, wanted);
+        let limits = [&self.items.limits.pending[..], &self.items.limits.equal].concat();
+        if !limits.is_empty() {
+            let results = self.change(Kind::FollowLimits(v1::SourceLimits { limits })).await;
+            if let Some(error) = results.map_or_else(Some, |results| results.iter().find_map(refusal)) {
+                self.items.limits_refused(&error);
+            }
+        }
+
+        let Some(changes) = changes else { return };
         let mut commands = Vec::new();
         for acls in batches(changes.acls, Message::encoded_len) {
             commands.push(v1::SourceItems { acls, quotas: Vec::new() });

@@ -13,3 +13,4 @@ pub(crate) mod quota;
 pub(crate) mod refusals;
 pub mod schema_ids;
 pub(crate) mod stale_answers;
+pub(crate) mod throttled;

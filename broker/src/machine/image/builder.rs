@@ -115,6 +115,7 @@ impl ImageBuilder {
             Kind::Config(config) => self.config(config, touched),
             Kind::Acl(record) => self.image.apply_acl(record),
             Kind::Quota(record) => self.image.apply_quota(record),
+            Kind::Limit(record) => self.image.apply_limit(record),
             Kind::ScramCredential(record) => self.image.apply_credential(record),
             Kind::Revocation(record) => {
                 Arc::make_mut(&mut self.image.revocations).insert(record.role.clone(), record.enrolled_until_ms);

@@ -9,6 +9,7 @@ pub(crate) mod deletions;
 pub(crate) mod findings;
 pub(crate) mod group_settings;
 pub(crate) mod items;
+pub(crate) mod limits;
 pub(crate) mod offsets;
 pub(crate) mod promotion;
 pub(crate) mod starts;

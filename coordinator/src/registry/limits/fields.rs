@@ -72,6 +72,8 @@ pub(super) fn longest(kind: &Kind) -> usize {
         | Kind::EndPlan(_)
         | Kind::MarkBroker(_)
         | Kind::MarkSlow(_)
+        | Kind::ChangeLimit(_)
+        | Kind::MarkLimit(_)
         | Kind::UnregisterBroker(_)
         | Kind::RaiseLevel(_)
         | Kind::CreateToken(_)

@@ -43,6 +43,10 @@ pub(super) fn check(change: &LinkChange) -> Checked {
             check_count(source.settings.len(), CHANGES_MAX, "changes")?;
             return check_strings(source.settings.iter().flat_map(|one| one.value.iter().chain([&one.name, &one.key])));
         }
+        Some(Kind::FollowLimits(source)) => {
+            check_count(source.limits.len(), CHANGES_MAX, "changes")?;
+            return check_strings(source.limits.iter().flat_map(|one| one.prefixes.iter().chain([&one.name])));
+        }
         Some(Kind::NoteMissing(changes)) => {
             check_count(changes.added.len().max(changes.removed.len()), CHANGES_MAX, "changes")?;
             let items = changes.added.iter().chain(&changes.removed);
@@ -102,7 +106,7 @@ fn check_item(item: &LinkedItemRecord) -> Checked {
         Some(ItemRef::Quota(quota)) => check_strings(quota.user.iter().chain(&quota.client_id).chain([&quota.key])),
         Some(ItemRef::GroupSetting(one)) => check_strings(one.value.iter().chain([&one.name, &one.key])),
         Some(ItemRef::Missing(one)) => check_strings([&one.topic, &one.kind, &one.subject, &one.text]),
-        Some(ItemRef::DeletedGroup(id)) => check_strings([id]),
+        Some(ItemRef::DeletedGroup(name) | ItemRef::Limit(name)) => check_strings([name]),
         None => Ok(()),
     }
 }

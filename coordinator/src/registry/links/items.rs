@@ -1,4 +1,4 @@
-//! ACLs and quotas that a link copies. It changes and removes only those that it has created or taken over.
+//! ACLs, quotas and limits that a link copies. It changes and removes only those that it has created or taken over.
 
 use thalweg_proto::link_kinds::Item;
 use thalweg_proto::metadata::Record;
@@ -6,7 +6,8 @@ use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::alter_security_request::Change as SecurityChange;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::{
-    AclRecord, AlterSecurityRequest, ConfigRecord, CreateAcls, KafkaError, LinkedItemRecord, QuotaRecord, SourceItems,
+    AclRecord, AlterSecurityRequest, ConfigRecord, CreateAcls, KafkaError, LimitRecord, LinkedItemRecord, QuotaRecord,
+    SourceItems,
 };
 
 use super::groups::is_in_use;
@@ -49,6 +50,25 @@ impl Change<'_> {
             self.records.push(Record { kind: Some(kind) });
         }
         Ok(results)
+    }
+
+    pub(super) fn follow_limits(&mut self, source: &[LimitRecord]) -> Vec<Checked> {
+        let mut limits = self.state.limits.clone();
+        let follow = |limit: &LimitRecord| {
+            let item = Item::Limit(limit.name.clone());
+            let is_local = self.state.limits.named(&limit.name).is_some() && !self.owns(item.clone());
+            match limits.change(limit)? {
+                None if is_local && self.link.is_standby => self.push_item(item, false),
+                Some(changed) if !is_local => {
+                    limits.replay(&changed);
+                    self.push_item(item, changed.is_removal());
+                    self.push(Kind::Limit(changed));
+                }
+                Some(_) | None => {}
+            }
+            Ok(())
+        };
+        source.iter().map(follow).collect()
     }
 
     /// The broker has checked the values.
@@ -109,9 +129,11 @@ impl Change<'_> {
     }
 }
 
-/// An ACL, quota or group setting that is changed or deleted here is no longer the link's.
+/// An ACL, quota, limit or group setting that is changed or deleted here is no longer the link's.
 pub(super) fn consequences(state: &State, records: &[Record]) -> Vec<Record> {
-    let changed: Vec<_> = records.iter().filter_map(|record| item_of(record.kind.as_ref()?)).collect();
+    let is_mark = |kind: &&Kind| matches!(kind, Kind::Limit(limit) if !state.limits.is_changed_by(limit));
+    let kinds = records.iter().filter_map(|record| record.kind.as_ref());
+    let changed: Vec<_> = kinds.filter(|kind| !is_mark(kind)).filter_map(item_of).collect();
     let owned =
         changed.iter().flat_map(|item| state.links.links().filter_map(move |(link, _)| state.links.item(link, item)));
     owned.map(|item| record(Kind::LinkedItem(LinkedItemRecord { removed: true, ..item.clone() }))).collect()
@@ -122,6 +144,7 @@ fn item_of(kind: &Kind) -> Option<LinkedItemRecord> {
     let (item, removed) = match kind {
         Kind::Acl(acl) => (Item::Acl(acl.clone()), acl.removed),
         Kind::Quota(quota) => (Item::Quota(quota.clone()), quota.value.is_none()),
+        Kind::Limit(limit) => (Item::Limit(limit.name.clone()), limit.is_removal()),
         Kind::Config(setting) if setting.resource() == Resource::Group => {
             (Item::GroupSetting(setting.clone()), setting.value.is_none())
         }

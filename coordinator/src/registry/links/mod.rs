@@ -144,7 +144,9 @@ fn try_decide(
     let supervisor = || sender().and_then(|_| check_running(link));
     let results = match kind {
         Kind::Create(_) | Kind::ListHeld(_) => Ok(Vec::new()),
-        Kind::FollowItems(_) | Kind::FollowGroupSettings(_) | Kind::NoteMissing(_) if is_finished(state, id) => {
+        Kind::FollowItems(_) | Kind::FollowLimits(_) | Kind::FollowGroupSettings(_) | Kind::NoteMissing(_)
+            if is_finished(state, id) =>
+        {
             Ok(Vec::new())
         }
         Kind::Update(update) => change.update(update),
@@ -157,6 +159,7 @@ fn try_decide(
         Kind::FollowTopics(source) => supervisor().map(|()| change.follow_topics(request, &source.topics)),
         Kind::FollowOffsets(source) => supervisor().map(|()| change.follow_offsets(&source.groups)),
         Kind::FollowItems(source) => supervisor().and_then(|()| change.follow_items(source)),
+        Kind::FollowLimits(source) => supervisor().map(|()| change.follow_limits(&source.limits)),
         Kind::FollowGroupSettings(source) => supervisor().map(|()| change.follow_group_settings(&source.settings)),
         Kind::DeleteOffsets(source) => supervisor().map(|()| change.delete_offsets(&source.groups)),
         Kind::NoteMissing(changes) => supervisor().map(|()| change.note_missing(changes)),

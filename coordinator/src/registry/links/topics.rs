@@ -13,6 +13,7 @@ use thalweg_proto::v1::{
 };
 
 use super::{Change, Checked, checked, has_standby, invalid, record, shortened};
+use crate::registry::prefix_limits::Allowance;
 use crate::registry::protection::{NO_VALUES, Protection, Review};
 use crate::registry::state::{State, topic_id};
 use crate::registry::{configs, error, topics};
@@ -65,8 +66,13 @@ impl Change<'_> {
             configs: source.configs.iter().map(entry).collect(),
             assignments: Vec::new(),
         });
-        let (created, records) =
-            topics::create_topics(self.state, self.context, &Vec::from_iter(wanted), request.partitions_max);
+        let (created, records) = topics::create_within(
+            self.state,
+            self.context,
+            &Vec::from_iter(wanted),
+            request.partitions_max,
+            Allowance::unlimited(),
+        );
         self.records.extend(records);
         for ((position, source), created) in new.iter().zip(created) {
             // A fresh copy follows the same promotion of the source as the copy that it replaces.
@@ -96,7 +102,8 @@ impl Change<'_> {
             )
         };
         let (positions, wanted): (Vec<usize>, Vec<GrowTopic>) = known.iter().filter(has_grown).map(growth).unzip();
-        let (grown, records) = topics::grow_if(state, self.context, &wanted, request.partitions_max, |_| Ok(()));
+        let (grown, records) =
+            topics::grow_if(state, self.context, &wanted, request.partitions_max, Allowance::unlimited(), |_| Ok(()));
         self.records.extend(records);
         positions.into_iter().zip(grown).for_each(|(position, grown)| results[position] = checked(grown.error));
     }

@@ -70,6 +70,8 @@ registries! {
         "repeat later changes, or revoked permissions apply again";
     Quotas: "quotas", Origin::Source,
         "repeat later changes";
+    Limits: "limits", Origin::Source,
+        "repeat later changes";
     Revocations: "revoked certificates", Origin::Source,
         "repeat later revocations, also those of removed nodes";
     Coordinators: "coordinator ids", Origin::Source,
@@ -120,6 +122,7 @@ impl Registry {
             Kind::ScramCredential(_) | Kind::DecoyKey(_) => Registry::Users,
             Kind::Acl(_) => Registry::Acls,
             Kind::Quota(_) => Registry::Quotas,
+            Kind::Limit(_) => Registry::Limits,
             Kind::Revocation(_) => Registry::Revocations,
             Kind::Coordinator(_) => Registry::Coordinators,
             Kind::Topic(_) | Kind::TopicRemoved(_) | Kind::Partition(_) => Registry::Topics,

@@ -70,6 +70,7 @@ fn filled(mut kind: Kind) -> Option<Kind> {
         }
         Kind::GroupPause(record) => record.pause = Some(Default::default()),
         Kind::GroupReset(record) => record.reset = Some(Default::default()),
+        Kind::Limit(record) => record.prefixes.push("t".into()),
         Kind::SchemaHead(head) => head.last_id = 1,
         Kind::Bucket(bucket) => bucket.owner = 1,
         Kind::BucketTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),

@@ -33,6 +33,7 @@ impl State {
             streams,
             pauses,
             resets,
+            limits,
             offsets,
             next_producer_id,
             coordinators,
@@ -83,6 +84,7 @@ impl State {
             .chain((!automatic_plans.plans.is_empty()).then(|| Kind::AutomaticPlans(automatic_plans.as_ref().clone())))
             .chain(after_plan.take_while(move |_| with_unfed))
             .chain(security.records())
+            .chain(limits.iter().cloned().map(Kind::Limit))
             .chain(deleted_topics.records())
             .chain(tiering.records())
             .chain(links.fed_records())
@@ -123,6 +125,7 @@ pub fn is_for_brokers(record: &Record) -> bool {
             | Kind::AcceptedLoss(_)
             | Kind::Acl(_)
             | Kind::Quota(_)
+            | Kind::Limit(_)
             | Kind::ScramCredential(_)
             | Kind::DecoyKey(_)
             | Kind::Revocation(_)

@@ -33,6 +33,12 @@ impl State {
         self.topics.by_name.iter().map(|(name, topic)| (name.as_str(), topic))
     }
 
+    /// Those whose names start with `prefix`.
+    pub(crate) fn topics_under<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Topic> {
+        let from = self.topics.by_name.range(prefix.to_owned()..);
+        from.take_while(move |(name, _)| name.starts_with(prefix)).map(|(_, topic)| topic)
+    }
+
     pub(crate) fn topic_count(&self) -> usize {
         self.topics.by_name.size()
     }

@@ -13,6 +13,7 @@ mod drains;
 mod growth;
 mod large;
 mod levels;
+mod limit_usage;
 mod outages;
 mod pauses;
 mod plans;

@@ -32,6 +32,7 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Transactions", &["InitTransactions", "AddToTransaction", "StageOffsets", "EndTransaction", "AbortTransaction"], BROKER),
     ("Transactions", &["WatchMarkers", "ReportMarkers", "ResolveTransactions", "DescribeTransactions", "ListTransactions"], BROKER),
     ("Replicas", &["WithdrawReplicas", "ElectReplica"], BROKER),
+    ("Limits", &["Change", "Report"], BROKER),
     ("Links", &["ChangeLink"], BROKER),
     ("Schemas", &["Follow", "ReadPosition", "Change"], BROKER | COORDINATOR),
     ("Tiering", &["CommitHeads", "ClaimBucket", "ForgetTopics", "BackupForBucket"], BROKER),

@@ -14,6 +14,7 @@ use thalweg_proto::v1::group_pauses_server::GroupPausesServer;
 use thalweg_proto::v1::group_resets_server::GroupResetsServer;
 use thalweg_proto::v1::group_server::GroupServer;
 use thalweg_proto::v1::lags_server::LagsServer;
+use thalweg_proto::v1::limits_server::LimitsServer;
 use thalweg_proto::v1::links_server::LinksServer;
 use thalweg_proto::v1::node_operations_server::NodeOperationsServer;
 use thalweg_proto::v1::nodes_server::NodesServer;
@@ -75,6 +76,7 @@ pub async fn serve(
         .add_service(SecurityServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(ShareRetentionServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(SharesServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(LimitsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(LinksServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(SchemasServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(TieringServer::new(services.clone()).max_decoding_message_size(limit))

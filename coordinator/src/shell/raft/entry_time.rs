@@ -71,6 +71,8 @@ impl EntryTime {
             | Kind::StartAutomaticPlan(_)
             | Kind::ChangeStreamsGroup(_)
             | Kind::ChangePause(_)
+            | Kind::ChangeLimit(_)
+            | Kind::MarkLimit(_)
             | Kind::ReportDrained(_)
             | Kind::CommitHeads(_)
             | Kind::ClaimBucket(_)

@@ -548,3 +548,25 @@ fn a_standby_needs_level_14() {
         Cluster::at_level(14, 1).link(Change::Create(new)).unwrap();
     }
 }
+
+#[test]
+fn a_link_copies_topics_beyond_a_limit_and_changes_only_the_limits_that_it_created() {
+    use super::limits::limit;
+
+    let mut cluster = Cluster::linked();
+    let follow = |cluster: &mut Cluster, partitions: Option<u32>| {
+        let one = |name| partitions.map_or(LimitRecord::removal(name), |count| limit(name, &["t"], count));
+        let limits = ["copied", "edited", "local"].map(one).to_vec();
+        assert_eq!(cluster.link(Change::FollowLimits(SourceLimits { limits })).unwrap(), [0; 3]);
+        Vec::from_iter(cluster.limits().iter().map(|one| format!("{}={}", one.name, one.partitions()))).join(" ")
+    };
+    cluster.set_limit(limit("local", &["t"], 1));
+    assert_eq!(follow(&mut cluster, Some(2)), "copied=2 edited=2 local=1");
+    assert_eq!(cluster.follow(vec![source("t", 3, &[]), source("t2", 3, &[])]), [0, 0]);
+
+    cluster.set_limit(limit("edited", &["t"], 1));
+    let full = LimitRecord { is_full: true, ..limit("copied", &["t"], 2) };
+    assert_eq!(cluster.apply(Kind::MarkLimit(MarkLimit { limit: Some(full) })).1.len(), 1);
+    assert_eq!(follow(&mut cluster, Some(3)), "copied=3 edited=1 local=1");
+    assert_eq!(follow(&mut cluster, None), "edited=1 local=1");
+}

@@ -1,6 +1,7 @@
 //! The replicated machine: commands in, outcome and records out.
 
 mod added_partitions;
+mod limits;
 mod links;
 mod protection;
 mod racks;

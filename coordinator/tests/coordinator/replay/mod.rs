@@ -1,6 +1,7 @@
 //! The same commands give the same state: on every node, after any restart, in every later version.
 
 mod handovers;
+mod limits;
 mod links;
 mod pauses;
 mod protection;
@@ -485,6 +486,7 @@ fn kind() -> impl Strategy<Value = Kind> {
         4 => groups(),
         3 => consumer_groups(),
         3 => pauses::commands(),
+        1 => limits::commands(),
         2 => streams::commands(),
         8 => links::commands(),
         3 => isr(),

@@ -5,6 +5,7 @@ mod clients;
 pub mod findings;
 mod groups;
 mod holds;
+mod limits;
 pub mod listeners;
 mod paths;
 mod queues;
@@ -38,7 +39,7 @@ pub async fn diagnose_after(
     commands: &Commands,
 ) -> Result<Vec<Finding>, Failure> {
     let mut found = of_health(health);
-    let (mut refused, mut converted) = (Vec::new(), Vec::new());
+    let (mut refused, mut converted, mut usage) = (Vec::new(), Vec::new(), Vec::new());
     let mut is_explained = false;
     for broker in cluster.brokers.values().filter(|broker| !health.unavailable.contains(&broker.node)) {
         found.extend(examine_broker(admin, broker, commands).await?);
@@ -49,12 +50,14 @@ pub async fn diagnose_after(
                 found.extend(report.writes.iter().map(|writes| findings::of_writes(broker.node, writes)));
                 refused.extend(report.refusals);
                 converted.extend(report.conversions);
+                usage.push(report.usage);
             }
             Err(error) => found.push(Finding::unchecked("clients", &error.to_string())),
         }
     }
     found.extend(refusals::examine(refused, commands));
     found.extend(refusals::examine_conversions(converted));
+    found.extend(limits::examine(&usage, commands));
 
     if health.has_lost_quorum() {
         let skipped = |about| Finding::unchecked(about, NO_QUORUM);

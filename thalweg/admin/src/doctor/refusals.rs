@@ -73,6 +73,7 @@ fn describe(refused: &RefusedRequests, commands: &Commands) -> Finding {
         RefusalCause::Creation => format!("remove that cause, or use {}", commands.line("topic create")),
         RefusalCause::Post => "correct the sender or the topic; log shippers drop the refused records".to_owned(),
         RefusalCause::PostToRetry => "log shippers try again, but fall behind while this lasts".to_owned(),
+        RefusalCause::FullLimit => format!("producers retry until their timeout; see {}", commands.line("limit list")),
         RefusalCause::Other => "the broker's log has more".to_owned(),
     };
     Finding::warning(ABOUT, printable(&what), remedy)

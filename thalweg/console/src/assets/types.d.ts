@@ -79,6 +79,11 @@ type Quota = {
   entity: { user?: string | null; "client-id"?: string | null };
   producer_byte_rate?: Int64; consumer_byte_rate?: Int64; request_percentage?: number;
 };
+type Limit = {
+  name: string; prefixes: string[]; partitions: number | null; min_replicas: number | null; bytes: Int64 | null;
+  used_partitions: Int64; used_bytes: Int64 | null; is_full: boolean;
+};
+type ThrottledUser = { user: string; quota: string; paused_ms: Int64; age_ms: Int64 };
 type Findings = { warnings: string[]; findings: string };
 
 interface Routes {
@@ -158,4 +163,6 @@ interface Routes {
   "quota/list": Quota[];
   "quota/set": null;
   "quota/delete": null;
+  "quota/throttled": ThrottledUser[];
+  "limit/list": Limit[];
 }

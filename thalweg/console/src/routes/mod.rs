@@ -113,8 +113,10 @@ static ROUTES: [Route; 56] = [
     route(Method::POST, "acl/add", |call| Box::pin(acl::add(call))),
     route(Method::POST, "acl/delete", |call| Box::pin(acl::delete(call))),
     route(Method::GET, "quota/list", |call| Box::pin(quota::list(call))),
+    route(Method::GET, "quota/throttled", |call| Box::pin(quota::throttled(call))),
     route(Method::POST, "quota/set", |call| Box::pin(quota::set(call))),
     route(Method::POST, "quota/delete", |call| Box::pin(quota::delete(call))),
+    route(Method::GET, "limit/list", |call| Box::pin(quota::limits(call))),
 ];
 
 #[cfg(test)]

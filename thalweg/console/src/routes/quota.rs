@@ -1,7 +1,7 @@
-//! The routes `quota/*`.
+//! The routes `quota/*` and `limit/list`.
 
 use serde_json::Value;
-use thalweg_admin::{Notes, quota};
+use thalweg_admin::{Notes, limit, quota};
 use thalweg_client::admin::quota::QuotaEntity;
 
 use super::flags;
@@ -13,6 +13,20 @@ pub async fn list(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let listed = quota::list(&call.admin()).await?;
     Ok(call.command("quota/list", None).reply_list(listed.iter().map(quota::QuotaView::of), Notes::new()))
+}
+
+pub async fn throttled(call: &mut Call) -> Result<Reply> {
+    call.parameters.finish()?;
+    let (mut line, mut notes) = (call.command("quota/list", None), Notes::new());
+    line.switch("--throttled", true);
+    let users = quota::throttled(&call.link.client, &mut notes).await?;
+    Ok(line.reply_list(users.iter(), notes))
+}
+
+pub async fn limits(call: &mut Call) -> Result<Reply> {
+    call.parameters.finish()?;
+    let listed = limit::list(&call.admin()).await?;
+    Ok(call.command("limit/list", None).reply_list(listed.iter(), Notes::new()))
 }
 
 pub async fn set(call: &mut Call) -> Result<Reply> {

@@ -16,6 +16,7 @@ use thalweg_wire::messages::describe_client_quotas::EntryData;
 pub(crate) use super::acls::Reach;
 use super::acls::{Rules, acls_of, is_wide};
 use super::findings::Findings;
+use super::limits::{self, LimitChanges};
 use super::{Attempt, Local, warning};
 use crate::machine::image::Image;
 
@@ -26,6 +27,7 @@ type Quotas = BTreeMap<(QuotaEntity, QuotaKey), f64>;
 pub(crate) struct Wanted {
     pub acls: Option<BTreeSet<Acl>>,
     pub quotas: Option<Quotas>,
+    pub limits: Option<Vec<v1::LimitRecord>>,
     pub warnings: Vec<LinkWarning>,
     /// Warnings, which a standby counts as missing.
     pub differences: Vec<LinkWarning>,
@@ -109,6 +111,8 @@ pub(crate) struct Items {
     attempt: Option<Attempt<v1::SourceItems>>,
     /// The last changes, without the equal items that a standby only takes over.
     pub pending: v1::SourceItems,
+    /// As of the last call of [`Items::changes`].
+    pub limits: LimitChanges,
     warnings: Vec<LinkWarning>,
     differences: Vec<LinkWarning>,
     doubts: Vec<LinkWarning>,
@@ -136,6 +140,7 @@ impl Items {
             }
         }
         (self.warnings, self.differences, self.doubts) = (wanted.warnings, wanted.differences, wanted.doubts);
+        self.limits = wanted.limits.map(|all| limits::changes(local, &all, &mut self.differences)).unwrap_or_default();
         self.pending = v1::SourceItems {
             acls: wanted.acls.as_ref().map(|acls| self.acl_changes(local, &owned_acls, acls)).unwrap_or_default(),
             quotas: wanted.quotas.as_ref().map(|all| self.quota_changes(local, &owned_quotas, all)).unwrap_or_default(),
@@ -229,6 +234,10 @@ impl Items {
         if let Some(attempt) = &mut self.attempt {
             attempt.refusal = refusal;
         }
+    }
+
+    pub fn limits_refused(&mut self, refusal: &str) {
+        self.differences.push(warning("quota", "", format!("this cluster refuses limits: {refusal}")));
     }
 
     pub fn findings(&self, local: &Local) -> Findings {

@@ -51,6 +51,7 @@ pub(crate) fn items<'a>(
     if ours.copies_quotas && theirs.copies_quotas {
         let quotas = quotas_here(image).into_iter();
         items.extend(quotas.map(|((entity, key), value)| Item::Quota(v1::QuotaRecord::new(&entity, key, Some(value)))));
+        items.extend(image.limits.keys().cloned().map(Item::Limit));
     }
     for id in groups {
         items.extend(image.group_configs.get(id).into_iter().flat_map(|own| own.iter()).map(|(key, value)| {

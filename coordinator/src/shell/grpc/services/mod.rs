@@ -15,6 +15,7 @@ mod links;
 mod nodes;
 mod operations;
 mod pauses;
+mod prefix_limits;
 mod producer_ids;
 mod queries;
 pub mod raft;

@@ -1,8 +1,8 @@
-// Client quotas.
+// Client quotas, and the limits on topic prefixes.
 
 import { act } from "../action.js";
 import { button, checkbox, empty, field, fill, h, heading, input, muted, select } from "../dom.js";
-import { NONE, rate } from "../format.js";
+import { NONE, bytes, count, rate, span } from "../format.js";
 import { Feed, panel } from "../panel.js";
 import { Table, controls, figure, text } from "../table.js";
 
@@ -29,7 +29,42 @@ export function quotas() {
         button("Delete", () => remove(row), "quiet", `Delete the quota of ${describe(row)}`),
       ]),
     ]);
-  return [heading("Quotas", button("Add quota", () => set(), "primary")), panel("Limits on each broker, in order of precedence", new Feed("quota/list"), render)];
+  return [
+    heading("Quotas", button("Add quota", () => set(), "primary")),
+    panel("Limits on each broker, in order of precedence", new Feed("quota/list"), render),
+    throttled(),
+    prefixLimits(),
+  ];
+}
+
+function throttled() {
+  const table = new Table({ none: empty("Nobody is throttled", "No quota has paused a client in the last ten minutes.") });
+  const render = (/** @type {ThrottledUser[]} */ rows) =>
+    table.show(rows, [
+      text("User", (row) => row.user),
+      text("Quota", (row) => LIMITS.find(({ key }) => key === row.quota)?.label ?? row.quota),
+      figure("Pauses", (row) => row.paused_ms, span),
+      figure("Since the last", (row) => row.age_ms, span),
+    ]);
+  return panel("Throttled users", new Feed("quota/throttled"), render);
+}
+
+function prefixLimits() {
+  const table = new Table({ none: empty("No limits", "A limit caps the partitions and bytes of the topics under a prefix.") });
+  const share = (/** @type {string} */ label, /** @type {"partitions" | "bytes"} */ key, /** @type {typeof count} */ format) => ({
+    ...figure(label, (/** @type {Limit} */ row) => row[`used_${key}`]),
+    show: (/** @type {Limit} */ row) => format(row[`used_${key}`]) + (row[key] === null ? "" : ` of ${format(row[key])}`),
+  });
+  const render = (/** @type {Limit[]} */ rows) =>
+    table.show(rows, [
+      text("Name", (row) => row.name),
+      text("Prefixes", (row) => row.prefixes.join(", ")),
+      text("State", (row) => String(row.is_full), (row) => (row.is_full ? h("span", "chip bad", "full") : "open")),
+      share("Partitions", "partitions", count),
+      figure("Least replicas", (row) => row.min_replicas),
+      share("Size", "bytes", bytes),
+    ]);
+  return panel("Limits on topic prefixes", new Feed("limit/list"), render);
 }
 
 /** Without a `quota`, asks for the user and the client id too. @param {Quota} [quota] */

@@ -1,0 +1,37 @@
+//! What this broker knows of the usage of limits and quotas.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use thalweg_model::MonoTime;
+use thalweg_proto::LEVEL_OF_LIMITS;
+use thalweg_wire::limit::{LimitReport, LimitUsage};
+use thalweg_world::sync::Mutex;
+
+use crate::cluster::context::ClusterContext;
+use crate::machine::api::throttled::ThrottledUsers;
+use crate::machine::image::limits::from_record;
+
+#[derive(Default)]
+pub(crate) struct SharedUsage {
+    /// The bytes of each limit, and when the coordinators told them.
+    pub bytes: Mutex<(BTreeMap<String, u64>, MonoTime)>,
+    pub throttled: Mutex<ThrottledUsers>,
+}
+
+impl SharedUsage {
+    pub fn report(&self, cluster: &ClusterContext) -> LimitReport {
+        let (image, now) = (cluster.next_image(), cluster.clock.mono());
+        let (bytes, told_at) = self.bytes.lock().clone();
+        let limits = image.limits.values().map(|record| LimitUsage {
+            limit: from_record(record),
+            used_partitions: image.limited_topics(record).map(|topic| topic.partitions.len() as u64).sum(),
+            used_bytes: bytes.get(&record.name).copied().filter(|_| now.since(told_at) < BYTES_AGE_MAX),
+            is_full: record.is_full,
+        });
+        let (limits, throttled) = (limits.collect(), self.throttled.lock().recent(now));
+        LimitReport { has_level: image.level() >= LEVEL_OF_LIMITS, limits, throttled }
+    }
+}
+
+const BYTES_AGE_MAX: Duration = Duration::from_secs(15);

@@ -1,0 +1,51 @@
+//! Reports the sizes of the led logs that a limit covers. The coordinator responds with each limit's total.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use thalweg_proto::v1::limits_client::LimitsClient;
+use thalweg_proto::v1::{SizeReport, TopicSizes};
+use tracing::debug;
+
+use crate::api::services::Services;
+use crate::cluster::coordinator_client::Lane;
+use crate::cluster::rpc::in_time;
+
+/// Runs until it is dropped. Without limits it sends nothing.
+pub(super) async fn run(services: Arc<Services>) {
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        let Some(report) = measure(&services) else { continue };
+        let call = services.coordinators.call_on(Lane::Cluster, PERIOD, |channel| {
+            let report = report.clone();
+            async move { in_time(CALL_TIMEOUT, LimitsClient::new(channel).report(report)).await }
+        });
+        match call.await {
+            Ok(totals) => *services.limit_usage.bytes.lock() = (totals.used, services.clock.mono()),
+            Err(error) => debug!(%error, "the sizes of the logs are not reported"),
+        }
+    }
+}
+
+fn measure(services: &Services) -> Option<SizeReport> {
+    let image = services.next_image();
+    if image.limits.is_empty() {
+        return None;
+    }
+    let mut topics = BTreeMap::new();
+    for topic in image.limits.values().flat_map(|limit| image.limited_topics(limit)) {
+        let Some(local) = services.partitions.topic_by_id(topic.id) else { continue };
+        let led = local.partitions().filter(|partition| partition.leader_epoch().is_some());
+        topics.entry(topic.id).or_insert_with(|| TopicSizes {
+            topic_id: Bytes::copy_from_slice(&topic.id.0),
+            bytes: led.map(|partition| (partition.index.0, partition.view().size_bytes())).collect(),
+        });
+    }
+    let topics = topics.into_values().filter(|topic| !topic.bytes.is_empty()).collect();
+    Some(SizeReport { broker_id: services.node_id().0, topics })
+}
+
+const PERIOD: Duration = Duration::from_secs(1);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,0 +1,41 @@
+//! Limits on topic prefixes. Thalweg only.
+
+use std::time::Duration;
+
+use thalweg_model::{ErrorCode, NodeId};
+use thalweg_wire::limit::{LimitOrder, LimitReport};
+use thalweg_wire::typed;
+
+use super::Admin;
+use crate::error::{ClientError, Result};
+
+impl Admin {
+    /// What `node` knows, or any broker. The report of Kafka and of an earlier release is empty.
+    ///
+    /// # Errors
+    /// The user may not describe the cluster's configuration, or the broker does not respond.
+    #[doc(hidden)]
+    pub async fn limit_report(&self, node: Option<NodeId>) -> Result<LimitReport> {
+        let report = match node {
+            Some(node) => {
+                self.optional_report::<typed::Limits>(node, "", Duration::ZERO).await.map(Option::unwrap_or_default)
+            }
+            None => self.inspect_any::<typed::Limits>("", "limits").await,
+        };
+        match report {
+            Err(ClientError::UnsupportedApi { .. }) => Ok(LimitReport::default()),
+            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => Ok(LimitReport::default()),
+            report => report,
+        }
+    }
+
+    /// Deleting a limit that does not exist is no error.
+    ///
+    /// # Errors
+    /// Error 35 until the cluster's feature level has limits, and 42 for an invalid limit or from an earlier release.
+    #[doc(hidden)]
+    pub async fn change_limit(&self, order: &LimitOrder) -> Result<()> {
+        let subject = serde_json::json!(order).to_string();
+        self.client.retrying(|| self.inspect_any::<typed::ChangeLimit>(&subject, "limits")).await.map(drop)
+    }
+}
