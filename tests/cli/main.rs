@@ -2,6 +2,7 @@
 
 mod basics;
 mod bundle;
+mod definitions;
 mod destructive;
 mod export;
 mod export_columns;

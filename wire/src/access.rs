@@ -26,3 +26,18 @@ pub struct AccessReport {
     /// The ACL or setting that decides.
     pub reason: String,
 }
+
+/// How a broker sees the connection that asks.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct CallerReport {
+    pub principal: String,
+    /// As ACLs name them: `Group:shop`.
+    pub groups: Vec<String>,
+    pub host: Option<IpAddr>,
+    /// The authorizer is on, and the principal is no super user.
+    pub is_restricted: bool,
+    /// `allow.everyone.if.no.acl.found`.
+    pub is_open_without_acl: bool,
+}

@@ -118,7 +118,7 @@ questions! {
     WantedSpace = 76,
     /// The subject is an `AccessRequest`.
     Access = 90 => access::AccessReport,
-    Caller = 120 => access::CallerReport,
+    Caller = 91 => access::CallerReport,
     Exposure = 107 => exposure::ExposureReport,
     /// The subject is a consumer group's id. Returns the plan that would even out its load.
     GroupPlan = 111 => group_rebalance::GroupPlan,

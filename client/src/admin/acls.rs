@@ -110,6 +110,18 @@ impl Admin {
         let response = self.client.call_controller(&request, self.timeout()).await?;
         super::inspect::answer::<typed::Access>(NodeId::NONE, response, "ACLs")
     }
+
+    /// How the brokers see this client. `None` from Apache Kafka and from releases before 0.7.0.
+    ///
+    /// # Errors
+    /// No broker responds.
+    #[doc(hidden)]
+    pub async fn caller(&self) -> Result<Option<thalweg_wire::access::CallerReport>> {
+        match self.inspect_any::<typed::Caller>("", "the caller").await {
+            Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { .. }) => Ok(None),
+            report => report.map(Some),
+        }
+    }
 }
 
 fn encode(filter: &AclFilter) -> DeleteAclsFilter {

@@ -1,7 +1,7 @@
-//! The Inspect request behind `thalweg acl explain`.
+//! The Inspect requests that explain a principal's rights.
 
 use thalweg_model::acl::{CLUSTER_NAME, Operation, ResourceType};
-use thalweg_wire::access::{AccessReport, AccessRequest};
+use thalweg_wire::access::{AccessReport, AccessRequest, CallerReport};
 
 use crate::api::access::table::TABLE;
 use crate::api::request::RequestContext;
@@ -35,4 +35,15 @@ pub fn explain(services: &Services, cx: &RequestContext, subject: &str) -> Optio
         }
     }
     Some(AccessReport { allowed: decision.is_allowed(), host: query.host.to_string(), reason })
+}
+
+pub fn caller(services: &Services, cx: &RequestContext) -> CallerReport {
+    let (caller, authorizer) = (cx.caller(), &services.authorizer);
+    CallerReport {
+        principal: caller.principal.clone(),
+        groups: Vec::new(),
+        host: Some(cx.connection.peer.ip().to_canonical()),
+        is_restricted: authorizer.is_enabled && !authorizer.is_super_user(&caller.principal),
+        is_open_without_acl: authorizer.opens_without_acls(),
+    }
 }

@@ -52,6 +52,8 @@ const PATHS: &[(&str, &str, Role)] = &[
     ("cluster token create", "out", Role::Output),
     ("coordinator recover", "config", Role::Input),
     ("debug bundle", "file", Role::Output),
+    ("definitions plan", "paths", Role::Input),
+    ("definitions apply", "paths", Role::Input),
     ("group seek", "to_file", Role::Input),
     ("link reverse", "set_aside", Role::Directory),
     ("log dump", "paths", Role::Input),

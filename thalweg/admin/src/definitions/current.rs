@@ -1,0 +1,124 @@
+//! Reads the definitions that a cluster has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_client::admin::{ConfigResource, ConfigSource};
+use thalweg_client::link::catalog;
+use thalweg_client::{Client, ClientError, TopicInfo};
+use thalweg_model::ErrorCode;
+use thalweg_model::acl::AclFilter;
+use thalweg_wire::messages::describe_configs::DescribeConfigsResourceResult;
+
+use super::{Definitions, Settings, Topic};
+use crate::broker::config::described_broker;
+use crate::failure::{Failure, is_denial};
+use crate::limit;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Current {
+    pub found: Definitions,
+    /// All that the user may see, without the internal ones. Includes those of `found`.
+    pub topics: BTreeMap<String, TopicInfo>,
+    pub has_no_authorizer: bool,
+}
+
+impl Current {
+    /// Reads only what `wanted` concerns, so that a team's owner can define its topics without rights on the cluster.
+    pub async fn read(client: &Client, wanted: &Definitions) -> Result<Current, Failure> {
+        let (admin, managed) = (client.admin(), &wanted.managed);
+        let mut current = Current { topics: admin.topics().await?, ..Current::default() };
+        current.topics.retain(|_, topic| !topic.is_internal);
+        current.found.topics = topics(client, &current.topics, wanted).await?;
+        current.found.groups = groups(client, wanted).await?;
+
+        let found = &mut current.found;
+        let (has_prefixes, has_users) =
+            (!managed.prefixes.is_empty(), !managed.users.is_empty() || !wanted.users.is_empty());
+        if has_prefixes || !wanted.cluster.is_empty() {
+            let entries = admin.describe_configs(&ConfigResource::AllBrokers).await?.into_iter();
+            let own = entries.filter(|entry| entry.source == ConfigSource::DynamicDefaultBroker);
+            found.cluster = own.filter_map(|entry| Some((entry.name, entry.value?))).collect();
+        }
+        if has_prefixes || !wanted.limits.is_empty() {
+            found.limits =
+                limit::list(&admin).await?.into_iter().map(|one| (one.limit.name.clone(), one.limit)).collect();
+        }
+        if has_users || !wanted.quotas.is_empty() {
+            found.quotas = admin.quotas().await?;
+        }
+        if has_users || !wanted.acls.is_empty() {
+            found.users = admin.users().await?.into_iter().map(|user| (user.name, None)).collect();
+        }
+        // They also tell whether the user may make the other changes.
+        let has_rules = !wanted.acls.is_empty() || !wanted.quotas.is_empty() || !wanted.limits.is_empty();
+        if has_prefixes || has_users || has_rules || !managed.team_prefixes.is_empty() {
+            match admin.acls(&AclFilter::default()).await {
+                Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => current.has_no_authorizer = true,
+                acls => found.acls = acls?.into_iter().collect(),
+            }
+        }
+        Ok(current)
+    }
+}
+
+async fn topics(
+    client: &Client,
+    all: &BTreeMap<String, TopicInfo>,
+    wanted: &Definitions,
+) -> Result<BTreeMap<String, Topic>, Failure> {
+    let is_concerned = |name: &&str| wanted.topics.contains_key(*name) || wanted.managed.has_name(name);
+    let names = Vec::from_iter(all.keys().map(String::as_str).filter(is_concerned));
+    let moves = match client.admin().reassignments().await {
+        Err(error) if error.code().is_some_and(is_denial) => BTreeMap::new(),
+        moves => moves?,
+    };
+    let targets =
+        BTreeMap::from_iter(moves.iter().map(|(tp, one)| {
+            ((tp.topic.as_str(), tp.partition.0), one.replicas.len().saturating_sub(one.removing.len()))
+        }));
+    let mut topics = BTreeMap::new();
+    for (name, entries) in catalog::topic_configs(client, &names).await? {
+        let (Some(config), Some(info)) = (own_settings(&name, entries, SOURCE_TOPIC)?, all.get(&name)) else {
+            continue;
+        };
+        let counts = info
+            .partitions
+            .iter()
+            .map(|one| targets.get(&(name.as_str(), one.index)).map_or(one.replicas.len(), |count| *count));
+        let replicas = counts.min().and_then(|count| count.try_into().ok());
+        topics.insert(name, Topic { partitions: Some(info.partition_count()), replicas, config });
+    }
+    Ok(topics)
+}
+
+async fn groups(client: &Client, wanted: &Definitions) -> Result<BTreeMap<String, Settings>, Failure> {
+    let mut ids = BTreeSet::from_iter(wanted.groups.keys().cloned());
+    if !wanted.managed.prefixes.is_empty() {
+        let all = catalog::configured_groups(client, described_broker(client, None)?).await?;
+        ids.extend(all.into_iter().filter(|id| wanted.managed.has_name(id)));
+    }
+    let mut groups = BTreeMap::new();
+    for (id, entries) in catalog::group_configs(client, &Vec::from_iter(ids.iter().map(String::as_str))).await? {
+        let settings = own_settings(&id, entries, SOURCE_GROUP)?;
+        groups.extend(settings.filter(|settings| !settings.is_empty()).map(|settings| (id, settings)));
+    }
+    Ok(groups)
+}
+
+/// `None` for a topic that was deleted meanwhile.
+fn own_settings(
+    name: &str,
+    entries: Result<Vec<DescribeConfigsResourceResult>, ClientError>,
+    source: i8,
+) -> Result<Option<Settings>, Failure> {
+    let entries = match entries {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => return Ok(None),
+        entries => entries.map_err(|error| Failure::from(error).at(name))?,
+    };
+    let own = entries.into_iter().filter(|entry| entry.config_source == source);
+    Ok(Some(own.filter_map(|entry| Some((entry.name, entry.value?))).collect()))
+}
+
+/// Kafka's numbers for a resource's own values.
+const SOURCE_TOPIC: i8 = 1;
+const SOURCE_GROUP: i8 = 8;

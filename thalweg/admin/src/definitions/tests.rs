@@ -1,0 +1,191 @@
+use thalweg_client::{PartitionInfo, TopicInfo};
+use thalweg_model::{LeaderEpoch, TopicId};
+use thalweg_wire::access::CallerReport;
+
+use super::current::Current;
+use super::plan::compare;
+use super::sections::Reader;
+use super::{Definitions, export, rights};
+
+fn read(text: &str) -> Result<Definitions, String> {
+    let mut reader = Reader::default();
+    reader.add("a.yaml".as_ref(), text);
+    reader.finish().map_err(|errors| errors.join("\n"))
+}
+
+/// A cluster that has what `text` defines.
+fn cluster(text: &str) -> Current {
+    let found = read(text).unwrap();
+    let partition = |index| PartitionInfo {
+        index,
+        leader: None,
+        leader_epoch: LeaderEpoch(0),
+        replicas: vec![],
+        isr: vec![],
+        offline: vec![],
+    };
+    let topics = found.topics.iter().map(|(name, topic)| {
+        let partitions = (0..topic.partitions.unwrap_or(1)).map(partition).collect();
+        (
+            name.clone(),
+            TopicInfo { name: name.clone(), id: TopicId::default(), is_internal: false, error: None, partitions },
+        )
+    });
+    Current { topics: topics.collect(), found, has_no_authorizer: false }
+}
+
+fn steps(wanted: &str, found: &str, prunes: bool) -> Vec<String> {
+    let difference = compare(&read(wanted).unwrap(), &cluster(found), prunes);
+    assert_eq!(difference.errors, [""; 0]);
+    let views = difference.steps.iter().map(|step| step.view());
+    views
+        .map(|view| format!("{:?} {} {}", view.action, view.subject, view.differences.join(", ")).trim().to_owned())
+        .collect()
+}
+
+#[test]
+fn an_error_names_its_line_and_its_cause() {
+    for (text, expected) in [
+        ("topics:\n  a:\n    partitons: 3", "a.yaml:3: unknown key partitons; did you mean partitions?"),
+        ("topics:\n  a:\n    config:\n      retention.hours: 3", "a.yaml:4: unknown topic configuration"),
+        ("topics:\n  a:\n    config:\n      retention.ms:\n  b:", "a.yaml:4: a value is missing"),
+        ("topics:\n  a: {config: {retention.ms: 1 month}}", "a.yaml:2: invalid value '1 month'"),
+        ("topics:\n\ta:", "a.yaml:2: the line is indented with a tab"),
+        ("topics:\n  a:\n    partitions:3", "a.yaml:3: expected lines of the form"),
+        ("topics:\n  a:\n  a:", "a.yaml:3: a is given twice"),
+        ("topics:\n  a:\n---\ntopics:\n  a:", "a.yaml:5: topic a is also defined at a.yaml:2"),
+        ("users:\n  a: {password-file: !env X}", "a.yaml:2: YAML tags"),
+        ("acls:\n- principal: a\n  topic: *", "put a value that starts with * in quotes"),
+        ("acls:\n- {principal: a, topic: a*, operations: read}", "a.yaml:2: 'a*' would not act as a pattern"),
+        ("teams:\n  a:\n    prefix: a.\n    readers: x, y", "a.yaml:4: write several names as [a, b]"),
+        ("teams:\n  a: {prefix: shop}\n  b: {prefix: shopping.}", "overlaps with"),
+        ("teams:\n  a: {prefix: d}\n  b: {prefix: shop.}", "overlaps with d of team a"),
+        (
+            "teams:\n  a: {prefix: a., readers: x, quota: {fetch: 1}}\n  b: {prefix: b., readers: x, quota: {fetch: 2}}",
+            "another quota",
+        ),
+    ] {
+        let message = read(text).unwrap_err();
+        assert!(message.contains(expected), "{text}\n{message}");
+    }
+    assert!(!read("users:\n  a: {password:hunter2}").unwrap_err().contains("hunter2"));
+}
+
+#[test]
+fn line_endings_letter_case_and_anchors_change_nothing() {
+    let plain =
+        "topics:\n  no: {partitions: 2, config: {cleanup.policy: 'compact,delete'}}\n  '007': {partitions: 2}\n";
+    let other = "Topics:\r\n  007: &two\r\n    PARTITIONS: 2\r\n  no:\r\n    <<: *two\r\n    config:\r\n      Cleanup.Policy: [compact, delete]\r\n";
+    assert_eq!(read(plain).unwrap().topics, read(other).unwrap().topics);
+}
+
+#[test]
+fn aliases_cannot_multiply_without_bound() {
+    let levels = (1..40).map(|level| format!("- &a{level} [*a{0}, *a{0}]\n", level - 1));
+    assert!(read(&format!("- &a0 x\n{}", String::from_iter(levels))).unwrap_err().contains("counting each alias"));
+}
+
+const ALL: &str = "
+acls:
+- {principal: ann, operations: [read, write], topic: [a.x, b.x], host: 10.0.0.0/8}
+- {principal: '*', operations: all, group: a., prefixed: true, deny: true}
+- {principal: ann, operations: describe, cluster: true}
+cluster: {config: {log.retention.ms: 7d}}
+groups: {a.g: {config: {share.auto.offset.reset: earliest}}, 'b g': {config: {share.auto.offset.reset: earliest}}}
+limits: {a: {prefixes: a., bytes: 1GiB}, both: {prefixes: [a., b.], partitions: 100, min-replicas: 1}}
+quotas:
+- {user: ann, produce: 1MiB, request-time: 2.5}
+- {default-user: true, client-id: '1', fetch: 1000}
+topics:
+  a.kept: {partitions: 1, replicas: 1, config: {deletion.protection: true, retention.ms: -1}}
+  a.x: {partitions: 2, replicas: 1, config: {retention.groups: ''}}
+  b.x: {partitions: 3, replicas: 1}
+users: {ann: {password-variable: A}, ../bob: {password-variable: B}}
+";
+
+#[test]
+fn an_export_defines_what_it_was_made_from() {
+    let mut notes = Vec::new();
+    let exported = export::document(&cluster(ALL).found, &mut notes).to_string();
+    assert_eq!(notes, [""; 0]);
+    assert!(exported.contains("passwords/%2E%2E%2Fbob"), "{exported}");
+    assert_eq!(steps(&exported, "", false), steps(ALL, "", false));
+    assert_eq!(steps(&format!("{exported}\n---\nmanaged: {{prefixes: '*', users: '*'}}"), ALL, true), [""; 0]);
+}
+
+#[test]
+fn only_what_is_managed_is_pruned_and_only_on_request() {
+    let managed = "managed: {prefixes: a., users: an*}";
+    assert_eq!(steps(managed, ALL, false), [""; 0]);
+    assert_eq!(steps("", ALL, true), [""; 0]);
+    assert_eq!(
+        steps(managed, ALL, true),
+        [
+            "Change group a.g share.auto.offset.reset: earliest -> (not set)",
+            "Delete ACL Allow User:ann from 10.0.0.0/8 to Read Topic:Literal:a.x",
+            "Delete ACL Allow User:ann from 10.0.0.0/8 to Write Topic:Literal:a.x",
+            "Delete ACL Deny User:* from * to All Group:Prefixed:a.",
+            "Delete user ann",
+            "Delete quota of user ann produce: 1.0 MiB -> (not set), request-time: 2.5% -> (not set)",
+            "Delete topic a.x",
+            "Delete limit a",
+        ]
+    );
+    let of_team = steps("teams: {a: {prefix: a.}}", ALL, true);
+    assert!(of_team.len() == 3 && of_team.iter().all(|step| step.starts_with("Delete ACL")), "{of_team:?}");
+    assert_eq!(steps("topics: {a.kept: }", ALL, false), [""; 0]);
+    assert_eq!(steps("topics: {a.kept: }", ALL, true), ["Change topic a.kept retention.ms: -1 -> (not set)"]);
+}
+
+#[test]
+fn a_longer_retention_of_a_topic_precedes_a_shorter_default() {
+    let wanted = "cluster: {config: {log.retention.ms: 1}}\ntopics: {b.x: {config: {retention.ms: 9}}}";
+    assert_eq!(
+        steps(wanted, ALL, false),
+        ["Change topic b.x retention.ms: 9", "Change cluster log.retention.ms: 604800000 -> 1"]
+    );
+}
+
+#[test]
+fn what_cannot_be_done_is_refused_before_the_first_step() {
+    for (wanted, expected) in [
+        ("topics: {b.x: {partitions: 2}}", "a.yaml:1: topic b.x has 3 partitions"),
+        ("topics: {b.x: {replicas: 3}}", "has 1 replicas, not 3"),
+        ("topics: {a.1: {partitions: 50}, a.2: {partitions: 50}}", "topic a.2 would bring limit both to 106 of 100"),
+        (
+            "teams: {c: {prefix: c., limit: {min-replicas: 3}}}\ntopics: {dlq.c.x: {replicas: 2}}",
+            "needs at least 3 replicas",
+        ),
+        ("users: {new: }", "needs password-file"),
+        ("cluster: {config: {log.retention.ms: 1}}\ntopics: {a.kept: }", "apply the two changes separately"),
+    ] {
+        let errors = compare(&read(wanted).unwrap(), &cluster(ALL), true).errors;
+        assert!(errors.len() == 1 && errors[0].contains(expected), "{wanted}: {errors:?}");
+    }
+}
+
+#[test]
+fn a_plan_cannot_lock_its_own_user_out() {
+    let caller = CallerReport {
+        principal: "User:ci".to_owned(),
+        groups: vec!["Group:platform".to_owned()],
+        host: Some([10, 0, 0, 1].into()),
+        is_restricted: true,
+        is_open_without_acl: true,
+    };
+    let is_refused = |wanted: &str, found: &str| {
+        let current = cluster(found);
+        let steps = compare(&read(wanted).unwrap(), &current, true).steps;
+        !rights::objections(&caller, &current.found.acls, &steps, false).is_empty()
+    };
+    let found = "users: {ci: }\nacls: [{principal: ci, operations: all, cluster: true}]";
+    let instead = |acl: &str| format!("managed: {{prefixes: '*'}}\nacls: [{{operations: all, cluster: true, {acl}}}]");
+    assert!(!is_refused(&instead("principal: 'Group:platform'"), found));
+    assert!(!is_refused(&instead("principal: ci, host: 10.0.0.0/8"), found));
+    assert!(is_refused(&instead("principal: ci, host: 10.0.0.2"), found));
+    assert!(is_refused(&instead("principal: other"), found));
+    assert!(is_refused(&instead("principal: other"), ""), "the first ACL closes the cluster");
+    assert!(is_refused("acls: [{principal: '*', operations: alter, cluster: true, deny: true}]", found));
+    assert!(is_refused("managed: {users: '*'}", found));
+    assert!(!is_refused("teams: {a: {prefix: a., owners: ann}}", found));
+}
