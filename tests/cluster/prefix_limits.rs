@@ -1,5 +1,7 @@
 //! Limits on topic prefixes, as clients and operators see them.
 
+use std::fs;
+
 use serde_json::{Value, json};
 use thalweg_tests::calls::{self, create_topic, metadata};
 use thalweg_tests::transaction::{Producer, committed};
@@ -52,7 +54,7 @@ fn a_limit_refuses_partitions_from_every_client_and_names_itself() {
 fn a_full_limit_stops_only_its_own_writes_until_there_is_room() {
     let Some(node) = Node::own(&[]) else { return };
     let (cli, conn) = (Cli::at(node.addr()), &mut node.conn());
-    cli.ok("topic create shop.a shop.txn other");
+    cli.ok("topic create shop.a shop.txn other -c file.delete.delay.ms=86400000");
     cli.ok("limit set shop --prefix shop. --bytes 25KiB");
     let mut producer = Producer::new(conn);
     assert_eq!(producer.send(conn, 12, "shop.txn", 0, "open"), 0);
@@ -76,6 +78,8 @@ fn a_full_limit_stops_only_its_own_writes_until_there_is_room() {
 
     cli.ok("topic trim shop.a --to latest");
     until("there is room", || write(conn, "shop.a") == 0);
+    let files = || fs::read_dir(node.log_dir().join("shop.a-0")).unwrap().filter_map(|file| file.ok()?.metadata().ok());
+    until("the deleted segment is gone", || files().all(|file| !(30_000..40_000).contains(&file.len())));
 }
 
 #[test]

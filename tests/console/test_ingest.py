@@ -72,6 +72,17 @@ class Open(unittest.TestCase):
         self.assertEqual(post(self.node, "forms", b"")[0], 200)
         self.assertEqual(values(self.node, "forms"), records * len(forms))
 
+    def test_a_full_limit_makes_senders_retry(self):
+        self.node.cli("topic", "create", "capped", "-p", "1")
+        self.assertEqual(post(self.node, "capped", "1")[0], 200)
+        self.node.cli(*"limit set capped --prefix capped --bytes 1".split())
+        self.addCleanup(self.node.cli, "limit", "delete", "capped")
+        until(lambda: self.node.api("limit/list")["data"][0]["is_full"])
+        status, reply = post(self.node, "capped", "2")
+        self.assertEqual(status, 503)
+        self.assertIn("limit 'capped' is full", reply["error"])
+        self.assertEqual(values(self.node, "capped"), ["1"])
+
     def test_bad_records_cost_only_themselves_and_the_response_locates_the_others(self):
         self.node.cli("topic", "create", "mixed", "-p", "1", "-c", "max.message.bytes=2000")
         lines = [json.dumps({"n": number}) for number in range(500)]

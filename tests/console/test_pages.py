@@ -275,6 +275,18 @@ class Pages(unittest.TestCase):
         page.see("2 TiB\tbroker")
         page.check("broker")
 
+    def test_6_limits_show_their_usage_and_quotas_their_throttled_users(self):
+        self.node.cli(*"quota set --client-id slow --produce 1".split())
+        self.addCleanup(self.node.cli, *"quota delete --client-id slow".split())
+        self.node.cli(*"topic create capped -p 2".split())
+        self.addCleanup(self.node.cli, *"topic delete capped --yes".split())
+        self.node.cli(*"topic produce capped --value a --client-id slow".split())
+        self.node.cli(*"limit set team --prefix capped --partitions 5 --bytes 1".split())
+        self.addCleanup(self.node.cli, *"limit delete team".split())
+        self.browser.open(self.node, "quotas")
+        self.browser.see("ANONYMOUS\tProduce", "team\tcapped\tfull\t2 of 5", "of 1 B")
+        self.browser.check("limits")
+
     def test_6_quotas_are_added_changed_and_deleted(self):
         page = self.browser
         self.node.cli(*"quota set --default-user --fetch 1GiB".split())

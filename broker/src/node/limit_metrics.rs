@@ -27,9 +27,8 @@ pub(super) fn register(registry: &mut Registry, report: &LimitReport) {
 
     let pauses = Family::<Labels, Counter<f64, AtomicU64>>::default();
     for one in &report.throttled {
-        // The encoder does not escape the values of labels.
-        let user = one.user.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-        pauses.get_or_create(&vec![("user", user), ("quota", one.quota.clone())]).inc_by(one.paused_ms as f64 / 1e3);
+        let labels = vec![("user", one.user.clone()), ("quota", one.quota.clone())];
+        pauses.get_or_create(&labels).inc_by(one.paused_ms as f64 / 1e3);
     }
     registry.register("user_throttled_seconds", "pauses of the users that quotas have throttled lately", pauses);
 }

@@ -76,9 +76,18 @@ pub(crate) async fn check(
     if let Some(removal) = removal {
         retired.extend(tokio::task::spawn_blocking(move || removal.finish()).await.unwrap_or_default());
     }
-    if let Some(dirs) = manager.dirs() {
-        let delay_ms = u64::try_from(partition.config().file_delete_delay_ms).unwrap_or(0);
-        dirs.remove_retired(retired, Duration::from_millis(delay_ms));
+    if let Some(dirs) = manager.dirs().filter(|_| !retired.is_empty()) {
+        dirs.remove_retired(retired, file_delay(manager, partition));
     }
     gone.len()
 }
+
+/// How long the files of deleted segments stay. No limit counts them, so a topic could otherwise fill the disk with them.
+pub(crate) fn file_delay(manager: &ReplicaManager, partition: &Partition) -> Duration {
+    let delay = Duration::from_millis(u64::try_from(partition.config().file_delete_delay_ms).unwrap_or(0));
+    let is_capped =
+        manager.image().limits.values().any(|one| one.bytes.is_some() && one.covers(partition.topic.as_str()));
+    if is_capped { delay.min(CAPPED_FILE_DELAY) } else { delay }
+}
+
+const CAPPED_FILE_DELAY: Duration = Duration::from_secs(1);

@@ -27,6 +27,23 @@ fn letters(conn: &mut Conn, count: u64) -> Vec<String> {
 }
 
 #[test]
+fn dead_letters_wait_while_their_limit_is_full() {
+    let node = start(&[], &COPY_TO_DLQ);
+    let cli = Cli::at(node.addr());
+    create_topic(&mut node.conn(), "dlq.t", 1, &[ENABLE]);
+    cli.ok("limit set team --prefix t,dlq.t --bytes 1");
+    cli.run_until("limit list", |ran| ran.out.contains("full"));
+    let mut member = Member::join(node.conn());
+    member.fetch();
+    assert_eq!(member.ack(0, &[REJECT, ACCEPT, ACCEPT]), 0);
+    until_some("the refusal is reported", || {
+        reports(&mut node.conn()).first()?.to_string().contains("limit 'team' is full").then_some(())
+    });
+    cli.ok("limit delete team");
+    assert_eq!(letters(&mut node.conn(), 1).len(), 1);
+}
+
+#[test]
 fn rejected_and_exhausted_records_reach_a_topic_that_is_created_on_demand() {
     let node = start(
         &["errors.deadletterqueue.auto.create.topics.enable=true"],

@@ -128,7 +128,8 @@ pub(crate) async fn plan(
         acls: acls(false),
         removed_acls: acls(true),
         quotas: changes.quotas.iter().map(quota).chain(items.limits.pending.iter().map(limit)).collect(),
-        removes_quotas: changes.quotas.iter().any(|one| one.value.is_none()),
+        removes_quotas: changes.quotas.iter().any(|one| one.value.is_none())
+            || items.limits.pending.iter().any(v1::LimitRecord::is_removal),
         missing: findings.missing.into_iter().take(WARNINGS_PER_KIND_MAX).collect(),
         acl_count: changes.acls.len() as u64,
         quota_count: changes.quotas.len() as u64,

@@ -18,6 +18,7 @@ use crate::config::keys;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 use crate::partition::replication::integrity::Cause;
+use crate::partition::retention::file_delay;
 use crate::partition::writer::PartitionWriter;
 
 #[derive(Clone)]
@@ -108,8 +109,7 @@ impl Cleaning {
             let (progress, retired) =
                 self.ask(|writer| (writer.install_cleaned(step), writer.log_mut().take_retired())).await?;
             if let Some(dirs) = manager.dirs() {
-                let delay_ms = u64::try_from(self.partition.config().file_delete_delay_ms).unwrap_or(0);
-                dirs.remove_retired(retired, Duration::from_millis(delay_ms));
+                dirs.remove_retired(retired, file_delay(manager, &self.partition));
             }
             match progress? {
                 Progress::More(next) => job = next,

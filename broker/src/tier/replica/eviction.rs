@@ -16,6 +16,7 @@ use crate::config::keys;
 use crate::partition::disk::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
+use crate::partition::retention::file_delay;
 use crate::partition::tier::state::Activity;
 use crate::partition::writer::PartitionWriter;
 
@@ -88,7 +89,7 @@ fn covering_head(partition: &Partition) -> Option<Arc<BucketHead>> {
 async fn evict(manager: &ReplicaManager, dirs: &LogDirs, due: Due) -> usize {
     let Due { partition, head, offsets, is_nearly_full } = due;
     let Some(end) = evidence::evictable_end(manager, &partition, &head, offsets).await else { return 0 };
-    let delay_ms = u64::try_from(partition.config().file_delete_delay_ms).ok().filter(|_| !is_nearly_full);
+    let delay = if is_nearly_full { Duration::ZERO } else { file_delay(manager, &partition) };
     let mut count = 0;
     // The first round syncs the active segment, and the second deletes it.
     for _ in 0..2 {
@@ -99,7 +100,7 @@ async fn evict(manager: &ReplicaManager, dirs: &LogDirs, due: Due) -> usize {
         count += eviction.segment_count();
         let syncs_active = eviction.syncs_active_segment();
         let retired = tokio::task::spawn_blocking(move || eviction.finish()).await;
-        dirs.remove_retired(retired.unwrap_or_default(), Duration::from_millis(delay_ms.unwrap_or(0)));
+        dirs.remove_retired(retired.unwrap_or_default(), delay);
         if !syncs_active {
             break;
         }
