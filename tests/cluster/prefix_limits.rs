@@ -29,9 +29,9 @@ fn a_limit_refuses_partitions_from_every_client_and_names_itself() {
     let refused = create_topic(conn, "dlq.shop.a", 2, &[]);
     assert_eq!(refused.error_code, POLICY_VIOLATION);
     assert!(refused.error_message.unwrap().contains("limit 'shop' allows 3 partitions"));
-    cli.ok("topic add-partitions shop.a --to 3 --yes");
+    cli.ok("topic add-partitions shop.a --to 3");
     assert_eq!(metadata(conn, 12, Some(&["shop.b"]), true).topics[0].error_code, POLICY_VIOLATION);
-    for line in ["topic add-partitions shop.a --to 4 --yes", "topic create shop.b"] {
+    for line in ["topic add-partitions shop.a --to 4", "topic create shop.b"] {
         let ran = cli.run(line);
         assert!(ran.code == 1 && ran.err.contains("limit 'shop'"), "{line}: {ran:?}");
     }
@@ -78,7 +78,8 @@ fn a_full_limit_stops_only_its_own_writes_until_there_is_room() {
 
     cli.ok("topic trim shop.a --to latest");
     until("there is room", || write(conn, "shop.a") == 0);
-    let files = || fs::read_dir(node.log_dir().join("shop.a-0")).unwrap().filter_map(|file| file.ok()?.metadata().ok());
+    let files =
+        || fs::read_dir(node.data_dir().join("logs/shop.a-0")).unwrap().filter_map(|file| file.ok()?.metadata().ok());
     until("the deleted segment is gone", || files().all(|file| !(30_000..40_000).contains(&file.len())));
 }
 

@@ -276,11 +276,11 @@ class Pages(unittest.TestCase):
         page.check("broker")
 
     def test_6_limits_show_their_usage_and_quotas_their_throttled_users(self):
-        self.node.cli(*"quota set --client-id slow --produce 1".split())
-        self.addCleanup(self.node.cli, *"quota delete --client-id slow".split())
+        self.node.cli(*"quota set --user ANONYMOUS --produce 1".split())
+        self.addCleanup(self.node.cli, *"quota delete --user ANONYMOUS".split())
         self.node.cli(*"topic create capped -p 2".split())
-        self.addCleanup(self.node.cli, *"topic delete capped --yes".split())
-        self.node.cli(*"topic produce capped --value a --client-id slow".split())
+        self.addCleanup(self.node.cli, *"topic delete capped".split())
+        self.node.cli(*"topic produce capped --value a".split())
         self.node.cli(*"limit set team --prefix capped --partitions 5 --bytes 1".split())
         self.addCleanup(self.node.cli, *"limit delete team".split())
         self.browser.open(self.node, "quotas")

@@ -22,7 +22,7 @@ impl Cluster {
         kinds.filter_map(|kind| if let Record::Limit(limit) = kind { Some(limit) } else { None }).collect()
     }
 
-    fn grow_to(&mut self, totals: &[(&str, i32)]) -> Vec<i32> {
+    fn add_partitions(&mut self, totals: &[(&str, i32)]) -> Vec<i32> {
         let topics = totals.iter().map(|&(name, partitions)| GrowTopic {
             name: name.into(),
             partitions,
@@ -71,7 +71,7 @@ fn partitions_count_once_over_all_prefixes_and_within_one_request() {
         cluster.create(vec![topic("a.1", 2, 1), topic("dlq.a.1", 3, 1), topic("ab", 9, 1), topic("dlq.a.2", 1, 1)]);
     assert!(told[1].1.starts_with("limit 'team' allows 6 partitions; its topics have 4"), "{told:?}");
     assert_eq!(codes(told), [0, REFUSED, 0, 0]);
-    assert_eq!(cluster.grow_to(&[("a.1", 3), ("dlq.a.2", 2), ("ab", 10)]), [0, REFUSED, 0]);
+    assert_eq!(cluster.add_partitions(&[("a.1", 3), ("dlq.a.2", 2), ("ab", 10)]), [0, REFUSED, 0]);
     assert_eq!(cluster.create_one(assigned("a.2", &[&[1]])).0, REFUSED);
     assert_eq!(cluster.create_one(topic("a.1", 1, 1)).0, 36, "an existing topic is reported as such");
 
@@ -92,7 +92,7 @@ fn only_new_partitions_and_moves_that_take_replicas_away_need_the_least_replicas
         cluster.create(vec![topic("a.1", 1, 2), assigned("a.2", &[&[1, 2]]), topic("a.3", 1, 3), topic("b", 1, 1)]);
     assert!(told[0].1.starts_with("limit 'team' needs at least 3 replicas"), "{told:?}");
     assert_eq!(codes(told), [REFUSED, REFUSED, 0, 0]);
-    assert_eq!(cluster.grow_to(&[("a.one", 2), ("a.3", 2)]), [REFUSED, 0]);
+    assert_eq!(cluster.add_partitions(&[("a.one", 2), ("a.3", 2)]), [REFUSED, 0]);
 
     assert_eq!([cluster.move_to("a.four", &[1, 2]), cluster.move_to("a.four", &[1, 2, 3])], [REFUSED, 0]);
     let moves: [&[i32]; 4] = [&[2], &[], &[1, 2, 3], &[]];
