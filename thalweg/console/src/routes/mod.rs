@@ -58,7 +58,7 @@ async fn live_brokers(call: &Call) -> Result<Metadata> {
     Ok(call.link.client.fetch_brokers().await?)
 }
 
-static ROUTES: [Route; 56] = [
+static ROUTES: [Route; 58] = [
     route(Method::GET, "cluster/health", |call| Box::pin(cluster::health(call))),
     route(Method::GET, "cluster/brokers", |call| Box::pin(cluster::brokers(call))),
     route(Method::GET, "cluster/coordinators", |call| Box::pin(cluster::coordinators(call))),
