@@ -100,7 +100,8 @@ fn one_copy_counts_and_a_full_limit_outlasts_failovers_and_lets_replicas_move() 
     cli.ok("partition move t:0 --to 1,2,3");
     cluster.until_in_sync("t", 3);
     cluster.kill_leading_coordinator();
-    cluster.kill(cluster.until_led("t"));
+    let killed = cluster.until_led("t");
+    cluster.kill(killed);
     let code = |cluster: &Cluster| write(&mut leader(cluster), "t");
     until("the next leader responds", || {
         let code = code(&cluster);
@@ -110,4 +111,8 @@ fn one_copy_counts_and_a_full_limit_outlasts_failovers_and_lets_replicas_move() 
 
     cli.ok_when_answered("limit set team --prefix t --bytes 1MiB");
     until("there is room", || code(&cluster) == 0);
+
+    cli.ok("topic trim t --to latest");
+    let has_segment = |broker: usize| cluster.log_dir(broker).join("t-0/00000000000000000000.log").exists();
+    until("the follower has made room too", || !(0..3).filter(|broker| *broker != killed).any(has_segment));
 }

@@ -20,7 +20,7 @@ use crate::machine::replication::client_strain::ClientStrain;
 use crate::machine::replication::move_pace::JUDGE_INTERVAL;
 use crate::metrics::DirLabel;
 use crate::partition::disk::log_dirs::LogDirs;
-use crate::partition::retention;
+use crate::partition::retention::{self, CAPPED_INTERVAL, CappedLogs};
 use crate::partition::writer::PartitionWriter;
 use crate::transport::open_files;
 
@@ -115,7 +115,12 @@ pub(super) async fn retain(services: Arc<Services>, dirs: Arc<LogDirs>, stop: Ca
     let mut checks = every(&services, keys::LOG_RETENTION_CHECK_INTERVAL_MS);
     // By then the files of the next check are due.
     dirs.limit_removal_lag(checks.period());
-    while stop.run_until_cancelled(checks.tick()).await.is_some() {
+    let mut capped = CappedLogs::default();
+    while let Some(tick) = stop.run_until_cancelled(tokio::time::timeout(CAPPED_INTERVAL, checks.tick())).await {
+        if tick.is_err() {
+            capped.check(&services).await;
+            continue;
+        }
         let (began, mut deleted) = (services.clock.mono(), 0);
         for partition in services.partitions.all() {
             deleted += retention::check(&services, &partition, began, Offset::ZERO).await;

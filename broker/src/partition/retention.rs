@@ -1,5 +1,6 @@
 //! One check of a replica's retention.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,4 +91,33 @@ pub(crate) fn file_delay(manager: &ReplicaManager, partition: &Partition) -> Dur
     if is_capped { delay.min(CAPPED_FILE_DELAY) } else { delay }
 }
 
+/// The replicas under a limit on bytes, with their log starts at the last look. They make room between the regular checks.
+#[derive(Default)]
+pub(crate) struct CappedLogs(BTreeMap<u64, Offset>);
+
+impl CappedLogs {
+    /// Checks those whose limit is full or whose start has moved. Followers need the second, because the limit may be open by then.
+    pub async fn check(&mut self, manager: &ReplicaManager) {
+        let (image, before, mut due) = (Arc::clone(&*manager.image()), std::mem::take(&mut self.0), BTreeMap::new());
+        for limit in image.limits.values().filter(|limit| limit.bytes.is_some()) {
+            for topic in image.limited_topics(limit).filter_map(|topic| manager.partitions.topic_by_id(topic.id)) {
+                for partition in topic.partitions() {
+                    let start = partition.view().log_start_offset();
+                    self.0.insert(partition.number, start);
+                    if limit.is_full || start != before.get(&partition.number).copied().unwrap_or(Offset::ZERO) {
+                        due.insert(partition.number, Arc::clone(partition));
+                    }
+                }
+            }
+        }
+        drop(image);
+
+        let began = manager.clock.mono();
+        for partition in due.values() {
+            check(manager, partition, began, Offset::ZERO).await;
+        }
+    }
+}
+
+pub(crate) const CAPPED_INTERVAL: Duration = Duration::from_secs(5);
 const CAPPED_FILE_DELAY: Duration = Duration::from_secs(1);
