@@ -59,7 +59,7 @@ class Login(unittest.TestCase):
             samples = until(lambda user=user: node.api("group/lag-history", headers=user, group="readers")["data"])
             self.assertEqual(samples[-1]["records"], lag)
         reads = "cluster/health cluster/brokers cluster/coordinators cluster/throughput topic/usage group/lags rebalance/plan user/list acl/list"
-        for route in [*reads.split(), "group/lag-history?group=other", "quota/list", "cluster/config/list", "group/list?topic=secret", "topic/why-kept?topic=secret"]:
+        for route in [*reads.split(), "group/lag-history?group=other", "quota/list", "quota/throttled", "limit/list", "cluster/config/list", "group/list?topic=secret", "topic/why-kept?topic=secret"]:
             self.assertEqual(node.status(route, headers=alice), 403, route)
         for route, body in {
             "topic/consume": {"topic": "secret"},
