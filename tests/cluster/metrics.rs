@@ -43,11 +43,16 @@ fn every_metric_that_is_named_anywhere_is_on_the_page() {
     let _member_without_offset = cli.start("topic consume trimmed -G new -o end");
     cli.ok("topic consume trimmed -G waiting -c 1");
     cli.ok("group pause waiting");
+    cli.ok("limit set team --prefix slow --partitions 9 --bytes 1GiB");
+    cli.ok("quota set --default-user --produce 1");
+    cli.ok("topic produce slow --value a");
+    cli.ok("quota delete --default-user");
 
     let lag = format!("thalweg_group_lag_records{{group=\"g\",topic=\"{topic}\"}}");
     // Lags are left out while the coordinator does not answer, and disks are looked at a moment after the start.
     let late = [&lag, "\nthalweg_log_dir_free_bytes{", "group_deleted_records{group=\"overtaken", "without_offset{"];
-    let is_whole = |page: &String| late.iter().chain(&["paused{group=\"waiting"]).all(|part| page.contains(part));
+    let is_whole =
+        |page: &String| late.iter().chain(&["paused{group=\"waiting", "limit_bytes{"]).all(|part| page.contains(part));
     let page = until_value("the lag and the free bytes", || node.http_get("/metrics?tier=partition"), is_whole);
     let samples = page.lines().filter(|line| !line.starts_with('#'));
     let on_page: BTreeSet<&str> = samples.filter_map(|line| line.split(['{', ' ']).next()).collect();
