@@ -36,11 +36,15 @@ pub use error::BrokerError;
 #[doc(hidden)]
 pub use link::schemas::{LinkedRegistry, SchemaFollower, SchemaPass, SchemaReport};
 #[doc(hidden)]
+pub use machine::api::authorizer::Groups;
+#[doc(hidden)]
 pub use machine::link::subjects::SubjectUse;
 pub use metrics::Metrics;
 pub use network::http_gate;
 #[doc(hidden)]
 pub use network::schema_gate::SchemaGate;
+#[doc(hidden)]
+pub use network::token_gate::TokenGate;
 pub use node::broker::Broker;
 #[doc(hidden)]
 pub use node::safeguards::check_safeguards;

@@ -13,7 +13,7 @@ pub struct Acl {
     /// The literal name `*` matches every resource of the type.
     pub name: String,
     pub pattern: PatternType,
-    /// Such as `User:alice`. `User:*` matches every user.
+    /// Such as `User:alice`. `User:*` matches every user, and `Group:shop` each whose access token names that group.
     pub principal: String,
     /// `*`, an IP address, or a network such as `10.0.0.0/8`.
     pub host: String,
@@ -65,7 +65,7 @@ impl Acl {
     }
 }
 
-/// Whether one allows and the other denies, and a request may match both.
+/// Whether one allows and the other denies, and a request may match both. Any user may be in any groups.
 #[doc(hidden)]
 pub fn are_opposed(one: &Acl, other: &Acl) -> bool {
     let (allow, deny) = if one.permission == Permission::Allow { (one, other) } else { (other, one) };
@@ -74,10 +74,16 @@ pub fn are_opposed(one: &Acl, other: &Acl) -> bool {
     allow.permission != deny.permission
         && allow.resource_type == deny.resource_type
         && (allow.covers(&deny.name) || deny.covers(&allow.name))
-        && (allow.principal == deny.principal || [allow, deny].iter().any(|acl| acl.principal == "User:*"))
+        && (share_a_user(allow, deny) || [allow, deny].iter().any(|acl| acl.principal.starts_with(GROUP_PREFIX)))
         && (is_implied
             || allow.operation == deny.operation
             || [allow.operation, deny.operation].contains(&Operation::All))
+}
+
+/// Whether both name one principal, or one names all users.
+#[doc(hidden)]
+pub fn share_a_user(one: &Acl, other: &Acl) -> bool {
+    one.principal == other.principal || [one, other].iter().any(|acl| acl.principal == "User:*")
 }
 
 impl fmt::Display for Acl {
@@ -255,6 +261,9 @@ impl ResourceType {
 /// The number that matches any value in a filter.
 pub const ANY: i8 = 1;
 pub const WILDCARD: &str = "*";
+/// Starts a principal that is a group of users.
+#[doc(hidden)]
+pub const GROUP_PREFIX: &str = "Group:";
 /// The name of the cluster resource.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 const NAME_BYTES_MAX: usize = 512;

@@ -174,6 +174,10 @@ pub const LEVEL_OF_PROTECTION: u32 = 16;
 #[doc(hidden)]
 pub const LEVEL_OF_LIMITS: u32 = 16;
 
+/// Every broker obeys ACLs for `Group:NAME`.
+#[doc(hidden)]
+pub const LEVEL_OF_USER_GROUPS: u32 = 16;
+
 /// The level of client quotas.
 pub const LEVEL_OF_QUOTAS: u32 = 11;
 

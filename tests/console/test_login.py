@@ -58,7 +58,9 @@ class Login(unittest.TestCase):
             # The history is empty while the brokers' first samples lie in different minutes.
             samples = until(lambda user=user: node.api("group/lag-history", headers=user, group="readers")["data"])
             self.assertEqual(samples[-1]["records"], lag)
-        reads = "cluster/health cluster/brokers cluster/coordinators cluster/throughput topic/usage group/lags rebalance/plan user/list acl/list"
+        self.assertEqual(list(node.api("topic/usage", headers=alice)["data"]), ["public"])
+        self.assertEqual(node.api("group/lags", headers=alice)["data"]["readers"]["records"], 1)
+        reads = "cluster/health cluster/brokers cluster/coordinators cluster/throughput rebalance/plan user/list acl/list"
         for route in [*reads.split(), "group/lag-history?group=other", "quota/list", "quota/throttled", "limit/list", "cluster/config/list", "group/list?topic=secret", "topic/why-kept?topic=secret"]:
             self.assertEqual(node.status(route, headers=alice), 403, route)
         for route, body in {

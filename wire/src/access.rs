@@ -1,6 +1,7 @@
 //! The Inspect documents that explain an authorization decision. Fields are only ever added.
 
 use core::net::IpAddr;
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -41,3 +42,29 @@ pub struct CallerReport {
     /// `allow.everyone.if.no.acl.found`.
     pub is_open_without_acl: bool,
 }
+
+/// A further field of an [`AccessRequest`].
+#[doc(hidden)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Membership {
+    /// The groups of the principal's access token, without `Group:`.
+    pub groups: Vec<String>,
+}
+
+/// Asks what the caller may do with some resources of one type.
+#[doc(hidden)]
+#[derive(Debug, Deserialize, Serialize)]
+pub struct RightsRequest {
+    pub resource_type: i8,
+    /// At most [`RightsRequest::NAMES_MAX`].
+    pub names: Vec<String>,
+}
+
+impl RightsRequest {
+    pub const NAMES_MAX: usize = 1_000;
+}
+
+/// Whether the caller may take each action, such as `read` or `trim`, on one resource.
+#[doc(hidden)]
+pub type Rights = BTreeMap<String, bool>;

@@ -32,3 +32,13 @@ impl GroupLag {
         self.seconds = self.seconds.max(other.seconds);
     }
 }
+
+/// A topic's bytes on disk, and its bytes per second.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct TopicUsage {
+    pub size_bytes: u64,
+    pub bytes_in: u64,
+    pub bytes_out: u64,
+}

@@ -119,6 +119,8 @@ questions! {
     /// The subject is an `AccessRequest`.
     Access = 90 => access::AccessReport,
     Caller = 91 => access::CallerReport,
+    /// The subject is a `RightsRequest`. Returns an entry for each name.
+    Rights = 92 => Vec<access::Rights>,
     Exposure = 107 => exposure::ExposureReport,
     /// The subject is a consumer group's id. Returns the plan that would even out its load.
     GroupPlan = 111 => group_rebalance::GroupPlan,
@@ -139,6 +141,8 @@ questions! {
     Queues = 119 => Vec<queues::QueueReport>,
     /// Between brokers. As `Queues`, for the partitions that the broker leads.
     LedQueues = 120 => Vec<queues::QueueReport>,
+    /// Returns the broker's share of each topic that the caller may see.
+    Usage = 124 => BTreeMap<String, history::TopicUsage>,
     /// Returns the samples of the last hour.
     Throughput = 125 => Vec<history::ThroughputSample>,
     /// The subject is a group id. Returns its lag by time.

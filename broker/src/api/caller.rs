@@ -7,6 +7,7 @@ use thalweg_model::NodeId;
 use thalweg_world::sync::Mutex;
 
 use super::request::RequestContext;
+use crate::machine::api::authorizer::Groups;
 use crate::machine::network::heartbeats::Heartbeats;
 use crate::machine::network::libraries::Library;
 
@@ -15,6 +16,7 @@ use crate::machine::network::libraries::Library;
 pub(crate) struct Caller {
     /// As ACLs name it: `User:alice`.
     pub principal: String,
+    pub groups: Groups,
     /// The listener's protocol is not PLAINTEXT.
     pub is_secured: bool,
     /// The broker whose node certificate the connection has.
@@ -36,7 +38,14 @@ impl Caller {
 
     pub fn new(user: Option<&str>, is_secured: bool) -> Caller {
         let principal = format!("User:{}", user.unwrap_or(Caller::ANONYMOUS));
-        Caller { principal, is_secured, broker: None, heartbeats: Arc::default(), library: Arc::default() }
+        Caller {
+            principal,
+            groups: Groups::default(),
+            is_secured,
+            broker: None,
+            heartbeats: Arc::default(),
+            library: Arc::default(),
+        }
     }
 
     pub fn of_broker(id: NodeId) -> Caller {

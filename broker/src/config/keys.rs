@@ -121,6 +121,7 @@ pub(crate) const SASL_OAUTHBEARER_ALLOW_UNVERIFIED_ISSUER: Key<bool> =
 pub(crate) const SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS: Key<u64> = Key::new("sasl.oauthbearer.clock.skew.seconds");
 pub(crate) const SASL_OAUTHBEARER_EXPECTED_AUDIENCE: Key<Text> = Key::new("sasl.oauthbearer.expected.audience");
 pub(crate) const SASL_OAUTHBEARER_EXPECTED_ISSUER: Key<Text> = Key::new("sasl.oauthbearer.expected.issuer");
+pub(crate) const SASL_OAUTHBEARER_GROUPS_CLAIM_NAME: Key<Text> = Key::new("sasl.oauthbearer.groups.claim.name");
 pub(crate) const SASL_OAUTHBEARER_JWKS_ENDPOINT_CA_LOCATION: Key<Text> =
     Key::new("sasl.oauthbearer.jwks.endpoint.ca.location");
 pub(crate) const SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS: Key<Duration> =

@@ -16,6 +16,7 @@ pub(crate) struct OAuthSettings {
     /// `None`: the keys are not stored, because they are in a file or the operator does not want it.
     pub stored_age_max: Option<Duration>,
     pub rules: TokenRules,
+    pub groups_claim: Option<String>,
 }
 
 impl OAuthSettings {
@@ -54,7 +55,8 @@ impl OAuthSettings {
                 return Err(format!("OAUTHBEARER would accept tokens of any {claim}; set {PREFIX}expected.{claim}"));
             }
         }
-        Ok(OAuthSettings { jwks, bearer, refresh_interval, stored_age_max, rules })
+        let groups_claim = text(keys::SASL_OAUTHBEARER_GROUPS_CLAIM_NAME).map(str::to_owned);
+        Ok(OAuthSettings { jwks, bearer, refresh_interval, stored_age_max, rules, groups_claim })
     }
 }
 

@@ -157,7 +157,8 @@ impl Connection {
             Some(id) => Caller::of_broker(NodeId(id)),
             None => Caller::new(user, self.session.is_some()),
         };
-        let caller = Caller { library: Arc::clone(&self.library), ..caller };
+        let groups = self.session.as_ref().map(|session| session.groups.clone()).unwrap_or_default();
+        let caller = Caller { groups, library: Arc::clone(&self.library), ..caller };
         *caller.heartbeats.lock() = Heartbeats::new(rand::random(), self.services.clock.mono());
 
         let revoked = self.broker.take().zip(self.services.node_tls().cloned());

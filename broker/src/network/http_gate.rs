@@ -17,12 +17,14 @@ use tracing::{info, warn};
 
 use super::client_certificate;
 use super::password_cache::PasswordCache;
+use super::token_gate::TokenGate;
 use super::users::Users;
 use crate::api::caller::Caller;
 use crate::api::services::Services;
 use crate::api::{DenialLimit, HttpRoute};
 use crate::config::exposure::Exposure;
 use crate::config::{Properties, authorizer, keys};
+use crate::machine::api::authorizer::Groups;
 use crate::transport::certificates::Certificates;
 use crate::transport::crypto_pool::CryptoPool;
 
@@ -34,7 +36,8 @@ pub struct HttpGate {
     principal_rules: PrincipalRules,
     /// `http.metrics.principals` and `super.users`.
     metrics_principals: BTreeSet<String>,
-    pub(super) failure_delay: Duration,
+    failure_delay: Duration,
+    tokens: Option<TokenGate>,
     /// The listener's name in the log.
     listener: &'static str,
     passwords: Arc<PasswordCache>,
@@ -69,6 +72,7 @@ impl HttpGate {
     ) -> Result<HttpGate, TlsError> {
         let lists = [properties.read(keys::HTTP_METRICS_PRINCIPALS), properties.read(keys::SUPER_USERS)];
         Ok(HttpGate {
+            tokens: services.clone().map(|services| TokenGate::new(services, None)),
             services,
             certificates: Certificates::load(files, None)?,
             principal_rules: properties
@@ -107,17 +111,35 @@ impl HttpGate {
     /// # Errors
     /// The request must not be served.
     pub async fn admit(&self, path: &str, peer: SocketAddr, login: Option<HttpLogin>) -> Result<(), HttpRefusal> {
+        self.authorize(path, peer, async { Some((self.log_in(peer, login?).await?, Groups::default())) }).await
+    }
+
+    /// As [`HttpGate::admit`], for an access token.
+    ///
+    /// # Errors
+    /// The request must not be served.
+    #[doc(hidden)]
+    pub async fn admit_token(&self, path: &str, peer: SocketAddr, token: &str) -> Result<(), HttpRefusal> {
+        self.authorize(path, peer, self.log_in_with_token(peer, token)).await
+    }
+
+    /// `login` runs only if the path needs one.
+    async fn authorize(
+        &self,
+        path: &str,
+        peer: SocketAddr,
+        login: impl Future<Output = Option<(String, Groups)>>,
+    ) -> Result<(), HttpRefusal> {
         let Some(route) = HttpRoute::of(path) else {
             return Err(self.deny(path, peer, None, "no permission covers this path".to_owned()));
         };
         if route.is_public() {
             return Ok(());
         }
-        let login = login.ok_or(HttpRefusal::Unauthenticated)?;
-        let principal = self.log_in(peer, login).await.ok_or(HttpRefusal::Unauthenticated)?;
+        let (principal, groups) = login.await.ok_or(HttpRefusal::Unauthenticated)?;
         let outcome = match &self.services {
             _ if path.starts_with("/metrics") && self.metrics_principals.contains(&principal) => Ok(()),
-            Some(services) => route.authorize(services, &principal, peer.ip().to_canonical()),
+            Some(services) => route.authorize(services, &principal, &groups, peer.ip().to_canonical()),
             None => Err(format!("on a node without a broker, {principal} must be in http.metrics.principals")),
         };
         outcome.map_err(|reason| self.deny(path, peer, Some(&principal), reason))
@@ -152,6 +174,16 @@ impl HttpGate {
         self.login_failed(peer, principal.as_deref(), &cause);
         sleep_until(refuse_at).await;
         None
+    }
+
+    /// As [`HttpGate::log_in`], with the user's groups.
+    pub(super) async fn log_in_with_token(&self, peer: SocketAddr, token: &str) -> Option<(String, Groups)> {
+        let Some(tokens) = &self.tokens else {
+            self.login_failed(peer, None, "a node without a broker accepts only client certificates");
+            return None;
+        };
+        let (user, groups) = tokens.log_in(self.listener, peer, token).await?;
+        Some((format!("User:{user}"), groups))
     }
 
     async fn check_password(&self, user: &str, password: &Secret) -> Result<(), String> {

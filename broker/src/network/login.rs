@@ -29,6 +29,7 @@ use crate::api::caller::Caller;
 use crate::api::request::{CloseReason, ConnectionInfo, Reply, RequestContext};
 use crate::api::services::Services;
 use crate::api::{self, dispatch};
+use crate::machine::api::authorizer::Groups;
 use crate::machine::network::libraries::Library;
 use crate::transport::frame_reader::{Input, InputError};
 use crate::transport::request_budget::ByteBudget;
@@ -40,6 +41,7 @@ pub(super) struct Session {
     pub authenticator: Arc<Authenticator>,
     /// `None`: TLS without a client certificate.
     pub user: Option<String>,
+    pub groups: Groups,
     pub mechanism: Option<SaslMechanism>,
     pub expires_at: Option<Instant>,
 }
@@ -82,6 +84,8 @@ enum LoginError {
     Unexpected(Api),
     #[error("no login within connection.authentication.timeout.ms")]
     TimedOut,
+    #[error("the new token has other groups")]
+    OtherGroups,
     #[error("{0}")]
     Refused(&'static str),
 }
@@ -95,7 +99,8 @@ impl<'a> Login<'a> {
         services: &'a Services,
         info: &'a Arc<ConnectionInfo>,
     ) -> Login<'a> {
-        let session = Session { authenticator, user: None, mechanism: None, expires_at: None };
+        let session =
+            Session { authenticator, user: None, groups: Groups::default(), mechanism: None, expires_at: None };
         Login { socket, input, library, services, info, session, refusal: None, last_frame_at: Instant::now() }
     }
 
@@ -119,6 +124,10 @@ impl<'a> Login<'a> {
             Ok(()) => {
                 self.audit(is_renewal, None);
                 return Some(self.session);
+            }
+            // A refusal would stop the client. After a disconnect, it logs in again and gets its new rights.
+            Err(cause @ LoginError::OtherGroups) => {
+                info!(peer = %self.info.peer, user = self.session.user, %cause, "connection ended at its re-authentication");
             }
             // Such as a load balancer's health check.
             Err(cause) if cause.is_disconnect() && self.session.user.is_none() => {
@@ -249,8 +258,8 @@ impl<'a> Login<'a> {
         let validator = authenticator.tokens.as_ref().expect("a listener that offers OAUTHBEARER has a validator");
         let validating = validator.validate(token, &self.services.clock, &authenticator.pool);
         let validated = unless_abandoned(self.socket.tcp(), validating).await?;
-        let grant = match validated {
-            Ok(grant) => grant,
+        let (grant, groups) = match validated {
+            Ok(accepted) => accepted,
             Err(TokenRefusal { error: TokenError::UnknownKey, .. }) if !validator.has_keys() => {
                 // Clients retry after a disconnect, but not after a refusal.
                 self.refusal = None;
@@ -266,6 +275,10 @@ impl<'a> Login<'a> {
             return Err(LoginError::Refused("the authorization identity is not the token's user"));
         }
         self.check_user(previous)?;
+        if previous.is_some_and(|previous| previous.groups != groups) {
+            return Err(LoginError::OtherGroups);
+        }
+        self.session.groups = groups;
         let lifetime = grant.lifetime.min(authenticator.settings.session_lifetime.unwrap_or(TOKEN_SESSION_MAX));
         self.session.expires_at = Instant::now().checked_add(lifetime);
         // The client should renew before the token's own expiry. A lifetime of 0 would mean no limit.
@@ -404,7 +417,9 @@ impl<'a> Login<'a> {
         if let Some(cause) = failure {
             warn!(target: "audit", event = "login_failed", principal, %peer, %listener, mechanism, is_renewal, skipped_count, %cause);
         } else {
-            info!(target: "audit", event = "login", principal, %peer, %listener, mechanism, is_renewal, skipped_count);
+            let groups = Some(self.session.groups.principals().join(",")).filter(|groups| !groups.is_empty());
+            let groups = groups.map(|groups| format!("{groups:.LOGGED_CHARS_MAX$}"));
+            info!(target: "audit", event = "login", principal, %peer, %listener, mechanism, is_renewal, skipped_count, groups);
         }
     }
 }

@@ -18,5 +18,6 @@ mod password_cache;
 mod push_back;
 pub mod schema_gate;
 mod throttle;
+pub(crate) mod token_gate;
 mod users;
 mod waiting_room;

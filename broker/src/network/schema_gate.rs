@@ -1,23 +1,19 @@
-//! Authenticates the requests of the schema registry's listener: as the HTTP port does, or by an access token.
+//! Authenticates the requests of the schema registry's listener as the HTTP port does.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use thalweg_security::Secret;
 use thalweg_security::tls::{ServerFiles, TlsError};
-use tokio::time::{Instant, sleep_until};
 
 use super::http_gate::{HttpGate, HttpLogin};
 use crate::api::SchemaAccess;
-use crate::api::caller::Caller;
 use crate::api::services::Services;
 use crate::config::Properties;
-use crate::transport::crypto_pool::CryptoPool;
+use crate::machine::api::authorizer::Groups;
 
 pub struct SchemaGate {
     services: Arc<Services>,
     http: Arc<HttpGate>,
-    pool: CryptoPool,
 }
 
 impl SchemaGate {
@@ -34,7 +30,7 @@ impl SchemaGate {
     }
 
     pub fn new(services: Arc<Services>, http: Arc<HttpGate>) -> SchemaGate {
-        SchemaGate { services, http, pool: CryptoPool::default() }
+        SchemaGate { services, http }
     }
 
     /// False until the broker has received the users and ACLs, and knows whether it must enforce them.
@@ -45,26 +41,12 @@ impl SchemaGate {
     /// A failure is audited and delayed.
     pub async fn log_in(&self, peer: SocketAddr, login: HttpLogin) -> Option<SchemaAccess> {
         let principal = self.http.log_in(peer, login).await?;
-        Some(SchemaAccess::new(Arc::clone(&self.services), principal, peer.ip()))
+        Some(SchemaAccess::new(Arc::clone(&self.services), principal, Groups::default(), peer.ip()))
     }
 
     /// As [`SchemaGate::log_in`], with the rules and keys of the first listener that offers OAUTHBEARER.
-    pub async fn log_in_with_token(&self, peer: SocketAddr, token: &Secret) -> Option<SchemaAccess> {
-        let refuse_at = Instant::now() + self.http.failure_delay;
-        match self.user_of(token).await {
-            Ok(user) => Some(SchemaAccess::new(Arc::clone(&self.services), format!("User:{user}"), peer.ip())),
-            Err(cause) => {
-                self.http.login_failed(peer, None, &cause);
-                sleep_until(refuse_at).await;
-                None
-            }
-        }
-    }
-
-    async fn user_of(&self, token: &Secret) -> Result<String, String> {
-        let tokens = self.services.token_validators().first().ok_or("no listener of this broker offers OAUTHBEARER")?;
-        let validated = tokens.validate(token, &self.services.clock, &self.pool).await;
-        let grant = validated.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-        if grant.user == Caller::ANONYMOUS { Err("the token's user is ANONYMOUS".to_owned()) } else { Ok(grant.user) }
+    pub async fn log_in_with_token(&self, peer: SocketAddr, token: &str) -> Option<SchemaAccess> {
+        let (principal, groups) = self.http.log_in_with_token(peer, token).await?;
+        Some(SchemaAccess::new(Arc::clone(&self.services), principal, groups, peer.ip()))
     }
 }

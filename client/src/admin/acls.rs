@@ -3,7 +3,7 @@
 use serde_json::json;
 use thalweg_model::NodeId;
 use thalweg_model::acl::{ANY, Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
-use thalweg_wire::access::{AccessReport, AccessRequest};
+use thalweg_wire::access::{AccessReport, AccessRequest, Rights, RightsRequest};
 use thalweg_wire::messages::create_acls::AclCreation;
 use thalweg_wire::messages::delete_acls::DeleteAclsFilter;
 use thalweg_wire::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
@@ -106,9 +106,39 @@ impl Admin {
     /// # Errors
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; the caller lacks Describe on the cluster (31).
     pub async fn explain_access(&self, request: &AccessRequest) -> Result<AccessReport> {
-        let request = typed::Access::about(json!(request).to_string());
+        self.explain_access_of_member(request, &[]).await
+    }
+
+    /// As [`Admin::explain_access`], for a user whose access token names `groups`.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub async fn explain_access_of_member(&self, request: &AccessRequest, groups: &[String]) -> Result<AccessReport> {
+        let mut subject = json!(request);
+        subject["groups"] = json!(groups);
+        let request = typed::Access::about(subject.to_string());
         let response = self.client.call_controller(&request, self.timeout()).await?;
         super::inspect::answer::<typed::Access>(NodeId::NONE, response, "ACLs")
+    }
+
+    /// What this client may do with each named resource. Asking causes no denial. Apache Kafka and releases before 0.7.0 do
+    /// not tell, so their entries are empty.
+    ///
+    /// # Errors
+    /// No broker responds.
+    #[doc(hidden)]
+    pub async fn rights(&self, resource_type: ResourceType, names: &[String]) -> Result<Vec<Rights>> {
+        let mut all = Vec::new();
+        for some in names.chunks(RightsRequest::NAMES_MAX) {
+            let subject = json!(RightsRequest { resource_type: resource_type.code(), names: some.to_vec() });
+            match self.inspect_any::<typed::Rights>(&subject.to_string(), "the caller's rights").await {
+                Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { .. }) => break,
+                rights => all.extend(rights?),
+            }
+        }
+        all.resize(names.len(), Rights::new());
+        Ok(all)
     }
 
     /// How the brokers see this client. `None` from Apache Kafka and from releases before 0.7.0.

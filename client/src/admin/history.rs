@@ -26,6 +26,15 @@ impl Admin {
         self.inspect::<typed::LagHistory>(node, group_id, format!("broker {node}")).await
     }
 
+    /// The broker's share of each topic that the caller may see.
+    ///
+    /// # Errors
+    /// A broker before 0.7.0 does not know the request (42).
+    #[doc(hidden)]
+    pub async fn topic_usage(&self, node: NodeId) -> Result<BTreeMap<String, thalweg_wire::history::TopicUsage>> {
+        self.inspect::<typed::Usage>(node, "", format!("broker {node}")).await
+    }
+
     /// By group; at most a few seconds old.
     ///
     /// # Errors

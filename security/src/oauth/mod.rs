@@ -1,6 +1,7 @@
 //! OAuth 2.0 access tokens: brokers validate them as JWTs (KIP-768), and clients obtain them.
 
 mod endpoint;
+mod groups;
 mod key_set;
 mod signatures;
 #[cfg(test)]

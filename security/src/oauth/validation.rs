@@ -10,6 +10,7 @@ use jsonwebtoken::{Algorithm, AlgorithmFamily, Validation};
 use serde_json::Value;
 use thiserror::Error;
 
+use super::groups::groups;
 use super::key_set::{DroppedKey, KeySet, quoted};
 
 /// What a token must claim.
@@ -62,6 +63,8 @@ pub enum TokenError {
 pub struct TokenRefusal {
     pub error: TokenError,
     detail: Option<String>,
+    /// No [`TokenError`] describes that cause, so the detail stands alone.
+    is_about_groups: bool,
 }
 
 impl KeySet {
@@ -76,10 +79,27 @@ impl KeySet {
     /// [`KeySet::validate`], with a refusal that is meant for the server's log.
     #[doc(hidden)]
     pub fn check(&self, token: &str, rules: &TokenRules, now: Duration) -> Result<Grant, TokenRefusal> {
-        let claims = self
-            .signed_claims(token)
-            .map_err(|error| TokenRefusal { error, detail: self.dropped_key_of(token).map(ToString::to_string) })?;
-        rules.check(&claims, now)
+        self.check_member(token, rules, None, now).map(|(grant, _)| grant)
+    }
+
+    /// [`KeySet::check`], with the groups in `groups_claim` if that is given.
+    #[doc(hidden)]
+    pub fn check_member(
+        &self,
+        token: &str,
+        rules: &TokenRules,
+        groups_claim: Option<&str>,
+        now: Duration,
+    ) -> Result<(Grant, Option<Vec<String>>), TokenRefusal> {
+        let claims = self.signed_claims(token).map_err(|error| TokenRefusal {
+            error,
+            detail: self.dropped_key_of(token).map(ToString::to_string),
+            is_about_groups: false,
+        })?;
+        let grant = rules.check(&claims, now)?;
+        let refusal =
+            |detail| TokenRefusal { error: TokenError::Malformed, detail: Some(detail), is_about_groups: true };
+        Ok((grant, groups_claim.map(|claim| groups(&claims, claim)).transpose().map_err(refusal)?))
     }
 
     fn signed_claims(&self, token: &str) -> Result<Value, TokenError> {
@@ -118,7 +138,7 @@ impl KeySet {
 impl TokenRules {
     /// The signature of `claims` must have been verified.
     fn check(&self, claims: &Value, now: Duration) -> Result<Grant, TokenRefusal> {
-        let refusal = |error, detail| TokenRefusal { error, detail: Some(detail) };
+        let refusal = |error, detail| TokenRefusal { error, detail: Some(detail), is_about_groups: false };
         let shown = |name: &str| match claims.get(name) {
             Some(value) => format!("its {name} is {}", quoted(value)),
             None => format!("it has no {name}"),
@@ -155,6 +175,7 @@ impl TokenRules {
 impl fmt::Display for TokenRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.detail {
+            Some(detail) if self.is_about_groups => f.write_str(detail),
             Some(detail) => write!(f, "{}: {detail}", self.error),
             None => fmt::Display::fmt(&self.error, f),
         }

@@ -234,6 +234,7 @@ fn questions(topic_id: &Value) -> Vec<Sample> {
             "placement" => (4, json!(""), 0),
             "order" => (5, json!({"start": {"steps": [step]}}), 42),
             "traffic" => (6, json!(""), 0),
+            "usage" => (124, json!(""), 0),
             "quorum" => (30, json!(""), 0),
             "health" => (31, json!(""), 0),
             "delete-stray" => (32, json!("none"), 42),

@@ -157,6 +157,7 @@ impl Probe<'_> {
         let response = self.send(name).replace("topic_config_error_code", "");
         match name {
             "ListGroups" => !response.contains("\"g\""),
+            "Inspect usage" => !response.contains("size_bytes"),
             "ListTransactions" => !response.contains("\"x\""),
             _ => [29, 30, 31, 53].iter().any(|code| response.contains(&format!("error_code: {code}"))),
         }
@@ -330,6 +331,7 @@ impl Probe<'_> {
             "placement" => (4, ""),
             "order" => (5, r#"{"mark":{"broker":1,"cordoned":true}}"#),
             "traffic" => (6, ""),
+            "usage" => (124, ""),
             "quorum" => (30, ""),
             "health" => (31, ""),
             "delete-stray" => (32, "none"),

@@ -8,6 +8,7 @@ mod fixture;
 mod image;
 mod kafka_secrets;
 mod oauth;
+mod oauth_groups;
 mod oauth_keys;
 mod quotas;
 mod sasl;

@@ -48,7 +48,7 @@ impl Issuer {
         STANDARD.encode(self.0.try_openssl("req -x509 -key issuer.key -subj /CN=issuer -outform DER").stdout)
     }
 
-    fn sign(&self, algorithm: &str, id: &str, claims: Value) -> String {
+    pub fn sign(&self, algorithm: &str, id: &str, claims: Value) -> String {
         let message = [json!({"alg": algorithm, "kid": id}), claims].map(|part| encode(part.to_string())).join(".");
         fs::write(self.0.path("message"), &message).unwrap();
         let padding = if algorithm.starts_with("PS") { "pss -sigopt rsa_pss_saltlen:digest" } else { "pkcs1" };
@@ -125,7 +125,7 @@ fn encode(bytes: impl AsRef<[u8]>) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-fn present(conn: &mut Conn, token: &str) -> SaslAuthenticateResponse {
+pub fn present(conn: &mut Conn, token: &str) -> SaslAuthenticateResponse {
     log_in(conn, SaslMechanism::OAuthBearer, "", token).0
 }
 

@@ -128,7 +128,9 @@ pub fn principal(text: &str) -> Result<String, String> {
     match text.split_once(':') {
         None if !text.is_empty() => Ok(format!("User:{text}")),
         Some(("User", name)) if !name.is_empty() => Ok(text.to_owned()),
-        _ => Err("expected User:NAME".to_owned()),
+        Some(("Group", WILDCARD)) => Err("a group has no wildcard; User:* is everyone".to_owned()),
+        Some(("Group", name)) if !name.is_empty() => Ok(text.to_owned()),
+        _ => Err("expected User:NAME or Group:NAME".to_owned()),
     }
 }
 

@@ -8,8 +8,8 @@ use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::PlacedBroker;
 use thalweg_client::{BrokerInfo, Metadata, Result};
-use thalweg_model::NodeId;
-use thalweg_wire::history::{GroupLag, ThroughputSample};
+use thalweg_model::{ErrorCode, NodeId};
+use thalweg_wire::history::{GroupLag, ThroughputSample, TopicUsage};
 
 use crate::Notes;
 use crate::broker::describe::LogDirView;
@@ -97,27 +97,33 @@ pub async fn throughput(admin: &Admin, cluster: &Metadata, notes: &mut Notes) ->
     Ok(sums.into_values().collect())
 }
 
-#[derive(Default, Serialize)]
-pub struct Usage {
-    size_bytes: u64,
-    bytes_in: u64,
-    bytes_out: u64,
-}
-
-pub async fn topic_usage(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Result<BTreeMap<String, Usage>> {
-    let request = |node| async move { Ok((admin.log_dirs(node).await?, admin.traffic(node).await?)) };
-    let mut topics: BTreeMap<String, Usage> = BTreeMap::new();
-    for (dirs, traffic) in from_each(cluster, notes, request).await?.into_values() {
-        for (tp, size_bytes) in dirs.iter().flat_map(|dir| &dir.partitions) {
-            topics.entry(tp.topic.to_string()).or_default().size_bytes += size_bytes;
+/// Of the topics that the user may see.
+pub async fn topic_usage(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Result<BTreeMap<String, TopicUsage>> {
+    let request = |node| async move {
+        match admin.topic_usage(node).await {
+            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => usage_of_older_broker(admin, node).await,
+            usage => usage.map(Vec::from_iter),
         }
-        for partition in traffic.partitions {
-            let usage = topics.entry(partition.topic).or_default();
-            usage.bytes_in += partition.bytes_in;
-            usage.bytes_out += partition.bytes_out;
-        }
+    };
+    let mut topics: BTreeMap<String, TopicUsage> = BTreeMap::new();
+    for (topic, part) in from_each(cluster, notes, request).await?.into_values().flatten() {
+        let usage = topics.entry(topic).or_default();
+        usage.size_bytes += part.size_bytes;
+        usage.bytes_in += part.bytes_in;
+        usage.bytes_out += part.bytes_out;
     }
     Ok(topics)
+}
+
+/// Needs Describe on the cluster.
+async fn usage_of_older_broker(admin: &Admin, node: NodeId) -> Result<Vec<(String, TopicUsage)>> {
+    let (dirs, traffic) = (admin.log_dirs(node).await?, admin.traffic(node).await?);
+    let sizes = dirs.iter().flat_map(|dir| &dir.partitions);
+    let sizes = sizes.map(|(tp, &size_bytes)| (tp.topic.to_string(), TopicUsage { size_bytes, ..Default::default() }));
+    let rates = traffic.partitions.into_iter();
+    let rates =
+        rates.map(|one| (one.topic, TopicUsage { size_bytes: 0, bytes_in: one.bytes_in, bytes_out: one.bytes_out }));
+    Ok(sizes.chain(rates).collect())
 }
 
 pub async fn group_lags(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Result<BTreeMap<String, GroupLag>> {

@@ -33,6 +33,7 @@ const FILES: &[(&str, &str)] = files![
     "format.js",
     "panel.js",
     "plot.js",
+    "rights.js",
     "settings.js",
     "table.js",
     "pages/access.js",

@@ -55,6 +55,16 @@ pub fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     text(headers, "authorization")?.strip_prefix("Bearer ")
 }
 
+/// The identity provider's token: the bearer token, or else the one that oauth2-proxy forwards. A password overrides the latter.
+pub fn access_token(headers: &HeaderMap) -> Option<&str> {
+    let is_session = |token: &str| token.len() == 64 && token.bytes().all(|byte| byte.is_ascii_hexdigit());
+    match text(headers, "authorization").and_then(|value| value.split_once(' ')) {
+        Some((scheme, _)) if !scheme.eq_ignore_ascii_case("Bearer") => None,
+        Some((_, token)) if !is_session(token) => Some(token.trim()),
+        Some(_) | None => text(headers, "x-forwarded-access-token"),
+    }
+}
+
 pub fn add_response_headers(headers: &mut HeaderMap) {
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
     for (name, value) in [

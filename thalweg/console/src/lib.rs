@@ -27,7 +27,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use axum::{Json, Router};
 use serde_json::json;
-use thalweg_broker::Broker;
+use thalweg_broker::{Broker, Groups};
 use thalweg_coordinator::Coordinator;
 use thalweg_schema_registry::{Caller, Registry};
 use thalweg_world::Clock;
@@ -71,8 +71,9 @@ pub struct LocalSchemas {
 }
 
 /// The permissions of a user at an address. The user is `None` on a console without a login.
-/// An error for a user means that the user was deleted.
-pub type CallerOf = Arc<dyn Fn(Option<&str>, IpAddr) -> std::result::Result<Caller, String> + Send + Sync>;
+/// Only one with an access token has groups. An error for a user means that the user was deleted.
+pub type CallerOf =
+    Arc<dyn Fn(Option<&str>, Option<&Groups>, IpAddr) -> std::result::Result<Caller, String> + Send + Sync>;
 
 struct Console {
     settings: Arc<Settings>,
@@ -161,13 +162,14 @@ impl Console {
             return assets::serve(request.uri().path());
         };
         guard::check_origin(headers, is_https)?;
-        let token = guard::bearer_token(headers).filter(|_| needs_login).unwrap_or_default().to_owned();
-        let login = self.sessions().find(&token, Instant::now());
+        let (token, login) = self.session_of(peer, headers).await?.unzip();
+        let token = token.unwrap_or_default();
+        let has_access_token = login.as_ref().map_or(self.access_token(headers).is_some(), |one| one.groups.is_some());
         match (request.method(), path) {
             (&Method::GET, "session") => {
                 self.upstream.addresses()?;
                 let (user, version) = (login.map(|login| login.user), env!("CARGO_PKG_VERSION"));
-                let session = json!({ "needs_login": needs_login, "user": user, "version": version });
+                let session = json!({ "needs_login": needs_login, "user": user, "has_access_token": has_access_token, "version": version });
                 return Ok(Json(json!({ "data": session })).into_response());
             }
             (&Method::POST, "login") if needs_login => return self.log_in(peer, request).await,
@@ -176,7 +178,8 @@ impl Console {
                 return Ok(Json(json!({ "data": null })).into_response());
             }
             _ if needs_login && login.is_none() => {
-                return Err(ApiError::new(StatusCode::UNAUTHORIZED, "log in first: POST /api/v1/login"));
+                let message = if has_access_token { TOKEN_REFUSED } else { "log in first: POST /api/v1/login" };
+                return Err(ApiError::new(StatusCode::UNAUTHORIZED, message));
             }
             _ => {}
         }
@@ -199,7 +202,8 @@ impl Console {
                 }
                 let parameters = input.parse(if has_plan { PLAN_ITEMS_MAX } else { ITEMS_MAX })?;
                 let user = login.as_ref().map(|login| login.user.clone());
-                let schemas = Schemas { settings: Arc::clone(&console.settings), user, peer: peer.ip() };
+                let groups = login.as_ref().and_then(|login| login.groups.clone());
+                let schemas = Schemas { settings: Arc::clone(&console.settings), user, groups, peer: peer.ip() };
                 let mut call = Call { link, parameters, flags, schemas, clock: console.settings.clock.clone() };
                 let reply = route.run(&mut call).await;
                 console.sessions().return_link(token.clone(), call.link);
@@ -212,6 +216,25 @@ impl Console {
             })
         };
         self.on_own_thread(permit, call).await
+    }
+
+    /// The login of a request with the token of a session, or with a valid access token.
+    async fn session_of(&self, peer: SocketAddr, headers: &HeaderMap) -> Result<Option<(Token, Login)>> {
+        let own = guard::bearer_token(headers).unwrap_or_default();
+        if let Some(login) = self.sessions().find(own, Instant::now()) {
+            return Ok(Some((own.to_owned(), login)));
+        }
+
+        let Some(token) = self.access_token(headers) else { return Ok(None) };
+        let Some(login) = self.upstream.log_in_with_token(peer, token).await? else { return Ok(None) };
+        if self.sessions().visit(token, &login, Instant::now()) {
+            info!(target: "audit", event = "console_login", principal = format!("User:{}", login.user), %peer);
+        }
+        Ok(Some((token.to_owned(), login)))
+    }
+
+    fn access_token<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
+        guard::access_token(headers).filter(|_| self.upstream.takes_tokens())
     }
 
     async fn log_in(self: Arc<Self>, peer: SocketAddr, request: Request) -> Result<Response> {
@@ -292,6 +315,7 @@ fn too_many_logins() -> ApiError {
 
 /// `log.level` filters name it.
 const LOG_TARGET: &str = "thalweg::console";
+const TOKEN_REFUSED: &str = "the access token has expired or is not accepted; the node's log has the cause";
 const CALLS_MAX: usize = 16;
 const LOGINS_MAX: usize = 2;
 const BODY_BYTES_MAX: usize = 4 << 20;

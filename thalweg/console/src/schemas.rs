@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use thalweg_broker::Groups;
 use thalweg_schema_registry::client::{Client, Resolver};
 use thalweg_schema_registry::{Caller, Operation};
 
@@ -21,6 +22,8 @@ pub struct OutsideRegistry {
 pub struct Schemas {
     pub settings: Arc<Settings>,
     pub user: Option<String>,
+    /// `None` without an access token.
+    pub groups: Option<Groups>,
     pub peer: IpAddr,
 }
 
@@ -80,7 +83,8 @@ impl Schemas {
         let local =
             local.ok_or_else(|| ApiError::unavailable("this node has no schemas; open the console of a broker"))?;
         let status = if self.user.is_some() { StatusCode::UNAUTHORIZED } else { StatusCode::SERVICE_UNAVAILABLE };
-        let caller = (local.caller)(self.user.as_deref(), self.peer).map_err(|reason| ApiError::new(status, reason))?;
+        let caller = (local.caller)(self.user.as_deref(), self.groups.as_ref(), self.peer)
+            .map_err(|reason| ApiError::new(status, reason))?;
         let client = match &self.settings.outside_registry {
             Some(outside) => outside.client.clone(),
             None => Client::local(&local.registry, Arc::clone(&caller)),

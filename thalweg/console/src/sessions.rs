@@ -10,7 +10,7 @@ use thalweg_schema_registry::client::Resolver;
 
 use super::upstream::Login;
 
-/// 256 random bits. A console without a login uses the default.
+/// 256 random bits, or an access token. A console without a login uses the default.
 pub type Token = String;
 
 #[derive(Default)]
@@ -61,8 +61,24 @@ impl Sessions {
         (Arc::strong_count(attempt) <= LOGINS_PER_ADDRESS_MAX).then(|| Arc::clone(attempt))
     }
 
-    /// At a limit, ends the least recently used session: the user's own if the limit is the user's.
     pub fn start(&mut self, login: Login, now: Instant) -> Token {
+        let token = format!("{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>());
+        self.insert(token.clone(), login, now);
+        token
+    }
+
+    /// Notes a request with an access token that was just checked. Returns whether that starts a session.
+    pub fn visit(&mut self, token: &str, login: &Login, now: Instant) -> bool {
+        let Some(session) = self.sessions.get_mut(token) else {
+            self.insert(token.to_owned(), login.clone(), now);
+            return true;
+        };
+        session.used = now;
+        false
+    }
+
+    /// At a limit, ends the least recently used session: the user's own if the limit is the user's.
+    fn insert(&mut self, token: Token, login: Login, now: Instant) {
         let is_own = |session: &Session| session.login.user == login.user;
         let is_user_full = self.sessions.values().filter(|session| is_own(session)).count() >= SESSIONS_PER_USER_MAX;
         if is_user_full || self.sessions.len() >= SESSIONS_MAX {
@@ -71,15 +87,13 @@ impl Sessions {
                 self.end(&token.clone());
             }
         }
-        let token = format!("{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>());
-        self.sessions.insert(token.clone(), Session { login, started: now, used: now });
-        token
+        self.sessions.insert(token, Session { login, started: now, used: now });
     }
 
-    /// Ends the session if its user's password has changed.
+    /// Ends the session if its user's password has changed. Finds no access token, since that needs a check at each request.
     pub fn find(&mut self, token: &str, now: Instant) -> Option<Login> {
         self.expire(now);
-        if !(self.sessions.get(token)?.login.is_current)() {
+        if !(self.sessions.get(token).filter(|session| session.login.groups.is_none())?.login.is_current)() {
             self.end(token);
         }
         let session = self.sessions.get_mut(token)?;
@@ -139,6 +153,7 @@ mod tests {
     fn login(user: &str) -> Login {
         Login {
             user: user.to_owned(),
+            groups: None,
             mechanism: SaslMechanism::Plain,
             security: Security::default(),
             is_current: Arc::new(|| true),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use axum::http::StatusCode;
 use thalweg_broker::config::security::{Protocol, authenticates};
-use thalweg_broker::{Advertised, Broker, Services};
+use thalweg_broker::{Advertised, Broker, Groups, Services, TokenGate};
 use thalweg_client::cause::ConnectionFault;
 use thalweg_client::{Client, ClientConfig, ClientError, ErrorCode, SaslMechanism, ScramMechanism, Security};
 use thalweg_coordinator::Coordinator;
@@ -28,6 +28,7 @@ pub enum Upstream {
 
 pub struct OwnListener {
     services: Arc<Services>,
+    tokens: Box<TokenGate>,
     bound: SocketAddr,
     advertised: Option<Advertised>,
     has_tls: bool,
@@ -35,10 +36,12 @@ pub struct OwnListener {
     ca: Option<PathBuf>,
 }
 
-/// A user whose password a broker has accepted.
+/// A user whose password or access token a broker has accepted.
 #[derive(Clone)]
 pub struct Login {
     pub user: String,
+    /// `None` after a login by password.
+    pub groups: Option<Groups>,
     pub mechanism: SaslMechanism,
     pub security: Security,
     /// False once this node knows that the password was changed or the user was deleted.
@@ -73,6 +76,7 @@ impl Upstream {
 
         Ok(Upstream::Own(OwnListener {
             services: Arc::clone(services),
+            tokens: Box::new(TokenGate::new(Arc::clone(services), Some(listener.name.to_string()))),
             bound: *bound,
             advertised: listener.advertised.clone(),
             has_tls,
@@ -95,6 +99,25 @@ impl Upstream {
         self.own().is_some_and(|own| own.has_sasl)
     }
 
+    pub fn takes_tokens(&self) -> bool {
+        self.own().is_some_and(|own| own.tokens.is_offered())
+    }
+
+    /// `None` if the token is refused, which is audited.
+    ///
+    /// # Errors
+    /// The broker cannot judge the token now.
+    pub async fn log_in_with_token(&self, peer: SocketAddr, token: &str) -> Result<Option<Login>> {
+        let Some(OwnListener { tokens, .. }) = self.own() else { return Ok(None) };
+        let Some((user, groups)) = tokens.log_in("console", peer, token).await else {
+            let message = "this node has no keys of the identity provider; see `thalweg cluster health`";
+            return if tokens.has_keys() { Ok(None) } else { Err(ApiError::unavailable(message)) };
+        };
+        let mechanism = SaslMechanism::OAuthBearer;
+        let security = self.transport()?.sasl(mechanism, &user, token);
+        Ok(Some(Login { user, groups: Some(groups), mechanism, security, is_current: Arc::new(|| true) }))
+    }
+
     pub async fn log_in(&self, user: &str, password: &str) -> Result<(Login, Client)> {
         match self.try_mechanisms(user, password).await? {
             // The password changed meanwhile, and the broker may have checked either one.
@@ -115,7 +138,9 @@ impl Upstream {
             }
             let security = transport.clone().sasl(mechanism, user, password);
             match self.dial(&addresses, security.clone()).await {
-                Ok(client) => return Ok((Login { user: user.to_owned(), mechanism, security, is_current }, client)),
+                Ok(client) => {
+                    return Ok((Login { user: user.to_owned(), groups: None, mechanism, security, is_current }, client));
+                }
                 Err(error) if error.code() == Some(ErrorCode::SaslAuthenticationFailed) => is_refused = true,
                 Err(error) if error.code() == Some(ErrorCode::UnsupportedSaslMechanism) => {}
                 Err(error) => return Err(self.explain(error)),
@@ -145,7 +170,8 @@ impl Upstream {
     /// The user would gain rights, because brokers see this node's address and not `peer`.
     pub fn check_peer(&self, login: Option<&Login>, peer: IpAddr) -> Result<()> {
         let principal = format!("User:{}", login.map_or("ANONYMOUS", |login| &login.user));
-        if self.own().is_some_and(|own| own.services.proxy_would_widen_access(&principal, peer)) {
+        let groups = login.and_then(|login| login.groups.clone()).unwrap_or_default();
+        if self.own().is_some_and(|own| own.services.proxy_would_widen_access_of_member(&principal, &groups, peer)) {
             return Err(ApiError::forbidden(format!(
                 "the ACLs of {principal} allow less from {peer} than from this node; use the command line"
             )));
@@ -166,7 +192,9 @@ impl Upstream {
         if own.has_tls {
             flags.push(("--tls", String::new()));
         }
-        if let Some(login) = login {
+        if login.is_some_and(|login| login.groups.is_some()) {
+            flags.push(("--oauth-token-file", "TOKEN_FILE".to_owned()));
+        } else if let Some(login) = login {
             flags.push(("--sasl-user", login.user.clone()));
             if login.mechanism != SaslMechanism::Scram(ScramMechanism::Sha256) {
                 flags.push(("--sasl-mechanism", login.mechanism.name().to_owned()));
@@ -233,8 +261,7 @@ impl Upstream {
 }
 
 pub const CLIENT_ID: &str = "thalweg-console";
-const NO_LOGIN: &str =
-    "the console logs in by password; add a SASL listener with SCRAM, or name one with --console-listener";
+const NO_LOGIN: &str = "the console logs in by password or access token; add a SASL listener with SCRAM, or name one with --console-listener";
 const USE_BROKER: &str = "this node is only a coordinator and cannot log in, so open the console of a broker";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

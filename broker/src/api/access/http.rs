@@ -6,7 +6,7 @@ use thalweg_model::acl::CLUSTER_NAME;
 
 use super::table::{Action, Row, TABLE};
 use crate::api::services::Services;
-use crate::machine::api::authorizer::Query;
+use crate::machine::api::authorizer::{Groups, Query};
 
 /// An HTTP row of the permission table.
 #[derive(Clone, Copy, Debug)]
@@ -25,10 +25,10 @@ impl HttpRoute {
 
     /// # Errors
     /// The missing permission, in words for the client.
-    pub fn authorize(self, services: &Services, principal: &str, host: IpAddr) -> Result<(), String> {
+    pub fn authorize(self, services: &Services, principal: &str, groups: &Groups, host: IpAddr) -> Result<(), String> {
         let image = services.next_image();
         for &(resource_type, operation) in self.0.needs {
-            let query = Query { principal, host, operation, resource_type, name: CLUSTER_NAME };
+            let query = Query { principal, groups, host, operation, resource_type, name: CLUSTER_NAME };
             if !services.authorizer.decide(&image, query).is_allowed() {
                 services.metrics.authorization_denials.inc();
                 return Err(format!("{principal} needs {operation} on {resource_type}"));

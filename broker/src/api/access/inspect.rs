@@ -197,7 +197,8 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::Placement => on_cluster("placement"),
         Question::Order => on_cluster("order"),
         Question::Traffic => on_cluster("traffic"),
-        Question::Throughput | Question::Lags => on_cluster("traffic"),
+        Question::Throughput => on_cluster("traffic"),
+        Question::Usage | Question::Lags => Need::EachItem,
         Question::Diagnoses if subject.is_empty() => Need::EachItem,
         Question::LagHistory | Question::Diagnoses | Question::Pause | Question::LastReset => {
             on("group", ResourceType::Group, subject.clone())
@@ -224,8 +225,8 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::TopicLink => on("topic-link", ResourceType::Topic, subject.clone()),
         Question::LinkedSchemas => Need::EachItem,
         Question::DeleteStray => on_cluster("delete-stray"),
-        // It tells only about its own connection.
-        Question::Caller => Need::EachItem,
+        // They tell only about their own connection.
+        Question::Caller | Question::Rights => Need::EachItem,
         Question::Access => on_cluster("access"),
         Question::Exposure => on_cluster("exposure"),
         Question::Replicas => match serde_json::from_str(subject).ok()? {

@@ -131,7 +131,7 @@ impl<'a> Access<'a> {
         self.denial(ResourceType::Cluster, CLUSTER_NAME)
     }
 
-    fn allows_any(&self, resource_type: ResourceType) -> bool {
+    pub fn allows_any(&self, resource_type: ResourceType) -> bool {
         self.allows(resource_type, WILDCARD)
             || self.operation(resource_type).is_some_and(|operation| {
                 self.services.authorizer.allows_any(&self.image, self.query(operation, resource_type, WILDCARD))
@@ -164,6 +164,7 @@ impl<'a> Access<'a> {
     }
 
     fn query<'q>(&'q self, operation: Operation, resource_type: ResourceType, name: &'q str) -> Query<'q> {
-        Query { principal: &self.caller.principal, host: self.cx.connection.peer.ip(), operation, resource_type, name }
+        let Caller { principal, groups, .. } = &*self.caller;
+        Query { principal, groups, host: self.cx.connection.peer.ip(), operation, resource_type, name }
     }
 }

@@ -3,11 +3,12 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use thalweg_model::acl::{Hosts, Permission, WILDCARD};
+use thalweg_model::acl::{Acl, Hosts, Permission, WILDCARD};
 use thalweg_security::scram::Mechanism;
 
 use crate::api::services::Services;
 use crate::cluster::endpoints::interfaces;
+use crate::machine::api::authorizer::Groups;
 
 impl Services {
     /// Returns a test of whether the stored password of `user` is still the present one. A deletion counts as a change.
@@ -24,12 +25,19 @@ impl Services {
 
     /// Whether an ACL with a host could allow `principal` more from this machine than from `client`.
     pub fn proxy_would_widen_access(&self, principal: &str, client: IpAddr) -> bool {
+        self.proxy_would_widen_access_of_member(principal, &Groups::default(), client)
+    }
+
+    /// As [`Services::proxy_would_widen_access`], for a user with `groups`.
+    #[doc(hidden)]
+    pub fn proxy_would_widen_access_of_member(&self, principal: &str, groups: &Groups, client: IpAddr) -> bool {
         if !self.authorizer.is_enabled || self.authorizer.is_super_user(principal) {
             return false;
         }
         let (image, own) = (self.next_image(), std::cell::LazyCell::new(interfaces));
         let with_host = image.acls.iter().filter(|acl| acl.host != WILDCARD);
-        with_host.filter(|acl| acl.principal == principal || acl.principal == "User:*").any(|acl| {
+        let applies = |acl: &&Acl| acl.principal == principal || acl.principal == "User:*" || groups.are_bound_by(acl);
+        with_host.filter(applies).any(|acl| {
             let Ok(hosts) = acl.host.parse::<Hosts>() else { return false };
             let has_own = |wanted| own.is_empty() || own.iter().any(|own| hosts.contains(own.address) == wanted);
             match acl.permission {

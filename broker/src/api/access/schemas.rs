@@ -13,7 +13,7 @@ use crate::api::caller::Caller;
 use crate::api::services::Services;
 use crate::config::security::{authenticates, has_configured_user};
 use crate::config::{ListenerConfig, Properties, authorizer};
-use crate::machine::api::authorizer::Query;
+use crate::machine::api::authorizer::{Groups, Query};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -28,6 +28,7 @@ pub enum SchemaOperation {
 pub struct SchemaAccess {
     services: Arc<Services>,
     principal: String,
+    groups: Groups,
     host: IpAddr,
 }
 
@@ -49,8 +50,13 @@ impl SchemaAccess {
         authorizer::stated(&services.config.properties).is_none() && !services.registered_id().is_some_and(is_admitted)
     }
 
-    pub(crate) fn new(services: Arc<Services>, principal: String, host: IpAddr) -> SchemaAccess {
-        SchemaAccess { services, principal, host: host.to_canonical() }
+    pub(crate) fn new(services: Arc<Services>, principal: String, groups: Groups, host: IpAddr) -> SchemaAccess {
+        SchemaAccess { services, principal, groups, host: host.to_canonical() }
+    }
+
+    /// For a user whose access token the web console has checked.
+    pub fn of_console_token(services: Arc<Services>, user: &str, groups: Groups, host: IpAddr) -> SchemaAccess {
+        SchemaAccess::new(services, Caller::new(Some(user), true).principal, groups, host)
     }
 
     /// For a user whose password the web console has checked, or for its visitor without a login.
@@ -69,7 +75,7 @@ impl SchemaAccess {
             }
             Some(_) | None => {}
         }
-        Ok(SchemaAccess::new(Arc::clone(&services), Caller::new(user, true).principal, host))
+        Ok(SchemaAccess::new(Arc::clone(&services), Caller::new(user, true).principal, Groups::default(), host))
     }
 
     pub fn principal(&self) -> &str {
@@ -82,15 +88,17 @@ impl SchemaAccess {
     }
 
     /// For a caller on a Kafka listener.
-    pub(crate) fn may_read(services: &Services, principal: &str, host: IpAddr, subject: &str) -> bool {
-        let query = SchemaAccess::query_of(principal, host.to_canonical(), SchemaOperation::Read, Some(subject));
+    pub(crate) fn may_read(services: &Services, caller: &Caller, host: IpAddr, subject: &str) -> bool {
+        let Caller { principal, groups, .. } = caller;
+        let query =
+            SchemaAccess::query_of(principal, groups, host.to_canonical(), SchemaOperation::Read, Some(subject));
         services.authorizer.decide(&services.next_image(), query).is_allowed()
     }
 
     /// Audits a denial, and returns the missing permission. That names no topic, because the client may only have given an id.
     pub fn deny(&self, operation: SchemaOperation, subject: Option<&str>) -> String {
         let (services, query) = (&self.services, self.query(operation, subject));
-        let Query { principal, host, operation, resource_type, name } = query;
+        let Query { principal, host, operation, resource_type, name, .. } = query;
         services.metrics.authorization_denials.inc();
         if let Some(skipped_count) = services.denial_limit.admit(services.clock.mono()) {
             let reason = services.authorizer.decide(&services.next_image(), query).to_string();
@@ -105,11 +113,12 @@ impl SchemaAccess {
     }
 
     fn query<'a>(&'a self, operation: SchemaOperation, subject: Option<&'a str>) -> Query<'a> {
-        SchemaAccess::query_of(&self.principal, self.host, operation, subject)
+        SchemaAccess::query_of(&self.principal, &self.groups, self.host, operation, subject)
     }
 
     fn query_of<'a>(
         principal: &'a str,
+        groups: &'a Groups,
         host: IpAddr,
         operation: SchemaOperation,
         subject: Option<&'a str>,
@@ -124,7 +133,7 @@ impl SchemaAccess {
         };
         let (resource_type, operation) = Row::of(Action::Schemas(verb)).expect("each verb has a row").needs[0];
         let name = subject.filter(|_| resource_type == ResourceType::Topic).map_or(CLUSTER_NAME, topic_of);
-        Query { principal, host, operation, resource_type, name }
+        Query { principal, groups, host, operation, resource_type, name }
     }
 }
 

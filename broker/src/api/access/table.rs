@@ -153,6 +153,7 @@ table! {
     Inspect("cleaner") => [(Topic, Describe)];
     Inspect("tiers") => [(Topic, Describe)];
     Inspect("topic-link") => [(Topic, Describe)];
+    Inspect("usage") => [(Topic, Describe)].or(Describe);
     Inspect("verify") => [(Topic, Read), (Cluster, Describe)];
     Inspect("digest") => [(Topic, Read), (Cluster, Describe)];
     Inspect("node") => [(Cluster, Describe)];

@@ -1,18 +1,22 @@
 //! The Inspect requests that explain a principal's rights.
 
 use thalweg_model::acl::{CLUSTER_NAME, Operation, ResourceType};
-use thalweg_wire::access::{AccessReport, AccessRequest, CallerReport};
+use thalweg_wire::Api;
+use thalweg_wire::access::{AccessReport, AccessRequest, CallerReport, Membership, Rights, RightsRequest};
 
-use crate::api::access::table::TABLE;
+use crate::api::access::Access;
+use crate::api::access::table::{Action, TABLE};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
-use crate::machine::api::authorizer::Query;
+use crate::machine::api::authorizer::{Groups, Query};
 
 /// `None` if the subject is malformed.
 pub fn explain(services: &Services, cx: &RequestContext, subject: &str) -> Option<AccessReport> {
     let request: AccessRequest = serde_json::from_str(subject).ok()?;
+    let groups = Groups::of_token(Some(serde_json::from_str::<Membership>(subject).ok()?.groups));
     let query = Query {
         principal: &request.principal,
+        groups: &groups,
         host: request.host.unwrap_or(cx.connection.peer.ip()).to_canonical(),
         operation: Operation::from_code(request.operation)?,
         resource_type: ResourceType::from_code(request.resource_type)?,
@@ -41,9 +45,53 @@ pub fn caller(services: &Services, cx: &RequestContext) -> CallerReport {
     let (caller, authorizer) = (cx.caller(), &services.authorizer);
     CallerReport {
         principal: caller.principal.clone(),
-        groups: Vec::new(),
+        groups: caller.groups.principals().to_vec(),
         host: Some(cx.connection.peer.ip().to_canonical()),
         is_restricted: authorizer.is_enabled && !authorizer.is_super_user(&caller.principal),
         is_open_without_acl: authorizer.opens_without_acls(),
     }
 }
+
+/// What the caller may do with each named resource. `None` if the subject is malformed or too large.
+pub fn rights(services: &Services, cx: &RequestContext, subject: &str) -> Option<Vec<Rights>> {
+    if subject.len() > RIGHTS_BYTES_MAX {
+        return None;
+    }
+    let RightsRequest { resource_type, names } = serde_json::from_str(subject).ok()?;
+    let (resource_type, access) = (ResourceType::from_code(resource_type)?, Access::of(services, cx));
+    let of = |name: &String| {
+        let rights = RIGHTS.iter().filter(|(asked, ..)| *asked == resource_type).map(|&(_, right, action)| {
+            let is_allowed = access.as_ref().map(|access| access.to(action)).is_none_or(|access| match action {
+                Action::Api(Api::CreateTopics) | Action::Schemas(_) => access.allows_any(ResourceType::Topic),
+                _ => access.allows(resource_type, name),
+            });
+            (right.to_owned(), is_allowed)
+        });
+        rights.collect::<Rights>()
+    };
+    // The rights on any topic take a scan of the ACLs.
+    let names_max = if resource_type == ResourceType::Cluster { 1 } else { RightsRequest::NAMES_MAX };
+    (names.len() <= names_max).then(|| names.iter().map(of).collect())
+}
+
+/// The name of each right, and an action that needs it. `create_topic` and `register_schema` hold if they do for any topic.
+const RIGHTS: [(ResourceType, &str, Action); 17] = [
+    (ResourceType::Cluster, "describe", Action::Inspect("node")),
+    (ResourceType::Cluster, "describe_configs", Action::Api(Api::DescribeConfigs)),
+    (ResourceType::Cluster, "alter", Action::Api(Api::CreateAcls)),
+    (ResourceType::Cluster, "alter_configs", Action::Api(Api::AlterConfigs)),
+    (ResourceType::Cluster, "move", Action::Inspect("order")),
+    (ResourceType::Cluster, "create_topic", Action::Api(Api::CreateTopics)),
+    (ResourceType::Cluster, "register_schema", Action::Schemas("register")),
+    (ResourceType::Topic, "read", Action::Api(Api::Fetch)),
+    (ResourceType::Topic, "write", Action::Api(Api::Produce)),
+    (ResourceType::Topic, "alter", Action::Api(Api::CreatePartitions)),
+    (ResourceType::Topic, "trim", Action::Api(Api::DeleteRecords)),
+    (ResourceType::Topic, "delete", Action::Api(Api::DeleteTopics)),
+    (ResourceType::Topic, "describe_configs", Action::Api(Api::DescribeConfigs)),
+    (ResourceType::Topic, "alter_configs", Action::Api(Api::AlterConfigs)),
+    (ResourceType::Group, "read", Action::Api(Api::OffsetCommit)),
+    (ResourceType::Group, "delete", Action::Api(Api::DeleteGroups)),
+    (ResourceType::Group, "pause", Action::Inspect("group-pause")),
+];
+const RIGHTS_BYTES_MAX: usize = 256 << 10;

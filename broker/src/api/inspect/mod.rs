@@ -22,11 +22,15 @@ mod resets;
 mod schemas;
 mod tier;
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
+use thalweg_model::acl::ResourceType;
 use thalweg_model::{ErrorCode, Timestamp};
 use thalweg_proto::v1;
 use thalweg_storage::retention::{DeleteReason, KeepReason, SegmentAge, Verdict};
 use thalweg_storage::{LogConfig, LogError};
+use thalweg_wire::history::TopicUsage;
 use thalweg_wire::inspect::{
     CauseReport, GroupReport, MemberReport, MoveReport, PartitionReport, PartitionTraffic, ProgressReport,
     RebalanceReport, SegmentReport, TopicReport, TrafficReport,
@@ -36,6 +40,7 @@ use thalweg_wire::{Question, TypedQuestion, typed};
 
 use self::local_retention::LocalRetention;
 use crate::api::access::Access;
+use crate::api::access::table::Action;
 use crate::api::group_gateway::code_and_message;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -92,6 +97,7 @@ async fn answer(
             Placement => placement::answer(services, &subject).await.map_err(explained)?,
             Access => access::explain(services, cx, &subject).ok_or(INVALID)?,
             Caller => access::caller(services, cx),
+            Rights => access::rights(services, cx, &subject).ok_or(INVALID)?,
             Exposure => services.exposure.get().ok_or(INVALID)?.report(services.clock.wall()),
             Queues => reports::visible(services, cx, &subject).await.map_err(explained)?,
             LedQueues => reports::led(services, &subject).await.map_err(explained)?,
@@ -104,6 +110,7 @@ async fn answer(
             Limits => services.limit_usage.report(services),
             ChangeLimit => Box::pin(limits::change(services, &subject)).await.map(|()| true).map_err(explained)?,
             Traffic => traffic(services),
+            Usage => usage(services, cx),
             Throughput => services.history.lock().throughput().iter().copied().collect(),
             LagHistory => history::lag_history(services, cx, &subject).await?,
             Lags => history::lags(services, cx).await?,
@@ -157,6 +164,23 @@ fn traffic(services: &Services) -> TrafficReport {
         (measured != Some([0, 0])).then_some(PartitionTraffic { topic, partition, bytes_in, bytes_out })
     });
     TrafficReport { partitions: told.collect() }
+}
+
+fn usage(services: &Services, cx: &RequestContext) -> BTreeMap<String, TopicUsage> {
+    let mut topics = BTreeMap::<String, TopicUsage>::new();
+    for partition in services.partitions.all() {
+        topics.entry(partition.topic.to_string()).or_default().size_bytes += partition.view().size_bytes();
+    }
+    for partition in traffic(services).partitions {
+        let usage = topics.entry(partition.topic).or_default();
+        usage.bytes_in += partition.bytes_in;
+        usage.bytes_out += partition.bytes_out;
+    }
+
+    if let Some(access) = Access::of(services, cx).map(|access| access.to(Action::Inspect("usage"))) {
+        topics.retain(|topic, _| access.allows(ResourceType::Topic, topic));
+    }
+    topics
 }
 
 type Refused = (ErrorCode, Option<String>);

@@ -26,6 +26,6 @@ pub(super) async fn answer(
     let registry = services.links.registry();
     let registry = registry.ok_or_else(|| (ErrorCode::InvalidRequest, "this broker has no registry".to_owned()))?;
     let (caller, host) = (cx.caller(), cx.connection.peer.ip());
-    let may_read = |subject: &str| SchemaAccess::may_read(services, &caller.principal, host, subject);
+    let may_read = |subject: &str| SchemaAccess::may_read(services, &caller, host, subject);
     registry.answer(question, &may_read).await.map_err(|cause| (ErrorCode::CoordinatorNotAvailable, cause))
 }

@@ -228,6 +228,7 @@ pub const PROPERTIES: &[Property] = &[
     number("sasl.oauthbearer.clock.skew.seconds", Int, "30", 0, Broker, "the tolerance for the exp and nbf claims of an access token"),
     other("sasl.oauthbearer.expected.audience", List, "", Broker, "an access token must name one of these audiences"),
     other("sasl.oauthbearer.expected.issuer", Text, "", Broker, "the iss claim that an access token must have"),
+    other("sasl.oauthbearer.groups.claim.name", Text, "", Broker, "the claim of an access token that lists the user's groups, for ACLs of Group:NAME"),
     other("sasl.oauthbearer.jwks.endpoint.ca.location", Text, "", Broker, "PEM file with the CA of an https: JWKS URL; if empty, the system's CAs"),
     number("sasl.oauthbearer.jwks.endpoint.refresh.ms", Long, "3600000", 2_000, Broker, "how often the JWKS is downloaded; a file is read every 2 s"),
     other("sasl.oauthbearer.jwks.endpoint.token.location", Text, "", Broker, "file with a bearer token for the JWKS URL, as Kubernetes' API server wants; read at each download"),

@@ -6,7 +6,7 @@ use std::fmt;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use thalweg_model::acl::{Acl, Hosts, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use thalweg_model::acl::{Acl, GROUP_PREFIX, Hosts, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use thalweg_proto::LEVEL_OF_SECURITY;
 
 use crate::config::{Properties, authorizer, keys};
@@ -23,10 +23,20 @@ pub struct Authorizer {
 #[derive(Clone, Copy, Debug)]
 pub struct Query<'a> {
     pub principal: &'a str,
+    pub groups: &'a Groups,
     pub host: IpAddr,
     pub operation: Operation,
     pub resource_type: ResourceType,
     pub name: &'a str,
+}
+
+/// The groups of a user. Only an access token gives any.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Groups {
+    /// Such as `Group:shop`. Invariant: sorted, without repeats.
+    principals: Vec<String>,
+    /// The user has a token, but the listener names no claim for groups. Every Deny for a group then applies.
+    is_unknown: bool,
 }
 
 /// The rule that decides a [`Query`].
@@ -36,6 +46,8 @@ pub enum Decision<'a> {
     Disabled,
     NotLoaded,
     Acl(&'a Acl),
+    /// A Deny for a group that the user may be in.
+    UnknownGroups(&'a Acl),
     AllowedWithoutAcl,
     NoMatch,
     NotExplicit,
@@ -80,6 +92,9 @@ impl Authorizer {
             }
             for acl in matching(rules, query) {
                 match acl.permission {
+                    Permission::Deny if query.groups.is_unknown && acl.principal.starts_with(GROUP_PREFIX) => {
+                        return Decision::UnknownGroups(acl);
+                    }
                     Permission::Deny => return Decision::Acl(acl),
                     Permission::Allow if decision == Decision::NoMatch => decision = Decision::Acl(acl),
                     Permission::Allow => {}
@@ -107,12 +122,32 @@ impl Authorizer {
     }
 }
 
+impl Groups {
+    /// `names` is `None` if the token's groups were not read.
+    pub fn of_token(names: Option<Vec<String>>) -> Groups {
+        let principals = BTreeSet::from_iter(names.iter().flatten().map(|name| format!("{GROUP_PREFIX}{name}")));
+        Groups { principals: Vec::from_iter(principals), is_unknown: names.is_none() }
+    }
+
+    pub fn principals(&self) -> &[String] {
+        &self.principals
+    }
+
+    /// Whether `acl` is for a group, and applies to a user with these.
+    pub fn are_bound_by(&self, acl: &Acl) -> bool {
+        if self.is_unknown {
+            return acl.permission == Permission::Deny && acl.principal.starts_with(GROUP_PREFIX);
+        }
+        self.principals.binary_search(&acl.principal).is_ok()
+    }
+}
+
 impl Decision<'_> {
     pub fn is_allowed(self) -> bool {
         match self {
             Decision::SuperUser | Decision::Disabled | Decision::AllowedWithoutAcl => true,
             Decision::Acl(acl) => acl.permission == Permission::Allow,
-            Decision::NotLoaded | Decision::NoMatch | Decision::NotExplicit => false,
+            Decision::UnknownGroups(_) | Decision::NotLoaded | Decision::NoMatch | Decision::NotExplicit => false,
         }
     }
 
@@ -126,6 +161,10 @@ impl fmt::Display for Decision<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Decision::Acl(acl) => return write!(f, "ACL: {acl}"),
+            Decision::UnknownGroups(acl) => {
+                let key = keys::SASL_OAUTHBEARER_GROUPS_CLAIM_NAME;
+                return write!(f, "ACL: {acl}, which applies to every access token until {key} is set");
+            }
             Decision::SuperUser => "the principal is in super.users",
             Decision::Disabled => "authorizer.enable is false",
             Decision::NotLoaded => "the feature level has no ACLs; run: thalweg cluster upgrade finalize",
@@ -204,9 +243,14 @@ impl AclIndex {
 }
 
 fn matching<'a>(rules: &'a Rules, query: Query<'_>) -> impl Iterator<Item = &'a Acl> {
-    let Query { host, operation, .. } = query;
+    let Query { groups, host, operation, .. } = query;
     let entries = [rules.get(query.principal), rules.get("User:*")].into_iter().flatten().flatten();
+    // The semicolon follows the colon in ASCII.
+    let of_groups = (groups.is_unknown || !groups.principals.is_empty())
+        .then(|| rules.range::<str, _>((Bound::Included(GROUP_PREFIX), Bound::Excluded("Group;"))));
+    let of_groups = of_groups.into_iter().flatten().flat_map(|(_, entries)| entries);
     entries
+        .chain(of_groups.filter(move |(acl, _)| groups.are_bound_by(acl)))
         .filter(move |(acl, hosts)| applies_to(acl, operation) && hosts.is_some_and(|hosts| hosts.contains(host)))
         .map(|(acl, _)| &**acl)
 }

@@ -22,11 +22,12 @@ use self::key_source::Jwks;
 use self::stored_keys::StoredKeys;
 use super::crypto_pool::CryptoPool;
 use crate::config::oauth::OAuthSettings;
+use crate::machine::api::authorizer::Groups;
 use crate::metrics::Metrics;
 
 #[derive(Debug)]
 pub(crate) struct TokenValidator {
-    listener: String,
+    pub listener: String,
     settings: OAuthSettings,
     stored: Option<StoredKeys>,
     loaded: watch::Sender<Loaded>,
@@ -98,7 +99,7 @@ impl TokenValidator {
         token: &Secret,
         clock: &Clock,
         pool: &CryptoPool,
-    ) -> io::Result<Result<Grant, TokenRefusal>> {
+    ) -> io::Result<Result<(Grant, Groups), TokenRefusal>> {
         let (began, mut loaded) = (Instant::now(), self.loaded.subscribe());
         // Set after the first check, so that a wait for the pool does not use up the time for the reload.
         let mut asked_at: Option<Instant> = None;
@@ -108,9 +109,12 @@ impl TokenValidator {
                 (loaded.jwks.clone(), loaded.attempted_at >= began)
             };
             let (token, rules, clock) = (token.clone(), self.settings.rules.clone(), clock.clone());
+            let groups_claim = self.settings.groups_claim.clone();
             let check = move || {
                 let (no_keys, now) = (KeySet::default(), Duration::from_millis(clock.bounds().latest.0.unsigned_abs()));
-                jwks.as_ref().map_or(&no_keys, |jwks| &jwks.keys).check(token.expose(), &rules, now)
+                let keys = jwks.as_ref().map_or(&no_keys, |jwks| &jwks.keys);
+                let checked = keys.check_member(token.expose(), &rules, groups_claim.as_deref(), now);
+                checked.map(|(grant, names)| (grant, Groups::of_token(names)))
             };
             let outcome = pool.run(check).await?;
             if is_current || !outcome.as_ref().is_err_and(|refusal| refusal.error == TokenError::UnknownKey) {

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD, are_opposed};
+use thalweg_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD, are_opposed, share_a_user};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, TopicId};
 use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
+use thalweg_proto::LEVEL_OF_USER_GROUPS;
 use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
@@ -100,8 +101,10 @@ impl Change<'_> {
         let refused = changes.iter().zip(&results).filter(|(one, result)| result.is_err() && takes_right(one));
         let refused: Vec<(Acl, Checked)> =
             refused.filter_map(|(one, result)| Some((one.to_acl()?, result.clone()))).collect();
+        let has_groups = self.state.feature_level(crate::registry::features::VERSION) >= LEVEL_OF_USER_GROUPS;
+        let opposes = |one: &Acl, other: &Acl| are_opposed(one, other) && (has_groups || share_a_user(one, other));
         for (one, result) in changes.iter().zip(&mut results).filter(|(one, _)| !takes_right(one)) {
-            let opposed = one.to_acl().and_then(|acl| refused.iter().find(|(other, _)| are_opposed(&acl, other)));
+            let opposed = one.to_acl().and_then(|acl| refused.iter().find(|(other, _)| opposes(&acl, other)));
             if let Some((_, refusal)) = opposed {
                 result.clone_from(refusal);
             }

@@ -71,11 +71,12 @@ fn normalized(key: &str, value: &str) -> String {
 
 const ABOUT: &str = "access settings";
 const AUTHORIZER: &str = "authorizer.enable";
-const KEYS: [&str; 8] = [
+const KEYS: [&str; 9] = [
     "allow.everyone.if.no.acl.found",
     "sasl.enabled.mechanisms",
     "sasl.oauthbearer.expected.audience",
     "sasl.oauthbearer.expected.issuer",
+    "sasl.oauthbearer.groups.claim.name",
     "sasl.oauthbearer.sub.claim.name",
     "ssl.client.auth",
     "ssl.principal.mapping.rules",

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use thalweg_client::admin::Admin;
 use thalweg_client::{ClientError, Metadata, PartitionInfo};
 use thalweg_model::NodeId;
+use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
 
 use super::Check;
 use super::obstacles::Survey;
@@ -14,6 +15,11 @@ use crate::commands::Commands;
 pub async fn without_arriving_replicas(admin: &Admin, cluster: &Metadata) -> Metadata {
     let mut settled = cluster.clone();
     if !cluster.topics.values().flat_map(|topic| &topic.partitions).any(lacks_replica) {
+        return settled;
+    }
+    // A denial would be a line in the audit log, and a warning of `doctor`.
+    let rights = admin.rights(ResourceType::Cluster, &[CLUSTER_NAME.to_owned()]).await.unwrap_or_default();
+    if rights.iter().any(|rights| rights.get("describe") == Some(&false)) {
         return settled;
     }
     let nodes = |ids: Vec<i32>| ids.into_iter().map(NodeId).collect::<Vec<_>>();

@@ -37,13 +37,17 @@ impl TopicDetails {
     ) -> Result<TopicDetails, Failure> {
         let admin = &client.admin();
         let topic = admin.topic(name).await?;
-        let configs = match admin.describe_configs(&ConfigResource::Topic(name.to_owned())).await {
-            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
-                notes.push(format!("the configuration is not shown: it needs DescribeConfigs on topic {name}"));
-                Vec::new()
-            }
-            configs => configs?,
+        let configs = match super::policies::with_visible_configs(admin, vec![name.to_owned()]).await?.pop() {
+            Some(name) => match admin.describe_configs(&ConfigResource::Topic(name)).await {
+                Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => None,
+                configs => Some(configs?),
+            },
+            None => None,
         };
+        let configs = configs.unwrap_or_else(|| {
+            notes.push(format!("the configuration is not shown: it needs DescribeConfigs on topic {name}"));
+            Vec::new()
+        });
         let tiers = Tiers::fetch(admin, &topic, notes).await;
         // Partitions without a serving leader are shown as such; the others' ends are asked for.
         let mut led = topic.clone();

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_client::admin::Admin;
+use thalweg_model::acl::ResourceType;
 
 use crate::failure::Failure;
 
@@ -10,7 +11,7 @@ pub type Policy = BTreeMap<&'static str, Option<String>>;
 
 /// By topic. Leaves out the topics whose configuration the user may not see.
 pub async fn policies(admin: &Admin) -> Result<BTreeMap<String, Policy>, Failure> {
-    let mut names: Vec<String> = admin.topics().await?.into_keys().collect();
+    let mut names = with_visible_configs(admin, admin.topics().await?.into_keys().collect()).await?;
     let mut policies: BTreeMap<String, Policy> = BTreeMap::new();
     for key in POLICY_KEYS {
         for some in names.chunks(TOPICS_AT_ONCE) {
@@ -22,6 +23,13 @@ pub async fn policies(admin: &Admin) -> Result<BTreeMap<String, Policy>, Failure
         names.retain(|name| policies.contains_key(name));
     }
     Ok(policies)
+}
+
+/// Leaves out the topics for which DescribeConfigs would be denied, if the brokers tell.
+pub(super) async fn with_visible_configs(admin: &Admin, topics: Vec<String>) -> Result<Vec<String>, Failure> {
+    let rights = admin.rights(ResourceType::Topic, &topics).await?;
+    let visible = topics.into_iter().zip(rights).filter(|(_, rights)| rights.get("describe_configs") != Some(&false));
+    Ok(visible.map(|(topic, _)| topic).collect())
 }
 
 const POLICY_KEYS: [&str; 4] = ["cleanup.policy", "retention.ms", "retention.bytes", "retention.groups"];

@@ -35,7 +35,7 @@ impl Resources {
 /// The options that describe ACLs to add, list or delete.
 #[derive(Debug, Args)]
 pub struct Selection {
-    /// Such as User:alice or alice; 'User:*' is everyone
+    /// Such as User:alice, alice or Group:shop; 'User:*' is everyone
     #[arg(long, value_parser = principal)]
     principal: Option<String>,
     #[command(flatten)]

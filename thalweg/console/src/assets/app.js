@@ -13,6 +13,7 @@ import { schemas } from "./pages/schemas.js";
 import { topics } from "./pages/topics.js";
 import { transactions } from "./pages/transactions.js";
 import { leavePage } from "./panel.js";
+import { briefly, cluster, may } from "./rights.js";
 
 /** @type {{path: string, name: string, key: string, page: (...path: string[]) => Child, icon: string, needs?: keyof Rights}[]} */
 const SECTIONS = [
@@ -33,16 +34,17 @@ const main = h("main", { tabIndex: -1 });
 const navigation = h("nav", { ariaLabel: "Sections" });
 const brand = () => h("div", "brand", h("img", { src: "assets/icon.svg", alt: "" }), "Thalweg");
 
-/** The user's rights on the cluster; undefined while they are not known. @type {Rights | undefined} */
-let rights;
-const permitted = () => SECTIONS.filter(({ needs }) => !needs || rights?.[needs] !== false);
+/** A login proxy adds the identity provider's token to each request. */
+let hasAccessToken = false;
+const permitted = () => SECTIONS.filter(({ needs }) => !needs || may(needs));
 
 async function start(isAfterLogin = false) {
   try {
-    const { needs_login, user, version } = (await get("session")).data;
+    const { needs_login, user, has_access_token, version } = (await get("session")).data;
+    hasAccessToken = has_access_token;
     if (needs_login && user === null) return showLogin();
     await loadRights(isAfterLogin);
-    const account = user !== null && [h("strong", "", user), button("Log out", logOut, "quiet")];
+    const account = user !== null && [h("strong", "", user), !hasAccessToken && button("Log out", logOut, "quiet")];
     const tools = [button("Switch theme", switchTheme, "quiet"), button("Keyboard shortcuts", showShortcuts, "quiet wide")];
     const side = h("aside", "", brand(), navigation, h("footer", "", account, tools, muted(`Version ${version}`)));
     fill(document.body, button("Skip to content", () => main.focus(), "skip"), side, main, toasts);
@@ -52,22 +54,19 @@ async function start(isAfterLogin = false) {
   }
 }
 
-/**
- * Waits only briefly, because the pages must also show a cluster that does not respond.
- * @param {boolean} isAfterLogin the address may then still be that of the previous user
- */
+/** @param {boolean} isAfterLogin the address may then still be that of the previous user */
 async function loadRights(isAfterLogin) {
-  rights = undefined;
+  cluster.rights = undefined;
   const token = localStorage.getItem(TOKEN);
   const load = async () => {
     const reply = await get("cluster/rights").catch(() => undefined);
     if (token !== localStorage.getItem(TOKEN)) return;
-    rights = reply?.data;
+    cluster.rights = reply?.data;
     const isDenied = SECTIONS.some((section) => section.path === addressPath()[0] && !permitted().includes(section));
     if (isAfterLogin && isDenied) history.replaceState(null, "", address(""));
-    if (permitted().length < SECTIONS.length) showPage();
+    if (Object.values(cluster.rights ?? {}).includes(false)) showPage();
   };
-  await Promise.race([load(), new Promise((resolve) => setTimeout(resolve, 2_000))]);
+  await briefly(load());
 }
 
 function showLogin() {
@@ -89,7 +88,11 @@ function showLogin() {
       password.select();
     }
   };
-  fill(document.body, h("main", "login card", brand(), muted("Log in as a Kafka user. Your ACLs apply."), form));
+  const refusal = hasAccessToken && [
+    h("p", "notice warn", "Your single sign-on has expired or is not accepted. The node's log has the cause."),
+    button("Sign on again", () => location.reload()),
+  ];
+  fill(document.body, h("main", "login card", brand(), refusal, muted("Log in as a Kafka user. Your ACLs apply."), form));
   user.focus();
 }
 

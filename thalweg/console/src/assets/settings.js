@@ -4,13 +4,17 @@ import { button, h, mono, muted } from "./dom.js";
 import { NONE, bytes, span } from "./format.js";
 import { controls, text } from "./table.js";
 
-/** Those that differ from the default come first. @param {import("./table.js").Table} table @param {Config[]} configs @param {(config: Config) => void} edit */
-export function settings(table, configs, edit) {
+/**
+ * Those that differ from the default come first.
+ * @param {import("./table.js").Table} table @param {Config[]} configs @param {(config: Config) => void} edit
+ * @param {(control: HTMLElement) => Child} offer leaves out the control of a user who may not edit
+ */
+export function settings(table, configs, edit, offer) {
   return table.show(configs.toSorted((a, b) => Number(a.source === "default") - Number(b.source === "default")), [
     text("Setting", (row) => row.name, (row) => h("span", "mono setting", row.name)),
     text("Value", (row) => row.value, (row) => [mono(row.value || NONE), h("small", "aside nowrap", readable(row))]),
     text("Source", (row) => row.source, ({ source }) => (source === "default" ? h("span", "nowrap", muted(source)) : h("span", "chip info", source))),
-    controls((row) => !row.read_only && button("Edit", () => edit(row), "quiet", `Edit ${row.name}`)),
+    controls((row) => !row.read_only && offer(button("Edit", () => edit(row), "quiet", `Edit ${row.name}`))),
   ]);
 }
 

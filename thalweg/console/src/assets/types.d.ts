@@ -72,7 +72,10 @@ type Link = Copy & {
   link: string; settings: { bootstrap: string[] }; topic_count: number; promoted_count: number; problems: (Fault & { serious: boolean })[];
 };
 type LinkWarning = { kind: string; subject: string; text: string };
-type Rights = { describe: boolean; describe_configs: boolean };
+type Right =
+  | "describe" | "describe_configs" | "alter" | "alter_configs" | "move" | "create_topic" | "register_schema"
+  | "read" | "write" | "trim" | "delete" | "pause";
+type Rights = Partial<Record<Right, boolean>>;
 type Acl = Record<"principal" | "permission" | "operation" | "resource_type" | "name" | "pattern" | "host", string>;
 /** In an entity, null is the default and a missing part means all. */
 type Quota = {
@@ -87,7 +90,7 @@ type ThrottledUser = { user: string; quota: string; paused_ms: Int64; age_ms: In
 type Findings = { warnings: string[]; findings: string };
 
 interface Routes {
-  session: { needs_login: boolean; user: string | null; version: string };
+  session: { needs_login: boolean; user: string | null; has_access_token: boolean; version: string };
   login: { token: string };
   logout: null;
   "cluster/health": { healthy: boolean; checks: (Fault & { check: string; status: "ok" | "bad" | "unknown"; detail: string })[]; problems: Fault[]; warnings: Fault[] };

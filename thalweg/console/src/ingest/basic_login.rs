@@ -12,19 +12,21 @@ use base64::engine::general_purpose::STANDARD;
 use crate::error::{ApiError, Result};
 use crate::sessions::{Credentials, Token};
 use crate::upstream::Login;
-use crate::{Console, LOGIN_BYTES_MAX, acquire, guard, too_many_logins};
+use crate::{Console, LOGIN_BYTES_MAX, TOKEN_REFUSED, acquire, too_many_logins};
 
 /// The session of a request, by token or by password. The login is `None` on a console without logins.
 pub async fn session(console: &Arc<Console>, peer: SocketAddr, headers: &HeaderMap) -> Result<(Token, Option<Login>)> {
     if !console.upstream.needs_login() {
         return Ok((Token::default(), None));
     }
-    let found = match (guard::bearer_token(headers), credentials(headers)) {
-        (Some(token), _) => console.sessions().find(token, Instant::now()).map(|login| (token.to_owned(), login)),
-        (None, Some(credentials)) => Some(by_password(console, peer, credentials).await?),
-        (None, None) => None,
+    let found = match credentials(headers) {
+        Some(credentials) => Some(by_password(console, peer, credentials).await?),
+        None => console.session_of(peer, headers).await?,
     };
-    let message = "send a user and password with Basic authentication, or a token from POST /api/v1/login";
+    let message = match console.access_token(headers) {
+        Some(_) => TOKEN_REFUSED,
+        None => "send a user and password with Basic authentication, or a token from POST /api/v1/login",
+    };
     let (token, login) = found.ok_or_else(|| ApiError::new(StatusCode::UNAUTHORIZED, message))?;
     Ok((token, Some(login)))
 }

@@ -14,6 +14,7 @@ use thalweg_client::admin::ConfigChange;
 use thalweg_client::admin::report::NodeReport;
 use thalweg_client::{BrokerInfo, ErrorCode};
 use thalweg_common::text::may_hold_secret;
+use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
 
 use super::{flags, live_brokers};
 use crate::call::{Call, Reply};
@@ -63,9 +64,21 @@ pub async fn throughput(call: &mut Call) -> Result<Reply> {
     Ok(Reply { data, command: None, notes })
 }
 
-/// Kafka's protocol has no request for one's own rights, so this tries a request that needs each.
 pub async fn rights(call: &mut Call) -> Result<Reply> {
+    let (topic, group) = (call.parameters.text("topic")?, call.parameters.text("group")?);
     call.parameters.finish()?;
+    let (resource_type, name) = match (topic, group) {
+        (None, None) => (ResourceType::Cluster, CLUSTER_NAME.to_owned()),
+        (Some(topic), None) => (ResourceType::Topic, topic),
+        (None, Some(group)) => (ResourceType::Group, group),
+        (Some(_), Some(_)) => return Err(ApiError::invalid("give either topic or group")),
+    };
+    let rights = call.admin().rights(resource_type, &[name]).await?.pop().unwrap_or_default();
+    if !rights.is_empty() || resource_type != ResourceType::Cluster {
+        return Ok(Reply { data: json!(rights), ..Reply::default() });
+    }
+
+    // An older broker does not tell, so this tries a request that needs each right.
     let is_allowed = |result: thalweg_client::Result<()>| match result {
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Ok(false),
         result => result.map(|()| true),

@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail};
 use axum::Router;
 use axum::extract::ConnectInfo;
 use axum::http::uri::Scheme;
-use axum::http::{HeaderValue, Request, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -27,6 +27,7 @@ use thalweg_broker::config::exposure::Exposure;
 use thalweg_broker::config::key::{Key, Text};
 use thalweg_broker::config::{Properties, keys};
 use thalweg_broker::http_gate::{HttpGate, HttpLogin, HttpRefusal};
+use thalweg_console::guard;
 use thalweg_node_tls::Mode;
 use thalweg_security::Secret;
 use thalweg_security::tls::{Identity, ServerFiles};
@@ -199,7 +200,7 @@ impl Connection {
     }
 
     async fn respond(self: Arc<Self>, mut request: Request<Incoming>) -> Result<Response, Infallible> {
-        if let Some(refusal) = self.refusal(request.uri().path(), request.headers().get(header::AUTHORIZATION)).await {
+        if let Some(refusal) = self.refusal(request.uri().path(), request.headers()).await {
             return Ok(refusal);
         }
         request.extensions_mut().insert(ConnectInfo(self.peer));
@@ -212,18 +213,26 @@ impl Connection {
         self.pages.clone().oneshot(request).await
     }
 
-    async fn refusal(&self, path: &str, authorization: Option<&HeaderValue>) -> Option<Response> {
+    async fn refusal(&self, path: &str, headers: &HeaderMap) -> Option<Response> {
         let security = self.security.as_ref().filter(|security| security.is_required)?;
         if !self.is_tls && !path.starts_with("/health/") {
             security.gate.login_failed(self.peer, None, "plain text on a TLS port");
             return Some((StatusCode::BAD_REQUEST, "this port needs TLS; use https://\n").into_response());
         }
-        let login = login(authorization, self.certificate.as_ref());
-        Some(match security.gate.admit(path, self.peer, login).await.err()? {
+        let login = login(headers.get(header::AUTHORIZATION), self.certificate.as_ref());
+        let admitted = match guard::access_token(headers) {
+            Some(token) => security.gate.admit_token(path, self.peer, token).await,
+            None => security.gate.admit(path, self.peer, login).await,
+        };
+        Some(match admitted.err()? {
             HttpRefusal::Denied(reason) => (StatusCode::FORBIDDEN, format!("{reason}\n")).into_response(),
             HttpRefusal::Unauthenticated => {
                 let challenge = [(header::WWW_AUTHENTICATE, CHALLENGE)];
-                (StatusCode::UNAUTHORIZED, challenge, "give a valid user and password, or a client certificate\n")
+                (
+                    StatusCode::UNAUTHORIZED,
+                    challenge,
+                    "give a valid user and password, access token or client certificate\n",
+                )
                     .into_response()
             }
         })

@@ -12,7 +12,7 @@ fn acl(text: &str) -> Acl {
         resource_type: ResourceType::Topic,
         name: words[3].trim_end_matches('+').to_owned(),
         pattern: if words[3].ends_with('+') { PatternType::Prefixed } else { PatternType::Literal },
-        principal: format!("User:{}", words[1]),
+        principal: if words[1].contains(':') { words[1].to_owned() } else { format!("User:{}", words[1]) },
         host: words.get(4).copied().unwrap_or("*").to_owned(),
         operation: words[2].parse().unwrap(),
         permission: words[0].parse().unwrap(),
@@ -32,7 +32,31 @@ fn authorizer(allows_without_acl: bool) -> Authorizer {
 
 fn query(operation: Operation, name: &str) -> Query<'_> {
     let host = "::ffff:10.1.2.3".parse().unwrap();
-    Query { principal: "User:a", host, operation, resource_type: ResourceType::Topic, name }
+    static NO_GROUPS: Groups = Groups { principals: Vec::new(), is_unknown: false };
+    Query { principal: "User:a", groups: &NO_GROUPS, host, operation, resource_type: ResourceType::Topic, name }
+}
+
+#[test]
+fn a_group_binds_its_members_and_its_deny_also_tokens_with_unknown_groups() {
+    let logins = [Groups::of_token(Some(vec!["y".into(), "x".into()])), Groups::default(), Groups::of_token(None)];
+    for (acls, expected) in [
+        ("Allow Group:x Read t+", [true, false, false]),
+        ("Allow Group:a Read t,Allow x Read t,Allow Group:xy Read t", [false, false, false]),
+        ("Allow a Read t,Deny Group:y All *", [false, true, false]),
+        ("Allow a Read t,Deny Group:z Read t", [true, true, false]),
+        ("Allow a Read t,Deny Group:y Write t,Deny Group:y Read t 10.9.9.9", [true, true, true]),
+        ("Allow Group:x Read t,Deny a Read t", [false, false, false]),
+    ] {
+        let image = image(acls);
+        let queries = logins.each_ref().map(|groups| Query { groups, ..query(Operation::Read, "t") });
+        assert_eq!(queries.map(|query| authorizer(false).decide(&image, query).is_allowed()), expected, "{acls}");
+    }
+}
+
+#[test]
+fn an_acl_of_a_group_may_oppose_that_of_any_principal() {
+    let opposes = |deny| thalweg_model::acl::are_opposed(&acl("Allow a Read t"), &acl(deny));
+    assert_eq!(["Deny Group:x Read t", "Deny Group:x Read u", "Deny b Read t"].map(opposes), [true, false, false]);
 }
 
 #[test]

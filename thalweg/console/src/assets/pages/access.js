@@ -3,11 +3,13 @@
 import { act } from "../action.js";
 import { button, empty, field, h, heading, input, notices } from "../dom.js";
 import { Feed, panel } from "../panel.js";
+import { may } from "../rights.js";
 import { Table, controls, text } from "../table.js";
 import { acls, addAcls } from "./acls.js";
 
 export function access() {
-  return [heading("Users and ACLs", [button("Create user", () => setPassword()), button("Add ACLs", addAcls, "primary")]), users(), acls()];
+  const actions = may("alter") && [button("Create user", () => setPassword()), button("Add ACLs", addAcls, "primary")];
+  return [heading("Users and ACLs", actions), users(), acls()];
 }
 
 function users() {
@@ -16,7 +18,7 @@ function users() {
     table.show(rows, [
       text("User", (row) => row.name),
       text("Mechanisms", undefined, (row) => row.credentials.map(({ mechanism }) => h("span", "chip plain", mechanism))),
-      controls(({ name }) => [
+      controls(({ name }) => may("alter") && [
         button("Set password", () => setPassword(name), "quiet", `Set the password of ${name}`),
         button("Delete", () => remove(name), "quiet", `Delete user ${name}`),
       ]),

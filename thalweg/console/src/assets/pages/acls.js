@@ -3,6 +3,7 @@
 import { act } from "../action.js";
 import { badge, button, checkbox, empty, field, fill, h, input, mono, notices, select } from "../dom.js";
 import { Feed, panel } from "../panel.js";
+import { may } from "../rights.js";
 import { Table, controls, text } from "../table.js";
 
 /** @type {import("../table.js").Column<Acl>[]} */
@@ -28,7 +29,7 @@ export function acls() {
   const table = new Table({ filter: "Filter ACLs", none: empty("No ACLs") });
   const control = (/** @type {Acl} */ row) =>
     row.resource_type in RESOURCES &&
-    button("Delete", () => remove(row), "quiet", `Delete ${row.permission} ${row.operation} on ${row.name} for ${row.principal}`);
+    may("alter") && button("Delete", () => remove(row), "quiet", `Delete ${row.permission} ${row.operation} on ${row.name} for ${row.principal}`);
   return panel("ACLs", new Feed("acl/list"), (rows) => table.show(rows, [...COLUMNS, controls(control)]));
 }
 

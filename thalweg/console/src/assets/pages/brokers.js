@@ -4,6 +4,7 @@ import { act, notesOnly } from "../action.js";
 import { badge, checkbox, field, h, heading, input, link, mono, select } from "../dom.js";
 import { NONE, bytes, sentence } from "../format.js";
 import { Feed, panel } from "../panel.js";
+import { may } from "../rights.js";
 import { affectsRecords, change, settings } from "../settings.js";
 import { Table, controls, figure, text } from "../table.js";
 
@@ -12,18 +13,20 @@ export function brokers(broker) {
   if (!broker) return list();
   const table = new Table({ filter: "Filter settings" });
   const feed = new Feed("cluster/config/list", { broker }, 15_000);
-  return [heading(`Broker ${broker}`, null, "brokers"), panel("", feed, (configs) => settings(table, configs, (config) => edit(broker, config)))];
+  const render = (/** @type {Config[]} */ configs) =>
+    settings(table, configs, (config) => edit(broker, config), (control) => may("alter_configs") && control);
+  return [heading(`Broker ${broker}`, null, "brokers"), panel("", feed, render)];
 }
 
 function list() {
   const table = new Table();
-  const open = (/** @type {Broker} */ row) => row.up && link("brokers", String(row.broker), "Configuration");
+  const open = (/** @type {Broker} */ row) => row.up && may("describe_configs") && link("brokers", String(row.broker), "Configuration");
   return [heading("Brokers"), panel("", new Feed("cluster/brokers"), (data) => table.show(data.brokers, [...BROKER_COLUMNS, controls(open)]))];
 }
 
 /** @type {import("../table.js").Column<Broker>[]} */
 export const BROKER_COLUMNS = [
-  text("Broker", (row) => row.broker, (row) => link("brokers", String(row.broker))),
+  text("Broker", (row) => row.broker, (row) => (may("describe_configs") ? link("brokers", String(row.broker)) : row.broker)),
   text("State", (row) => brokerState(row)[1], (row) => badge(...brokerState(row))),
   text("Address", (row) => row.address, (row) => mono(row.address ?? NONE)),
   text("Rack", (row) => row.rack),

@@ -5,12 +5,13 @@ import { address, badge, button, checkbox, empty, fault, field, fill, h, heading
 import { NONE, compact, count, plural, rate, sentence, span } from "../format.js";
 import { Feed, card, panel } from "../panel.js";
 import { plot, timeCeiling } from "../plot.js";
+import { Permit } from "../rights.js";
 import { Table, controls, figure, offset, text } from "../table.js";
 
 /** @param {string} [group] */
 export function groups(group) {
   if (group === undefined) return list();
-  const feed = new Feed("group/describe", { group });
+  const [feed, permit] = [new Feed("group/describe", { group }), new Permit({ group })];
   const [pause, resume] = [button("Pause", () => changePause(group, false)), button("Resume", () => changePause(group, true))];
   resume.hidden = true;
   feed.listeners.push(() => {
@@ -18,9 +19,14 @@ export function groups(group) {
     pause.hidden = data?.type === "streams" || Boolean(data?.pause?.is_whole_group);
     resume.hidden = !data?.pause;
   });
-  const actions = [button("Delete group", () => remove(group)), button("Reset offsets", () => seek(group, feed.reply?.data[0])), pause, resume];
+  const actions = [
+    permit.only("delete", button("Delete group", () => remove(group))),
+    permit.only("read", button("Reset offsets", () => seek(group, feed.reply?.data[0]))),
+    permit.only("pause", pause),
+    permit.only("pause", resume),
+  ];
   const history = new Feed("group/explain", { group, count: "20" });
-  const columns = h("div", "columns", members(group, feed), rebalances(feed, history));
+  const columns = h("div", "columns", members(group, feed, permit), rebalances(feed, history));
   return [heading(group, actions, "groups"), queueProblems(group), diagnosis(feed), lag(group, feed, history), partitions(feed), columns, timeline(history)];
 }
 
@@ -180,8 +186,8 @@ function partitions(feed) {
   return panel("Partitions", feed, render, { isSecondary: true });
 }
 
-/** @param {string} group @param {Feed<"group/describe">} feed */
-function members(group, feed) {
+/** @param {string} group @param {Feed<"group/describe">} feed @param {Permit} permit */
+function members(group, feed, permit) {
   const table = new Table({ none: empty("No members"), pageSize: 12 });
   /** @type {import("../table.js").Column<Member>[]} */
   const tasks = [
@@ -197,7 +203,7 @@ function members(group, feed) {
       figure("Partitions", (row) => Object.values(row.assignment ?? {}).flat().length),
       ...(data.members.some((row) => typeof row.load_bytes_per_second === "number") ? [load] : []),
       ...(data.type === "streams" ? tasks : []),
-      controls((row) => button("Remove", () => removeMember(group, row), "quiet", `Remove ${row.instance ?? row.member}`)),
+      controls((row) => permit.only("read", button("Remove", () => removeMember(group, row), "quiet", `Remove ${row.instance ?? row.member}`))),
     ]);
   return panel("Members", feed, render, { isSecondary: true });
 }

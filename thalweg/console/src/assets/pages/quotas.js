@@ -4,6 +4,7 @@ import { act } from "../action.js";
 import { button, checkbox, empty, field, fill, h, heading, input, muted, select } from "../dom.js";
 import { NONE, bytes, count, rate, span } from "../format.js";
 import { Feed, panel } from "../panel.js";
+import { may } from "../rights.js";
 import { Table, controls, figure, text } from "../table.js";
 
 /** @type {{parameter: string, key: Exclude<keyof Quota, "entity">, label: string, hint: string}[]} */
@@ -25,12 +26,12 @@ export function quotas() {
       figure("Fetch", (row) => row.consumer_byte_rate, rate),
       figure("Request time", (row) => row.request_percentage, (percent) => (percent ? `${percent}%` : NONE)),
       controls((row) => [
-        button("Edit", () => set(row), "quiet", `Edit the quota of ${describe(row)}`),
-        button("Delete", () => remove(row), "quiet", `Delete the quota of ${describe(row)}`),
+        may("alter_configs") && button("Edit", () => set(row), "quiet", `Edit the quota of ${describe(row)}`),
+        may("alter_configs") && button("Delete", () => remove(row), "quiet", `Delete the quota of ${describe(row)}`),
       ]),
     ]);
   return [
-    heading("Quotas", button("Add quota", () => set(), "primary")),
+    heading("Quotas", may("alter_configs") && button("Add quota", () => set(), "primary")),
     panel("Limits on each broker, in order of precedence", new Feed("quota/list"), render),
     throttled(),
     prefixLimits(),

@@ -5,6 +5,7 @@ import { get } from "../api.js";
 import { badge, bar, button, checkbox, command, dialog, empty, failure, fill, h, heading, muted, notices, prose, toast } from "../dom.js";
 import { bytes, count, plural, rate, sentence, span } from "../format.js";
 import { Feed, card, pageSignal, panel } from "../panel.js";
+import { may } from "../rights.js";
 import { Table, controls, figure, text } from "../table.js";
 import { BROKER_COLUMNS } from "./brokers.js";
 
@@ -14,7 +15,7 @@ export function rebalance() {
     draining
       ? button("Undrain", () => undrain(broker), "quiet", `Undrain broker ${broker}`)
       : button("Drain", () => drain(broker), "quiet", `Drain broker ${broker}`);
-  const brokers = panel("Brokers", new Feed("cluster/brokers"), (data) => table.show(data.brokers, [...BROKER_COLUMNS, controls(control)]));
+  const brokers = panel("Brokers", new Feed("cluster/brokers"), (data) => table.show(data.brokers, [...BROKER_COLUMNS, ...(may("move") ? [controls(control)] : [])]));
   const [running, planner] = [progress(status), plan()];
   running.hidden = true;
   status.listeners.push(() => {
@@ -64,7 +65,7 @@ function plan() {
       const { steps } = reply.data.plan;
       const table = new Table({ pageSize: 8, none: "" }).show(steps, STEP_COLUMNS);
       fill(body, h("div", "padded", picture(reply.data), notices(reply.notes)), table, command(reply.command));
-      fill(actions, steps.length > 0 && button("Apply plan", () => apply(reply), "primary"));
+      fill(actions, steps.length > 0 && may("move") && button("Apply plan", () => apply(reply), "primary"));
     } catch (error) {
       if (turn !== newest) return;
       fill(body, failure(error));
@@ -109,7 +110,7 @@ function progress(status) {
     const title = h("strong", "", `${count(data.done)} of ${plural(data.moves, "move")} done`);
     return [
       h("div", "padded", [
-        h("div", "heading", title, facts, h("div", "actions", button("Cancel plan", cancel))),
+        h("div", "heading", title, facts, h("div", "actions", may("move") && button("Cancel plan", cancel))),
         bar(data.bytes ? data.copied_bytes / data.bytes : data.done / data.moves),
       ]),
       table.show(data.steps, [...STEP_COLUMNS, text("State", (row) => row.progress, state)]),

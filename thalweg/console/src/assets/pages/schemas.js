@@ -5,6 +5,7 @@ import { get } from "../api.js";
 import { address, button, command, empty, failure, field, fill, h, heading, input, link, muted, notices, select, stats, toast } from "../dom.js";
 import { NONE, count } from "../format.js";
 import { card, pageSignal } from "../panel.js";
+import { Permit, may } from "../rights.js";
 import { Table, pager } from "../table.js";
 
 const PAGE_SIZE = 50;
@@ -16,14 +17,14 @@ export function schemas(subject, version) {
   if (subject) return details(subject, version);
   const id = new URLSearchParams(location.hash.split("?")[1]).get("id");
   if (id) return [heading(`Schema ${id}`, null, "schemas"), list({ id }, empty("No subject has this schema", "Its versions may have been deleted."))];
-  const action = button("Register a schema", () => register(""), "primary");
+  const action = may("register_schema") && button("Register a schema", () => register(""), "primary");
   return [heading("Schemas", action), list({}, empty("No subjects", "Serializers register their schemas, and so does thalweg schema register."), true)];
 }
 
-/** @param {string} topic */
-export function subjectsOf(topic) {
+/** @param {string} topic @param {Permit} permit */
+export function subjectsOf(topic, permit) {
   const subjects = list({ topic }, empty("This topic has no subjects", `Their names would be ${topic}-key and ${topic}-value.`));
-  return [subjects, h("div", "actions", button("Register a schema", () => register(`${topic}-value`)))];
+  return [subjects, h("div", "actions", permit.only("write", button("Register a schema", () => register(`${topic}-value`))))];
 }
 
 /** The node searches and pages, because there can be 100,000. @param {Record<string, string>} query @param {Child} none */
@@ -62,12 +63,13 @@ function list(query, none, hasFilter = false) {
 function details(subject, version) {
   const [body, changes, actions] = [h("div", ""), h("div", "outcome"), h("div", "outcome")];
   const element = card("", body);
+  const permit = new Permit({ topic: subject.replace(/(?<=.)-(key|value)$/, "") });
   loader(element, body)("schema/subject", { subject, ...(version && { version }) }, (data) => {
     const versions = [...new Set([...data.versions, data.version])].sort((a, b) => b - a);
     const chosen = select("version", versions.map(String), String(data.version));
     chosen.ariaLabel = "Version";
     chosen.onchange = () => location.assign(address("schemas", subject, chosen.value));
-    fill(actions, button("New version", () => register(subject, data), "primary"));
+    fill(actions, permit.only("write", button("New version", () => register(subject, data), "primary")));
     if (versions.length > 1) fill(changes, differences(subject, data.version, versions));
     return [
       stats({

@@ -4,7 +4,8 @@ import { act, lines, notesOnly, typedName } from "../action.js";
 import { get } from "../api.js";
 import { address, badge, button, checkbox, empty, field, fill, h, heading, input, link, muted, prose, stats } from "../dom.js";
 import { NONE, bytes, count, plural, rate, sentence, span, time } from "../format.js";
-import { Feed, panel } from "../panel.js";
+import { Feed, pageSignal, panel } from "../panel.js";
+import { Permit, may } from "../rights.js";
 import { affectsRecords, change, settings } from "../settings.js";
 import { Table, figure, offset, text, titled } from "../table.js";
 import { glance, kept, limit } from "./glance.js";
@@ -14,21 +15,35 @@ import { records } from "./records.js";
 import { subjectsOf } from "./schemas.js";
 import { trim } from "./trim.js";
 
+/** @type {Map<string, (topic: string, permit: Permit) => Child>} */
 const TABS = new Map(Object.entries({ records, partitions, consumers, schemas: subjectsOf, configuration, retention }));
+/** @type {Record<string, Right | undefined>} */
+const TAB_NEEDS = { records: "read", configuration: "describe_configs", retention: "describe_configs" };
 
-/** @param {string} [topic] */
-export function topics(topic, tab = "records") {
+/** @param {string} [topic] @param {string} [tab] by default, the first that the user may see */
+export function topics(topic, tab) {
   if (!topic) return list();
-  const tabs = [...TABS.keys()].map((name) =>
-    h("a", { href: address("topics", topic, name), ariaCurrent: name === tab ? "page" : null }, sentence(name)),
-  );
+  const [permit, page] = [new Permit({ topic }), pageSignal()];
+  const tabs = h("nav", { className: "tabs", ariaLabel: "Topic" });
+  const open = (/** @type {string} */ chosen) => {
+    const entry = (/** @type {string} */ name) =>
+      h("a", { href: address("topics", topic, name), ariaCurrent: name === chosen ? "page" : null }, sentence(name));
+    fill(tabs, [...TABS.keys()].map((name) => permit.only(TAB_NEEDS[name], entry(name))));
+    return TABS.get(chosen)?.(topic, permit);
+  };
+  const waiting = h("div", { ariaBusy: "true" });
+  if (!tab) {
+    permit.ready.then(() => {
+      if (!page.aborted) waiting.replaceWith(...h("div", "", open(permit.rights.read === false ? "partitions" : "records")).childNodes);
+    });
+  }
   const actions = [
-    button("Delete topic", () => remove(topic)),
-    button("Delete records", () => trim(topic)),
-    button("Add partitions", () => addPartitions(topic)),
-    button("Produce a record", () => produce(topic), "primary"),
+    permit.only("delete", button("Delete topic", () => remove(topic))),
+    permit.only("trim", button("Delete records", () => trim(topic))),
+    permit.only("alter", button("Add partitions", () => addPartitions(topic))),
+    permit.only("write", button("Produce a record", () => produce(topic), "primary")),
   ];
-  return [heading(topic, actions, "topics"), glance(topic), h("nav", { className: "tabs", ariaLabel: "Topic" }, tabs), TABS.get(tab)?.(topic)];
+  return [heading(topic, actions, "topics"), glance(topic), tabs, tab ? open(tab) : waiting];
 }
 
 function list() {
@@ -51,7 +66,7 @@ function list() {
       figure("Produced", (row) => extra.reply?.data[row.topic]?.bytes_in, rate),
       figure("Consumed", (row) => extra.reply?.data[row.topic]?.bytes_out, rate),
     ]);
-  return [heading("Topics", button("Create topic", create, "primary")), panel("", feed, render, { extra })];
+  return [heading("Topics", may("create_topic") && button("Create topic", create, "primary")), panel("", feed, render, { extra })];
 }
 
 /** @param {string} topic */
@@ -111,10 +126,12 @@ function consumers(topic) {
   );
 }
 
-/** @param {string} topic */
-function configuration(topic) {
+/** @param {string} topic @param {Permit} permit */
+function configuration(topic, permit) {
   const table = new Table({ filter: "Filter settings", none: empty("Access denied") });
-  return panel("", new Feed("topic/describe", { topic }), ([{ configs }]) => settings(table, configs, (config) => edit(topic, config)));
+  return panel("", new Feed("topic/describe", { topic }), ([{ configs }]) =>
+    settings(table, configs, (config) => edit(topic, config), (control) => permit.only("alter_configs", control)),
+  );
 }
 
 /** @param {string} topic */

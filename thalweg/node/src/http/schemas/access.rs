@@ -3,8 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
 
-use thalweg_broker::Services;
 use thalweg_broker::api::{SchemaAccess, SchemaOperation};
+use thalweg_broker::{Groups, Services};
 use thalweg_coordinator::Shared;
 use thalweg_coordinator::registry::features;
 use thalweg_schema_registry::{Access, Caller, Operation, Unrestricted};
@@ -56,16 +56,20 @@ impl Metadata {
         self.services().is_some_and(|services| SchemaAccess::is_undecided(services))
     }
 
-    /// `user` is `None` on a console without a login.
+    /// `user` is `None` on a console without a login, and `groups` without an access token.
     ///
     /// # Errors
     /// The user may not use the registry at all.
-    pub fn console_user(&self, user: Option<&str>, host: IpAddr) -> Result<Caller, String> {
+    pub fn console_user(&self, user: Option<&str>, groups: Option<&Groups>, host: IpAddr) -> Result<Caller, String> {
         if self.is_undecided() {
             return Err(STARTING.to_owned());
         }
         let Some(services) = self.services() else { return self.anonymous() };
-        Ok(Arc::new(ByAcls(SchemaAccess::of_console(Arc::clone(services), user, host)?, None)))
+        let access = match user.zip(groups) {
+            Some((user, groups)) => SchemaAccess::of_console_token(Arc::clone(services), user, groups.clone(), host),
+            None => SchemaAccess::of_console(Arc::clone(services), user, host)?,
+        };
+        Ok(Arc::new(ByAcls(access, None)))
     }
 
     /// The caller on a node whose own settings have no logins or ACLs. Without a broker, the node must also ask the brokers

@@ -14,7 +14,6 @@ use serde_json::json;
 use thalweg_broker::SchemaGate;
 use thalweg_console::guard;
 use thalweg_schema_registry::Caller;
-use thalweg_security::Secret;
 
 use super::access::{ByAcls, Metadata, NEEDS_BROKER, STARTING, WithoutLogin};
 use super::authorizer::AuthorizerCheck;
@@ -59,8 +58,8 @@ impl Gate {
         }
         let authorization = request.headers.get(header::AUTHORIZATION);
         let access =
-            match (authorization.and_then(bearer_token), security::login(authorization, request.extensions.get())) {
-                (Some(token), _) => gate.log_in_with_token(peer, &token).await,
+            match (guard::access_token(&request.headers), security::login(authorization, request.extensions.get())) {
+                (Some(token), _) => gate.log_in_with_token(peer, token).await,
                 (None, Some(login)) => gate.log_in(peer, login).await,
                 (None, None) => None,
             };
@@ -142,11 +141,6 @@ fn is_from_browser(headers: &HeaderMap) -> bool {
 fn names_host_of_container(headers: &HeaderMap) -> bool {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()?.split(':').next());
     host.is_some_and(|name| name.ends_with(".internal"))
-}
-
-fn bearer_token(authorization: &HeaderValue) -> Option<Secret> {
-    let (scheme, token) = authorization.to_str().ok()?.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("Bearer").then(|| Secret::new(token.trim().to_owned()))
 }
 
 fn forbidden(message: String) -> Refusal {

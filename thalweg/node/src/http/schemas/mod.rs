@@ -126,7 +126,7 @@ impl Schemas {
         let metadata = self.metadata.clone();
         LocalSchemas {
             registry: self.registry.clone(),
-            caller: Arc::new(move |user, host| metadata.console_user(user, host)),
+            caller: Arc::new(move |user, groups, host| metadata.console_user(user, groups, host)),
         }
     }
 

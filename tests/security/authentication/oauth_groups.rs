@@ -1,0 +1,151 @@
+//! ACLs for the groups that an access token names, on Kafka listeners and on the HTTP ports.
+
+use std::fs;
+
+use serde_json::{Value, json};
+use thalweg_client::SaslMechanism;
+use thalweg_tests::batch::now_ms;
+use thalweg_tests::node::{REGISTRY_VARIABLE, free_addr};
+use thalweg_tests::{Cli, Conn, until, variables};
+
+use crate::authentication::fixture::{Files, Secured};
+use crate::authentication::oauth::{Issuer, is_admitted, node_with, present};
+use crate::authentication::sasl::{handshake, is_served};
+use crate::secured::fixture::curl;
+
+/// A node where the group `shop` and the user `orders` own the topic `t`, and the group `guests` may not write it.
+struct Company {
+    issuer: Issuer,
+    secured: Secured,
+    admin: Cli,
+}
+
+impl Company {
+    fn start(files: Files, settings: &[&str]) -> Company {
+        let (issuer, url) = (Issuer::new(), format!("file://{}", files.path("jwks.json")));
+        fs::write(files.path("jwks.json"), issuer.jwks("a")).unwrap();
+        let secured =
+            node_with(files, &url, &[&["authorizer.enable=true", "super.users=User:ANONYMOUS"], settings].concat());
+        let admin = Cli::at(secured.node.addr());
+        admin.ok("topic create t");
+        admin.ok("acl add --principal Group:shop --operation all --topic t");
+        admin.ok("acl add --principal orders --operation all --topic t");
+        admin.ok("acl add --principal orders --operation idempotent-write --cluster");
+        admin.ok("acl add --principal Group:guests --deny --operation write --topic t");
+        Company { issuer, secured, admin }
+    }
+
+    fn token(&self, user: &str, more: Value) -> String {
+        let mut claims = json!({"iss": "issuer", "aud": "kafka", "sub": user, "exp": now_ms() / 1_000 + 600});
+        claims.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        self.issuer.sign("RS256", "a", claims)
+    }
+
+    fn writes(&self, user: &str, claims: Value) -> bool {
+        let file = self.secured.files.path("token");
+        fs::write(&file, self.token(user, claims)).unwrap();
+        self.writes_with(&format!("-b {} --oauth-token-file {file}", self.secured.sasl))
+    }
+
+    fn writes_with(&self, login: &str) -> bool {
+        let ran = self.secured.files.cli.run_with(&format!("topic produce t {login}"), b"v\n");
+        assert!(ran.code == 0 || ran.err.contains("AUTHORIZATION_FAILED"), "{}", ran.err);
+        ran.code == 0
+    }
+}
+
+#[test]
+fn a_token_has_the_rights_of_its_groups() {
+    let company = Company::start(Files::new(), &[CLAIM]);
+    let Company { secured, admin, .. } = &company;
+    assert!(company.writes("ann", json!({"groups": ["other", "shop"]})));
+    assert!(!company.writes("ann", json!({})));
+    assert!(!company.writes("shop", json!({"groups": ["orders"]})));
+    assert!(company.writes("orders", json!({})));
+    assert!(!company.writes("orders", json!({"groups": ["shop", "guests"]})));
+    assert!(company.writes_with(&secured.login_flags()));
+    secured.until_logged(r#"groups="Group:other,Group:shop""#);
+
+    for (claims, cause) in [
+        (json!({"groups": ["shop", 7]}), "the claim groups must list"),
+        (json!({"_claim_names": {"groups": "src1"}}), "left the claim groups out"),
+    ] {
+        assert!(!is_admitted(&secured.sasl, &company.token("orders", claims)));
+        secured.until_logged(cause);
+    }
+
+    let explain = |groups| admin.run(&format!("acl explain --principal ann --operation write --topic t {groups}"));
+    assert!(explain("--member-of shop").out.starts_with("allowed"));
+    assert!(explain("--member-of shop --member-of Group:guests").out.contains("ACL: Deny Group:guests"));
+    assert!(explain("--member-of other").out.contains("no ACL allows it"));
+}
+
+#[test]
+fn a_connection_ends_without_a_refusal_when_its_groups_change() {
+    let company = Company::start(Files::new(), &[CLAIM]);
+    let token = |groups: &[&str]| company.token("ann", json!({ "groups": groups }));
+    let mut conn = Conn::open(&company.secured.sasl);
+    for groups in [["shop", "other"], ["other", "shop"]] {
+        assert_eq!(present(&mut conn, &token(&groups)).error_code, 0);
+        assert!(is_served(&mut conn));
+    }
+
+    handshake(&mut conn, 1, SaslMechanism::OAuthBearer.name());
+    let message = format!("n,,\x01auth=Bearer {}\x01\x01", token(&["other"]));
+    conn.send(2, &kafka_protocol::messages::SaslAuthenticateRequest::default().with_auth_bytes(message.into()));
+    assert!(conn.receive_frame().is_none());
+    assert!(!company.secured.node.log().contains("login_failed"));
+}
+
+#[test]
+fn a_broker_that_reads_no_groups_applies_their_denials_to_every_token() {
+    let company = Company::start(Files::new(), &[]);
+    assert!(!company.writes("orders", json!({"groups": ["shop"]})));
+    company.secured.until_logged("until sasl.oauthbearer.groups.claim.name is set");
+    assert!(company.writes_with(&company.secured.login_flags()));
+
+    company.admin.ok("acl delete --principal Group:guests --deny --yes");
+    assert!(company.writes("orders", json!({"groups": 7})));
+    assert!(!company.writes("ann", json!({"groups": ["shop"]})));
+}
+
+#[test]
+fn every_http_route_takes_a_token_and_no_header_that_only_names_a_user() {
+    let (files, registry) = (Files::new(), free_addr());
+    variables::store(files.cli.home(), &[(REGISTRY_VARIABLE.to_owned(), registry.clone())]);
+    let keystore = format!("http.ssl.keystore.location={}", files.path("server.pem"));
+    let key = format!("http.ssl.key.location={}", files.path("server.key"));
+    // The console uses the first SASL_SSL listener.
+    let console =
+        ["listener.name.external.sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.expected.audience=kafka"];
+    let company = Company::start(files, &[CLAIM, &keystore, &key, console[0], console[1]]);
+    company.admin.ok("acl add --principal Group:shop --operation describe --cluster");
+    company.admin.ok("acl add --principal Group:guests --deny --operation describe --cluster");
+    let (ca, http) = (company.secured.files.path("ca.pem"), company.secured.node.http_addr());
+
+    let member = company.token("ann", json!({"groups": ["shop"]}));
+    let guest = company.token("ann", json!({"groups": ["shop", "guests"]}));
+    let expired = company.token("ann", json!({"groups": ["shop"], "exp": 1}));
+    let partial = company.token("ann", json!({"groups": ["shop"], "hasgroups": true}));
+    for request in [
+        format!("https://{http}/metrics"),
+        format!(r#"https://{http}/api/v1/topic/produce --json {{"topic":"t","value":"v"}}"#),
+        format!(r#"https://{http}/api/v1/ingest/t --json {{"a":1}}"#),
+        format!(r#"https://{http}/api/v1/schema/register --json {{"subject":"t-key","schema":"\"int\""}}"#),
+        format!(r#"https://{registry}/subjects/t-value/versions --json {{"schema":"\"int\""}}"#),
+    ] {
+        let status = |login: &str| curl(&format!("--cacert {ca} {request} {login}")).0;
+        until(&request, || status(&format!("--oauth2-bearer {member}")) == 200);
+        for (token, expected) in [(&member, 200), (&guest, 403), (&expired, 401), (&partial, 401)] {
+            assert_eq!(status(&format!("--oauth2-bearer {token}")), expected, "{request}");
+            assert_eq!(status(&format!("-H X-Forwarded-Access-Token:{token}")), expected, "{request}");
+        }
+        assert_eq!(status("-H X-Forwarded-User:orders -H X-Forwarded-Groups:shop"), 401, "{request}");
+        if !request.ends_with("/metrics") {
+            assert_eq!(status(&format!("--oauth2-bearer {member} -H Origin:https://other.example")), 403, "{request}");
+        }
+    }
+    assert!(member.split('.').all(|part| !company.secured.node.log().contains(part)));
+}
+
+const CLAIM: &str = "sasl.oauthbearer.groups.claim.name=groups";
