@@ -40,13 +40,13 @@ class Results:
         page.write_text(f"{before}{BEGIN}\n{self.section()}\n{END}{rest.partition(END)[2]}")
 
     def section(self) -> str:
-        header = ["change", "system", "leaders moved", *(client.name for client in CLIENTS)]
+        header = ["change", "system", *(client.name for client in CLIENTS)]
         table = [header, ["---"] * len(header)]
         settings: dict[str, set[str]] = {}
         for row in ROWS.values():
             for index, (system, entry) in enumerate(sorted(self.rows.get(row.name, {}).items(), reverse=True)):
                 cells = [cell(Impact(**entry["impacts"][client.name]), entry["cut_off_s"]) for client in CLIENTS]
-                table.append(["" if index else row.title, system.capitalize(), str(entry["moved_count"]), *cells])
+                table.append(["" if index else row.title, system.capitalize(), *cells])
                 for label, text in entry["setting"].items():
                     settings.setdefault(label, set()).add(text)
 
@@ -55,14 +55,13 @@ class Results:
 
 
 def cell(impact: Impact, cut_off_s: float | None) -> str:
-    def pause(seconds: float | None) -> str:
-        if seconds is None:
-            return "-"
+    def pause(seconds: float) -> str:
         return f"over {cut_off_s}" if cut_off_s and seconds > cut_off_s else f"{seconds:.{2 if seconds < 10 else 1}f}"
 
     harms = [f"{number} {kind}" for kind in HARMS if (number := getattr(impact, kind))]
     latency = [f"p99 {impact.usual_p99_s * 1000:.0f} → {impact.slowed_p99_s * 1000:.0f} ms"] if impact.slowed_p99_s else []
-    return ", ".join([f"{pause(impact.producer_pause_s)} / {pause(impact.consumer_pause_s)} s", *latency, *harms])
+    pauses = [pause(seconds) for seconds in (impact.producer_pause_s, impact.consumer_pause_s) if seconds is not None]
+    return ", ".join([" / ".join(dict.fromkeys(pauses)) or "-", *latency, *harms])
 
 
 def describe(cluster: Cluster, build: str | None, warm_up_s: float) -> dict[str, str]:

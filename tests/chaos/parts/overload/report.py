@@ -21,7 +21,7 @@ def write(page: Path, trials: list[Trial], versions: str) -> None:
 
 def section(trials: list[Trial], versions: str) -> str:
     rates = [["limit", "system", "capacity", "acknowledged, %", "with restart, %", "with kill, %", "stored, %", "memory, MB", "failed checks"]]
-    waits = [["limit", "system", "p99 without load", "p99", "longest", "longest with restart", "longest with kill", "p99 10 s later"]]
+    waits = [["limit", "system", "without load, p99", "longest", "with restart", "with kill"]]
     for trial in trials:
         limit, twice = trial.system.limit, [trial.offered[2], trial.restart, trial.kill]
         shares = [100 * phase.rate / (trial.capacity.rate or math.nan) for phase in twice]
@@ -29,7 +29,7 @@ def section(trials: list[Trial], versions: str) -> str:
         problems = " ".join("; ".join(sorted(trial.problems)).split()) or "none"
         figures = [*shares, 100 * trial.stored_ratio, trial.memory_mb or math.nan]
         rates.append([limit.title, trial.system.name, capacity, *map(whole, figures), problems])
-        times = [trial.idle.p99_ms(), twice[0].p99_ms(), *(phase.quiet_ms[-1] for phase in twice), trial.after.p99_ms()]
+        times = [trial.idle.p99_ms(), *(phase.quiet_ms[-1] for phase in twice)]
         waits.append([limit.title, trial.system.name, *map(whole, times)])
 
     return "\n\n".join([
