@@ -70,7 +70,7 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
         warm_up.push(format!("{} / {}", cpu(false)?, cpu(true)?));
     }
 
-    let mut table = Table::new(&["load", "system", "records a second", "p99, ms", "CPU, %", "over Kafka's CPU"]);
+    let mut table = Table::new(&["load", "p99, ms", "Kafka's", "CPU, %", "Kafka's", "over Kafka's CPU"]);
     for row in ROWS.into_iter().filter(|row| bench.wants(&row.description())) {
         let name = row.description();
         progress(&name);
@@ -82,10 +82,8 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
             |runs: &Vec<Sample>| series(runs, |run| run.records_per_s).median() >= 0.95 * f64::from(row.rate);
         let ratio = if all.iter().all(keeps_up) { cpu(&all[0]).median() / cpu(&all[1]).median() } else { f64::NAN };
         report.judge(&Aim::PIPELINES_CPU, &name, ratio);
-        for ((side, runs), (load, ratio)) in sides.iter().zip(&all).zip([(name, times(ratio)), Default::default()]) {
-            let (rate, p99) = (series(runs, |run| run.records_per_s), series(runs, |run| run.p99_ms));
-            table.row(vec![load, side.plain.name.clone(), number(rate.median()), p99.show(), cpu(runs).show(), ratio]);
-        }
+        let p99 = |runs: &[Sample]| number(series(runs, |run| run.p99_ms).median());
+        table.row(vec![name, p99(&all[0]), p99(&all[1]), cpu(&all[0]).show(), cpu(&all[1]).show(), times(ratio)]);
     }
     report.section("pipelines", "Log pipelines");
     report.paragraph(&format!(
