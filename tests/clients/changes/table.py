@@ -22,7 +22,7 @@ class Change:
     max_poll_ms: int = 300_000
     # It stops brokers, so no other change runs beside it.
     is_exclusive: bool = False
-    # The memberships and values of `acks` with which librdkafka is known to fail. docs/internals/testing.md says how.
+    # The memberships and values of `acks` with which librdkafka is known to fail. `run --help` says how.
     differences: tuple[str, ...] = ()
 
 

@@ -2,6 +2,19 @@
 
 The cluster is lost twice: with a metadata backup that is older than the partitions' ends, and with one that is newer. The results must
 differ from those of an undisturbed run only as `cluster restore --from` has announced.
+
+After each restore:
+
+- Every partition starts and ends where the command said. Only the abort markers of torn transactions may follow.
+- The records equal those that consumers read before the loss. The changelog has the last committed value of each key.
+- Each group resumes at the announced offsets, which are those of a backup from before the partitions' ends.
+- Committed records are hidden only in the transactions that were announced as having no marker.
+- Every further output follows exactly from the restored changelog, the unread restored input and the new input.
+- A payment has its restored output, and one more for each announced offset that is read again. It has none only if it was
+  announced as skipped.
+
+Limits: both applications restart after the restore. A record that was uploaded before a consumer had read it is only counted, as
+`unseen`.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Judges what the workers of one group printed. docs/internals/chaos.md states the rules. All times are from one machine's clock."""
+"""Judges what the workers of one group printed. tests/chaos/key-order states the rules. All times are from one machine's clock."""
 
 import math
 from collections import defaultdict
