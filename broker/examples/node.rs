@@ -1,4 +1,4 @@
-//! A broker and a coordinator that forgets, in one process: to try a broker without a RocksDB build.
+//! A broker and an in-memory coordinator in one process, to try a broker without a RocksDB build.
 //!
 //! `cargo run -p thalweg-broker --example node -- DATA_DIR PORT [key=value]...`
 

@@ -41,9 +41,9 @@ pub struct ListenerConfig {
     pub name: String,
     /// Port 0: any free one.
     pub address: SocketAddr,
-    /// What clients are told. `None`: the local address that their connection arrived on.
+    /// The address that clients get. `None`: the local address that their connection arrived on.
     pub advertised: Option<Advertised>,
-    /// What clients of these networks are told instead; of several networks that a client is in the narrowest counts.
+    /// The addresses that clients in these networks get instead. The narrowest matching network counts.
     pub advertised_to: Vec<(Network, Advertised)>,
 }
 
@@ -79,7 +79,7 @@ impl FromStr for Advertised {
 }
 
 impl ListenerConfig {
-    /// What a client from `peer` is told that came in on `local`.
+    /// The address to advertise to a client at `peer` that connected to `local`.
     pub fn told(&self, peer: IpAddr, local: SocketAddr) -> Advertised {
         let rules = self.advertised_to.iter().map(|(network, advertised)| (Some(*network), advertised));
         let given = narrowest(rules, &[peer]).or(self.advertised.as_ref());
@@ -87,13 +87,13 @@ impl ListenerConfig {
     }
 }
 
-/// Everything that [`crate::Broker::start`] needs to know.
+/// The settings for [`crate::Broker::start`].
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
-    /// `None`: what the log directories say, else one that the coordinator gives out.
+    /// With `None`, the id comes from the log directories, or else from the coordinator.
     pub broker_id: Option<NodeId>,
     pub rack: Option<String>,
-    /// gRPC addresses, `host:port`; any of them, the leader is found by asking.
+    /// gRPC addresses as `host:port`. Any coordinator will do, because it redirects to the leader.
     pub coordinators: Vec<String>,
     /// Made if missing. At least one.
     pub log_dirs: Vec<PathBuf>,

@@ -85,7 +85,7 @@ pub struct Metrics {
     pub(crate) broker_slow: Gauge,
 }
 
-/// The API that a request is of.
+/// The label for a request's API.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct ApiLabel {
     api: &'static str,
@@ -330,7 +330,7 @@ fn gauge(registry: &mut Registry, name: &str, help: &str) -> Gauge {
 }
 
 fn histogram(registry: &mut Registry, name: &str, help: &str) -> Histogram {
-    // 100 us to 26 s in factors of 4, and what lies above.
+    // Buckets from 100 us to 26 s in factors of 4, and one for longer times.
     let buckets = (0..10).map(|power| 0.0001 * f64::from(4u32.pow(power)));
     registered(registry, name, help, Histogram::new(buckets))
 }

@@ -1,6 +1,6 @@
 //! The startup state of a broker.
 
-/// How far a broker has come.
+/// How far a broker's start has progressed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Readiness {
     Starting,
@@ -9,9 +9,9 @@ pub enum Readiness {
         total: usize,
     },
     Registering,
-    /// Registered, recovered, unfenced: it serves.
+    /// The broker is registered, recovered and unfenced, and serves.
     Ready,
-    /// It does not serve and will not by itself; why.
+    /// The broker does not serve and will not recover by itself. Holds the reason.
     Failed(String),
 }
 

@@ -1,4 +1,4 @@
-//! What an admin client changes, as the coordinators decide it.
+//! Forwards the changes of admin clients to the coordinators, which decide them.
 
 use std::future::Future;
 use std::time::Duration;
@@ -14,15 +14,15 @@ use super::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::stamp::StampedChannel;
 
-/// Why a change is not made: the code and a sentence for people.
+/// The error code and message of a refused change.
 pub type Refusal = (ErrorCode, String);
 
 type Admin = AdminClient<StampedChannel>;
 
-/// Changes configurations, each resource on its own; answers when this broker has brought the changes about.
+/// Changes each resource's configuration separately. Returns when this broker has applied the changes.
 ///
 /// # Errors
-/// Of the call as a whole: no coordinator leads (41), its answer was lost (7).
+/// The whole call fails if no coordinator leads (41), or if the response is lost (7).
 pub async fn alter_configs(
     services: &Services,
     request: v1::AlterConfigsRequest,
@@ -42,7 +42,7 @@ pub async fn create_topics(services: &Services, topics: Vec<v1::NewTopic>) -> Re
     Ok(call(services, v1::CreateTopicsRequest { topics, ..Default::default() }, send).await?.topics)
 }
 
-/// Gives topics more partitions; answers when those that are placed here serve.
+/// Adds partitions to topics. Returns when this broker serves those that are placed here.
 ///
 /// # Errors
 /// As [`alter_configs`].
@@ -56,10 +56,10 @@ pub async fn create_partitions(
     Ok(response.topics)
 }
 
-/// Begins, redirects and calls off moves; answers in the order of the request, when this broker knows of it.
+/// Starts, redirects and cancels moves. Returns the results in the request's order, once this broker has applied them.
 ///
 /// # Errors
-/// As [`alter_configs`]; of the cluster: it does not know moves yet (35).
+/// As [`alter_configs`], or the cluster's level does not support moves yet (35).
 pub async fn alter_reassignments(
     services: &Services,
     request: v1::AlterReassignmentsRequest,
@@ -71,10 +71,10 @@ pub async fn alter_reassignments(
     Ok(response.partitions)
 }
 
-/// Elects leaders; answers when this broker knows of it.
+/// Elects leaders. Returns when this broker has applied the result.
 ///
 /// # Errors
-/// As [`alter_configs`]; there is no such kind of election (42).
+/// As [`alter_configs`], or the election type is unknown (42).
 pub async fn elect_leaders(
     services: &Services,
     request: v1::ElectLeadersRequest,
@@ -86,10 +86,10 @@ pub async fn elect_leaders(
     Ok(response.partitions)
 }
 
-/// Carries out what an operator orders; answers when this broker knows of it.
+/// Carries out an operator's order. Returns when this broker has applied the result.
 ///
 /// # Errors
-/// As [`alter_configs`]; the reason for which the coordinators refuse.
+/// As [`alter_configs`], or the coordinators refuse the order.
 pub async fn operate(services: &Services, request: v1::OperateRequest) -> Result<(), Refusal> {
     let send = |admin: Admin, request| async move {
         // A plan of a large cluster is long.
@@ -101,10 +101,11 @@ pub async fn operate(services: &Services, request: v1::OperateRequest) -> Result
     Ok(())
 }
 
-/// Raises the cluster's level; answers when this broker knows of it.
+/// Raises the cluster's level. Returns when this broker has applied it.
 ///
 /// # Errors
-/// As [`alter_configs`]; it is lower than now, or some node cannot do it (95); the coordinators are too old to be asked (35).
+/// As [`alter_configs`]; the level is below the current one, or some node does not support it (95); the coordinators'
+/// release lacks the call (35).
 pub async fn raise_level(services: &Services, level: u32, validate_only: bool) -> Result<(), Refusal> {
     let request = v1::RaiseLevelRequest { level, validate_only };
     let send = |mut admin: Admin, request| async move { admin.raise_level(request).await };
@@ -149,7 +150,7 @@ fn failed(error: CoordinatorError) -> Refusal {
     (error.admin_code(), error.to_string())
 }
 
-/// How long a client's timeout lets an admin call take.
+/// The time that an admin call may take, given the client's timeout.
 pub(super) fn patience(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)).clamp(PATIENCE_MIN, PATIENCE_MAX)
 }

@@ -1,17 +1,17 @@
 //! ApiVersions (key 18, versions 0-5): lists the APIs and versions that this broker serves.
 //!
-//! - A version above ours is answered in version 0 with error 35 and the one entry of key 18, so that the client can come
-//!   down (KIP-511); see [`unsupported`].
+//! - A version above ours is answered in version 0 with error 35 and the one entry of key 18, so that the client can
+//!   retry with a lower version (KIP-511); see [`unsupported`].
 //! - From version 3 on the client names itself; a name or version that breaks Kafka's pattern is error 42.
 //! - In version 5 the client may name the cluster and the node that it expects; a mismatch is error 129 (KIP-1242).
 //! - The APIs of consumer, share and streams groups are listed once thalweg.version allows them.
 //! - The APIs of missing features are listed too, and metadata.version is that of Kafka 4.4: tools tell the release by both.
-//! - Inspect, which is our own, is listed to our own client only: no other need cope with a key that it does not know.
+//! - Inspect, which is our own, is listed to our own client only: other clients need not handle an unknown key.
 //! - Our own client is answered once this broker's metadata is current. Each command of the command line opens its own
 //!   connections, so its login, Metadata and Produce requests see what the command before it changed.
-//! - Features are listed from version 3 on. transaction.version follows from thalweg.version, and switches clients to KIP-890.
-//!   The three tags stand together or not at all: librdkafka before 2.2
-//!   misreads tagged fields, and copes with these. The epoch is the level itself: like the level it only rises.
+//! - Features are listed from version 3 on. transaction.version follows from thalweg.version, and switches clients to
+//!   KIP-890. The three tagged fields are sent together or not at all: librdkafka before 2.2 misreads tagged fields,
+//!   and copes with these. The epoch is the level itself: like the level it only rises.
 
 use bytes::{Bytes, BytesMut};
 use thalweg_model::ErrorCode;
@@ -70,7 +70,7 @@ fn at_level(mut apis: Vec<ApiVersion>, level: u32) -> Vec<ApiVersion> {
     apis
 }
 
-/// Without, as long as this broker does not know the cluster's level.
+/// Adds no features until this broker knows the cluster's level.
 fn with_features(response: ApiVersionsResponse, level: u32) -> ApiVersionsResponse {
     let Some(finalized) = i16::try_from(level).ok().filter(|level| *level > 0) else { return response };
     let narrow = |level: u32| i16::try_from(level).unwrap_or(i16::MAX);
@@ -80,7 +80,7 @@ fn with_features(response: ApiVersionsResponse, level: u32) -> ApiVersionsRespon
         min_version: narrow(*LEVELS.start()),
         max_version: narrow(*LEVELS.end()),
     };
-    // A range in Kafka's words, of which only the upper end means anything since KIP-778.
+    // Kafka's format is a range, but since KIP-778 only its upper end has a meaning.
     let finalized_key = FinalizedFeatureKey { name, max_version_level: finalized, min_version_level: finalized };
     let mut response = ApiVersionsResponse {
         supported_features: vec![supported],
@@ -103,7 +103,7 @@ fn with_features(response: ApiVersionsResponse, level: u32) -> ApiVersionsRespon
 /// The answer to a version that we do not know.
 ///
 /// # Errors
-/// Ours; see [`EncodeFrameError`].
+/// The broker's fault; see [`EncodeFrameError`].
 pub fn unsupported(correlation_id: i32) -> Result<Bytes, EncodeFrameError> {
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
@@ -153,7 +153,7 @@ const ASSIGNMENT_APIS: [Api; 9] = [
     Api::DeleteShareGroupOffsets,
 ];
 const STREAMS_APIS: [Api; 2] = [Api::StreamsGroupHeartbeat, Api::StreamsGroupDescribe];
-/// As our client names itself.
+/// The software name that our client sends.
 const OUR_CLIENT: &str = "thalweg";
 
 /// `[a-zA-Z0-9]([a-zA-Z0-9.-]*[a-zA-Z0-9])?`

@@ -9,7 +9,8 @@ pub const GROUP_OPERATIONS: i32 = bits(&[3, 6, 8, 10, 11]);
 /// Every operation of the cluster: create, alter, describe, cluster action, describe and alter configuration, idempotent write.
 pub const CLUSTER_OPERATIONS: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
 
-/// `all` on request, else the value that stands for "not asked". `Access::restrict` clears the denied ones.
+/// Returns `all` if the request asks for it, or else the value for "not requested". `Access::restrict` clears the
+/// denied ones.
 pub fn told(all: i32, on_request: bool) -> i32 {
     if on_request { all } else { i32::MIN }
 }

@@ -11,7 +11,7 @@ use crate::machine::api::authorizer::Groups;
 use crate::machine::network::heartbeats::Heartbeats;
 use crate::machine::network::libraries::Library;
 
-/// Fixed for the life of a connection.
+/// Fixed while the connection lasts.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     /// As ACLs name it: `User:alice`.

@@ -19,7 +19,7 @@ pub(crate) const KIND_LOGGER: i8 = 8;
 /// Kafka's number of groups.
 pub(crate) const KIND_GROUP: i8 = 32;
 
-/// Whose dynamic values a broker resource's name stands for: this broker's, or those of all brokers if it is empty.
+/// The scope of a broker resource's dynamic values: this broker, or all brokers if the name is empty.
 ///
 /// # Errors
 /// 42 for another broker: clients send such requests to the broker itself.
@@ -84,7 +84,7 @@ fn static_key(key: &str) -> Refusal {
     (ErrorCode::InvalidRequest, message)
 }
 
-/// What APPEND and SUBTRACT of a broker's list start from: the value that holds now.
+/// The current value of a broker's list, which APPEND and SUBTRACT start from.
 ///
 /// # Errors
 /// 40 if the key is no list.

@@ -1,4 +1,4 @@
-//! What the handlers of groups share: which broker fronts a group, and the coordinator's errors as Kafka's fields.
+//! Helpers of the group handlers: chooses a group's broker, and converts the coordinator's errors to Kafka's fields.
 
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::v1;
@@ -8,15 +8,16 @@ use crate::machine::image::{BrokerImage, Image};
 
 /// The broker that clients are sent to for a group; `None` if none is live and `reachable`.
 ///
-/// Any broker can front any group, so this only spreads them and lets every broker list its own. The highest of a hash
-/// over group and broker wins: when a broker comes or goes, only its groups move. Brokers that are shutting down come last.
+/// Any broker can serve any group, so the choice only spreads the groups and gives each one broker that lists it. The
+/// highest hash of group and broker wins, so when a broker comes or goes, only its groups move. Brokers that are
+/// shutting down come last.
 pub fn front_of(image: &Image, group_id: &str, reachable: impl Fn(NodeId, &BrokerImage) -> bool) -> Option<NodeId> {
     let live = image.live_brokers().filter(|(id, broker)| reachable(*id, broker));
     let ranked = live.map(|(id, broker)| (!broker.shutting_down, weight(group_id, id), id));
     ranked.max().map(|(_, _, id)| id)
 }
 
-/// Code and sentence of a coordinator's answer; the sentence is null on success.
+/// The error code and message of a coordinator's response. The message is null on success.
 pub fn code_and_message(error: Option<&v1::KafkaError>) -> (ErrorCode, Option<String>) {
     let code = kafka_code(error);
     let message = error.filter(|_| code.is_error()).map(|error| error.message.as_str());
@@ -26,7 +27,7 @@ pub fn code_and_message(error: Option<&v1::KafkaError>) -> (ErrorCode, Option<St
     )
 }
 
-/// Wraps consecutive parts of one topic into that topic: answers list partitions below their topics.
+/// Groups consecutive partitions of one topic, because responses list partitions under their topics.
 pub fn by_topic<P>(parts: impl IntoIterator<Item = (String, P)>) -> Vec<(String, Vec<P>)> {
     let mut topics: Vec<(String, Vec<P>)> = Vec::new();
     for (name, part) in parts {

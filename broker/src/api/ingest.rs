@@ -1,4 +1,4 @@
-//! What the console's route for records over HTTP needs of the broker in its process.
+//! The broker functions that the console's route for records over HTTP uses within the process.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl Services {
         usize::try_from(self.topic_config(&self.image(), topic).max_message_bytes).unwrap_or(0)
     }
 
-    /// Counts a response, and tells the log and `doctor` of any but the status 200. `topic` may be empty.
+    /// Counts a response, and reports any status but 200 to the log and `doctor`. `topic` may be empty.
     #[doc(hidden)]
     pub fn note_ingest(&self, peer: SocketAddr, user: Option<&str>, topic: &str, status: u16, error: &str) {
         self.metrics.count_ingest_response(status);

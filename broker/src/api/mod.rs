@@ -1,7 +1,7 @@
 //! Kafka's APIs: one file each, named as Kafka names it.
 //!
 //! A handler is `async fn handle(&Services, &RequestContext, XRequest) -> XResponse`; a line in the table of `dispatch`
-//! serves it. Produce and Fetch stand apart: one answers in two phases, the other with files.
+//! serves it. Produce and Fetch differ: Produce responds in two phases, and Fetch sends from files.
 //!
 //! Each part uses only those after it: the handlers (`inspect`, `admin`, `shares`, `data`, `transactions`, `groups`), `access`,
 //! the helpers that handlers share, `services`, `state`, `request`. `tests/tidy` enforces the order.

@@ -1,4 +1,4 @@
-//! What a handler knows of the request that it answers.
+//! The context and the reply types of request handlers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,12 +25,12 @@ pub struct RequestContext {
 #[derive(Clone, Debug)]
 pub struct ConnectionInfo {
     pub peer: SocketAddr,
-    /// Our end, as the client reached it.
+    /// The local address that the client connected to.
     pub local: SocketAddr,
     pub listener: Arc<ListenerConfig>,
 }
 
-/// What goes back.
+/// A handler's reply to the client.
 #[derive(Debug)]
 pub enum Reply {
     /// A whole frame.
@@ -41,7 +41,7 @@ pub enum Reply {
     Nothing,
 }
 
-/// Why the connection ends instead of an answer.
+/// Why the broker closes the connection instead of responding.
 #[derive(Debug, Error)]
 pub enum CloseReason {
     #[error("request body of {api} version {version}: {source}")]
@@ -50,7 +50,7 @@ pub enum CloseReason {
     NotServed { api: Api },
     #[error("the answer to {api} cannot be written: {source}")]
     Unwritable { api: Api, source: EncodeFrameError },
-    /// acks=0 has no other way to tell (as Kafka does).
+    /// With acks=0, closing is the only way to report an error, as in Kafka.
     #[error("a produce request with acks=0 failed: {reason}")]
     Unacknowledged { reason: String },
 }

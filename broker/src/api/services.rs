@@ -121,7 +121,7 @@ impl Services {
         self.feed_lag.has_stopped() || self.disks.is_withdrawn()
     }
 
-    /// Tells the log and `doctor` of a refused request. `topic` may be empty.
+    /// Reports a refused request to the log and `doctor`. `topic` may be empty.
     pub(crate) fn note_refusal(&self, cause: RefusalCause, topic: &str, client: &str, reason: &str) {
         self.refusals.note_request(self, Refusal { cause, topic, client, reason });
     }
@@ -193,7 +193,7 @@ impl Services {
     /// The partition by name, if this broker may answer for it as the leader.
     ///
     /// # Errors
-    /// Unknown 3, elsewhere or fenced 6, offline 56, another epoch 74 or 75.
+    /// The partition is unknown (3), led elsewhere or fenced (6), offline (56), or in another leader epoch (74 or 75).
     pub(super) fn led_partition(
         &self,
         topic: &str,

@@ -1,4 +1,4 @@
-//! What tests of handlers share.
+//! Helpers for the tests of handlers.
 
 use thalweg_model::NodeId;
 use thalweg_proto::v1;

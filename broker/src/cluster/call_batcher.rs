@@ -1,5 +1,6 @@
-//! Many small calls as few larger ones: what arrives while a call is under way makes up the next. Where a few come again and
-//! again, the next waits for a moment for those that were just answered: else they fall into groups that wait for each other.
+//! Combines many small calls into fewer large ones: the items that arrive during a call form the next. When a few
+//! callers submit repeatedly, the next call waits briefly for those that were just answered. Otherwise they would split
+//! into groups that wait for each other.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -15,11 +16,11 @@ use tokio::time::Instant;
 use super::coordinator_client::CoordinatorError;
 use super::stamp;
 
-/// Collects items of any number of tasks. A lone item leaves at once; no item waits for more than the call before it, and
-/// [`GATHERED_WITHIN`] or what is left of that one's [`Pace`].
+/// Collects items from any number of tasks. A lone item is sent at once. An item waits at most for the previous call,
+/// plus [`GATHERED_WITHIN`] or the rest of that call's [`Pace`].
 ///
-/// Items leave in the order of arrival. An item whose submitter went away is sent all the same: it was received.
-/// Dropping the batcher cancels the call under way and fails what waits.
+/// Items are sent in the order of arrival, even if their submitter has stopped waiting. Dropping the batcher cancels
+/// the current call and fails the waiting items.
 pub struct Batcher<T, R> {
     shared: Arc<Shared<T, R>>,
 }
@@ -27,19 +28,20 @@ pub struct Batcher<T, R> {
 /// The results of one call, as many and in the same order as its items.
 pub type BatchCall<R> = Pin<Box<dyn Future<Output = Result<Vec<R>, CoordinatorError>> + Send>>;
 
-/// So that the number of calls does not grow with that of items which come one by one.
+/// Limits the rate of calls, so that it does not grow with the rate of items that arrive one by one.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
-    /// From the beginning of one call to that of the next.
+    /// The time from the start of one call to the start of the next.
     pub interval: Duration,
-    /// So many that come within a quarter of it are not held: their senders seem to wait for the answers.
+    /// This many items within a quarter of `interval` are sent at once, because their senders probably wait for the
+    /// results.
     pub items_enough: usize,
 }
 
 struct Shared<T, R> {
     pace: Option<Pace>,
     gathered_within: Duration,
-    /// Told when nothing needs to wait any longer.
+    /// Notified when the waiting items can be sent.
     enough: Notify,
     /// The most items of a call.
     items_max: usize,
@@ -58,7 +60,7 @@ struct State<T, R> {
     called_at: Option<Instant>,
     /// The next call is to begin as soon as it can.
     is_urgent: bool,
-    /// Without a pace: so many do not wait for others.
+    /// Without a pace, the next call begins when this many items wait.
     wanted: usize,
 }
 
@@ -80,7 +82,7 @@ impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
         Batcher::paced(None, items_max, bytes_max, size_bytes, send)
     }
 
-    /// As [`Batcher::new`], with calls that follow each other at a pace.
+    /// As [`Batcher::new`], but with a limit on the rate of calls.
     pub fn paced(
         pace: Option<Pace>,
         items_max: usize,
@@ -98,7 +100,7 @@ impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
     /// Sends one item with the next call; must run within a tokio runtime.
     ///
     /// # Errors
-    /// That of the call, the same for every item of it.
+    /// The call's error, which all its items share.
     pub async fn submit(&self, item: T) -> Result<R, CoordinatorError> {
         self.begin(item).await
     }
@@ -157,7 +159,7 @@ impl<T, R> Shared<T, R> {
                 }
                 called_at + pace.interval
             };
-            // A word from before the last call may still be there; then all is looked at again.
+            // A notification from before the last call may be pending. The loop then checks the conditions again.
             tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(due) => return,
@@ -184,13 +186,13 @@ impl<T, R> Shared<T, R> {
         }
     }
 
-    /// A call with so many items was answered.
+    /// Records that a call with this many items has returned.
     fn answered(&self, count: usize) {
         let mut state = self.state();
         state.wanted = ITEMS_ENOUGH.min(self.items_max).min(count + state.waiting.len());
     }
 
-    /// What the next call carries; empty only if nothing waits, and then the driver counts as gone.
+    /// The items of the next call. Empty only if none waits, and then the driver is marked as ended.
     fn next_batch(&self) -> Vec<Waiting<T, R>> {
         let mut state = self.state();
         let mut batch: Vec<Waiting<T, R>> = Vec::new();
@@ -242,9 +244,9 @@ async fn drive<T, R>(shared: Arc<Shared<T, R>>) {
     }
 }
 
-/// What was just answered comes again within this time, or not at once.
+/// How long to wait for the callers that were just answered to submit again.
 const GATHERED_WITHIN: Duration = Duration::from_millis(1);
-/// A call of so many costs little more for each than a larger one.
+/// From this size on, a larger call saves little for each item.
 const ITEMS_ENOUGH: usize = 32;
 
 /// Fails the waiting items if a call panics or is cancelled, so that none waits for ever. The next item starts a new
@@ -261,7 +263,7 @@ impl<T, R> Drop for FailWaiting<T, R> {
             state.driver = None;
             let waiting = std::mem::take(&mut state.waiting);
             drop(state);
-            // Dropping an answer's sender tells its submitter.
+            // Dropping a result's sender wakes its submitter.
             drop(waiting);
         }
     }
@@ -273,7 +275,7 @@ mod tests {
 
     use super::*;
 
-    /// A batcher whose calls are told to the test and wait for its permits.
+    /// A batcher whose calls are reported to the test and wait for its permits.
     fn gated(
         items_max: usize,
         bytes_max: usize,
@@ -311,7 +313,7 @@ mod tests {
 
     const BAD: usize = 99;
 
-    /// Goal: no timer and no lone calls under load. Method: submit one, hold its call, submit three, let go.
+    /// Goal: no timer and no lone calls under load. Method: submit one, hold its call, submit three, release the call.
     #[tokio::test]
     async fn what_arrives_during_a_call_makes_up_the_next() {
         let (batcher, mut seen, gate) = gated(10, 1_000);

@@ -51,7 +51,7 @@ pub struct ClusterContext {
     pub(crate) catch_up: CatchUp,
     pub(super) bucket_access: BucketAccess,
     pub(crate) image: Arc<ArcSwap<Image>>,
-    /// What is being brought about, or was.
+    /// The newest image, which is being applied or is in effect.
     next_image: ArcSwap<Image>,
     next_image_since: Mutex<MonoTime>,
     /// The index up to which the open logs have their roles.
@@ -98,7 +98,7 @@ impl ClusterContext {
         self.coordinators.tls.get()
     }
 
-    /// Whether the broker's lease stands (REPLICATION B4).
+    /// Whether the broker's lease is valid (REPLICATION B4).
     pub fn may_lead(&self) -> bool {
         self.lease.may_lead(self.clock.mono())
     }
@@ -117,7 +117,7 @@ impl ClusterContext {
     /// This broker's id. Nothing is served before the coordinator has confirmed or assigned it.
     ///
     /// # Panics
-    /// Before the first registration: an error of the program.
+    /// If called before the first registration, which is a bug.
     pub fn node_id(&self) -> NodeId {
         *self.node_id.get().expect("listeners start after registration")
     }
@@ -196,10 +196,10 @@ impl ClusterContext {
         let _ = self.settled.subscribe().wait_for(|settled| *settled >= index).await;
     }
 
-    /// Waits until this broker has brought about what the coordinator committed at `index`, so that a topic serves as soon as
+    /// Waits until this broker has applied what the coordinator committed at `index`, so that a topic serves as soon as
     /// its creation is answered. Gives up after a while: the operation itself has succeeded.
     pub async fn applied(&self, index: u64) {
-        // Either outcome is answered the same way.
+        // The response is the same after a timeout.
         let _ = tokio::time::timeout(APPLIED_WAIT, self.reached(index)).await;
     }
 
@@ -225,8 +225,8 @@ impl ClusterContext {
         }
     }
 
-    /// A number that may change while brokers run, as it holds for broker `node`: its own before that of all brokers before
-    /// what this one's file says.
+    /// The value of a dynamic property for broker `node`: its own, else that of all brokers, else the one in this
+    /// broker's file.
     pub(crate) fn running_value<T>(&self, node: NodeId, key: Key<T>) -> T
     where
         T: for<'a> Value<Read<'a> = T>,
@@ -268,7 +268,8 @@ mod tests {
     use super::*;
     use crate::api::testing;
 
-    /// Goal: a client hears of no disk error while its topic is deleted. Method: ask about a missing log between two images.
+    /// Goal: a client gets no disk error while its topic is deleted. Method: ask about a missing log between two
+    /// images.
     #[tokio::test]
     async fn a_log_that_is_being_removed_is_no_storage_error() {
         let cluster = testing::cluster(Clock::manual(Timestamp(0)).0);

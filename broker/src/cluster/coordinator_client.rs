@@ -33,11 +33,11 @@ pub struct CoordinatorClient {
 #[derive(Debug, Default)]
 struct State {
     channels: HashMap<(String, Lane), Channel>,
-    /// `host:port` of the leader, as last heard.
+    /// `host:port` of the leader, as last reported.
     leader: Option<String>,
     /// Which seed to ask when no leader is known.
     next_seed: usize,
-    /// Others that are part of the cluster now, asked as the seeds are.
+    /// The other current coordinators, which are tried like the seeds.
     others: Vec<String>,
     /// Sent with every call, so that the coordinators of another cluster carry out none.
     cluster_id: Option<String>,
@@ -75,10 +75,10 @@ pub enum CoordinatorError {
     /// The answer was lost; whether the call had an effect is not known.
     #[error("the coordinator's answer was lost: {reason}")]
     Unknown { reason: String },
-    /// The coordinator refused the call as such: an error of the program, or versions that do not fit.
+    /// The coordinator rejected the call itself, because of a bug or incompatible versions.
     #[error("the coordinator refused the call: {reason}")]
     Refused { reason: String },
-    /// This broker and these coordinators do not belong together, whatever is tried; the way out is in the reason.
+    /// This broker does not belong to these coordinators, and no retry can help. The reason includes the remedy.
     #[error("{reason}")]
     Foreign { reason: String },
 }
@@ -94,7 +94,7 @@ impl CoordinatorError {
         }
     }
 
-    /// What a client that asked for an admin operation is told.
+    /// The error code for an admin client.
     pub fn admin_code(&self) -> ErrorCode {
         match self {
             CoordinatorError::Unavailable { .. } => ErrorCode::NotController,
@@ -103,7 +103,7 @@ impl CoordinatorError {
         }
     }
 
-    /// What a member of a group is told.
+    /// The error code for a group member.
     pub fn group_code(&self) -> ErrorCode {
         match self {
             CoordinatorError::Unavailable { .. } | CoordinatorError::Unknown { .. } => {
@@ -315,7 +315,7 @@ impl CoordinatorClient {
             Verdict::Redirect { leader: Some(leader) } if leader != asked => state.leader = Some(leader.clone()),
             Verdict::Redirect { .. } | Verdict::NotSent | Verdict::Lost | Verdict::OtherCluster | Verdict::Unusable => {
                 state.leader = None;
-                // A node's own address may stand there twice.
+                // A node's own address may be listed twice.
                 for _ in 0..self.seeds.len() + state.others.len() {
                     state.next_seed = state.next_seed.wrapping_add(1);
                     if self.address(&state) != Some(asked) {
@@ -374,7 +374,7 @@ fn verdict(status: &Status) -> Verdict {
     }
 }
 
-/// Whether the cause is that no connection came about, so that nothing was sent.
+/// Whether the call failed to connect, so that nothing was sent.
 fn never_connected(status: &Status) -> bool {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = std::error::Error::source(status);
     while let Some(error) = cause {
@@ -485,8 +485,8 @@ mod tests {
         assert_eq!(asked, ["a", "d", "a"]);
     }
 
-    /// Goal: calls that end late do not undo what was learnt since. Method: many calls to a leader that fell silent end
-    /// after one of them found the new one.
+    /// Goal: late failures do not discard a newer leader. Method: many calls to a leader that fell silent end after one
+    /// of them found the new one.
     #[test]
     fn late_failures_of_the_silent_leader_do_not_forget_the_new_one() {
         let coordinators = coordinators();

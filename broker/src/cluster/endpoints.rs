@@ -16,9 +16,9 @@ pub struct Interface {
     pub network: Network,
 }
 
-/// Every address of this machine that others could use, in the kernel's order, those for itself only at the end.
+/// This machine's usable addresses in the kernel's order, with loopback addresses last.
 ///
-/// Left out are IPv6 addresses of one link: they mean nothing without the name of an interface.
+/// IPv6 link-local addresses are left out, because they need an interface name.
 pub fn interfaces() -> Vec<Interface> {
     let found = if_addrs::get_if_addrs().unwrap_or_else(|error| {
         warn!(%error, "the machine's addresses cannot be listed");
@@ -40,7 +40,7 @@ pub fn interfaces() -> Vec<Interface> {
     interfaces
 }
 
-/// Where this broker expects another one: at the other's first listener, in a network that both are in if there is one.
+/// The endpoint at which to try another broker first: its first listener, in a shared network if there is one.
 pub fn between(cluster: &ClusterContext, broker: &BrokerImage) -> Option<Endpoint> {
     let first = broker.endpoints.first()?;
     let own = &cluster.own_addresses;

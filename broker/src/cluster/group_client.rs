@@ -43,7 +43,7 @@ impl GroupCalls {
         GroupCalls::with_patience(Arc::clone(&cluster.coordinators), PATIENCE, has_lease)
     }
 
-    /// `patience` is how long a call waits for an election before the client is told to retry.
+    /// `patience` is how long a call waits for an election before the client gets a retriable error.
     fn with_patience(coordinators: Arc<CoordinatorClient>, patience: Duration, has_lease: HasLease) -> GroupCalls {
         let heartbeats = {
             let coordinators = Arc::clone(&coordinators);
@@ -279,7 +279,7 @@ mod tests {
 
     use super::*;
 
-    /// A coordinator on loopback that says what the test tells it to.
+    /// A coordinator on loopback whose responses the test chooses.
     #[derive(Default)]
     struct Fake {
         /// Given out one for each heartbeat call.

@@ -13,7 +13,7 @@ use tonic::codegen::{Service, http};
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
-/// This broker's fencing index, as the coordinators last told it. Never falls.
+/// This broker's fencing index, as the coordinators last reported it. Never falls.
 #[derive(Debug, Default)]
 pub(crate) struct FencingIndex(watch::Sender<u64>);
 

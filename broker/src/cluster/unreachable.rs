@@ -14,15 +14,15 @@ use super::context::ClusterContext;
 use super::routes;
 use super::rpc::in_time;
 
-/// `leader` refuses connections: clients are not sent there until one stands again, for a short while at most. A connection that
-/// only ended is no reason: that happens in planned moves too, and another stands at once.
+/// Marks `leader` as refusing connections. Clients are not sent there until a connection succeeds or a short time
+/// passes. A closed connection is not enough: planned moves close them too, and the next one succeeds at once.
 pub fn suspect(cluster: &ClusterContext, leader: NodeId) {
     if let Some(broker) = cluster.image().brokers.get(&leader) {
         cluster.suspects.lock().refused(cluster.clock.mono(), leader, broker.epoch);
     }
 }
 
-/// A connection to `leader` stands.
+/// Records a successful connection to `leader`.
 pub fn trust(cluster: &ClusterContext, leader: NodeId) {
     cluster.suspects.lock().answers(leader);
 }
@@ -34,7 +34,7 @@ pub fn is_suspect(cluster: &ClusterContext, leader: NodeId) -> bool {
     image.brokers.get(&leader).is_some_and(|broker| cluster.suspects.lock().holds(now, leader, broker.epoch))
 }
 
-/// Reports that `suspect` refused a connection. Whether there is nothing more to report: it is fenced, or unknown.
+/// Reports that `suspect` refused a connection. Returns whether reporting can stop, because it is fenced or unknown.
 pub async fn report(cluster: &ClusterContext, suspect: NodeId) -> bool {
     let request = {
         let image = cluster.image();
@@ -67,7 +67,8 @@ pub async fn report(cluster: &ClusterContext, suspect: NodeId) -> bool {
     }
 }
 
-/// Looks whether `suspect`, whose connection to us has ended, still listens; reports it as long as it does not, for a while.
+/// Probes `suspect` after its connection to this broker has ended. For a limited time, reports it while it refuses
+/// connections.
 pub async fn look_after(cluster: &ClusterContext, suspect: NodeId) {
     for _ in 0..LOOKS_MAX {
         let is_live = cluster.image().brokers.get(&suspect).is_some_and(|broker| !broker.fenced);
@@ -80,7 +81,7 @@ pub async fn look_after(cluster: &ClusterContext, suspect: NodeId) {
                     return;
                 }
             }
-            // It lives, or it is not ours to say that it does not.
+            // The broker is alive, or this probe cannot show that it is dead.
             Ok(Ok(_) | Err(_)) | Err(_) => return,
         }
         tokio::time::sleep(LOOK_PAUSE).await;
@@ -88,6 +89,6 @@ pub async fn look_after(cluster: &ClusterContext, suspect: NodeId) {
 }
 
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The coordinator may believe it only when heartbeats are overdue, too.
+/// The coordinator may accept the report only once heartbeats are overdue too.
 const LOOKS_MAX: usize = 40;
 const LOOK_PAUSE: Duration = Duration::from_millis(200);

@@ -18,7 +18,7 @@ use crate::metrics::Metrics;
 use crate::network::in_flight::Pending;
 use crate::transport::request_budget::BudgetShare;
 
-/// What a handler knows of the request that it answers.
+/// The context of a request.
 pub mod context {
     pub use super::{CloseReason, RequestContext};
     pub use crate::api::request::{ConnectionInfo, Reply};
@@ -58,7 +58,7 @@ impl RequestContext {
     }
 }
 
-/// Why the connection ends instead of an answer.
+/// Why the broker closes the connection instead of responding.
 #[derive(Debug, Error)]
 pub enum CloseReason {
     #[error("request body of {api} version {version}: {source}")]
@@ -67,7 +67,7 @@ pub enum CloseReason {
     NotServed { api: ApiKey },
     #[error("the answer to {api} cannot be written: {source}")]
     Unwritable { api: ApiKey, source: EncodeFrameError },
-    /// acks=0 has no other way to tell (as Kafka does).
+    /// With acks=0, closing is the only way to report an error, as in Kafka.
     #[error("a produce request with acks=0 failed: {reason}")]
     Unacknowledged { reason: String },
 }

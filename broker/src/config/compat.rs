@@ -8,14 +8,14 @@ impl Properties {
     /// A number of the table.
     ///
     /// # Panics
-    /// If `name` is not a number of the table: an error of the program.
+    /// If `name` is not a number of the table, which is a bug.
     pub fn number(&self, name: &str) -> i64 {
         let (text, _) = self.text(name).expect("the name is one of the table");
         text.parse().expect("values are checked when they are set")
     }
 
     /// # Panics
-    /// If `name` is not a boolean of the table: an error of the program.
+    /// If `name` is not a boolean of the table, which is a bug.
     pub fn boolean(&self, name: &str) -> bool {
         let (text, _) = self.text(name).expect("the name is one of the table");
         text.eq_ignore_ascii_case("true")

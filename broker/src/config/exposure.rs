@@ -23,7 +23,7 @@ pub struct Exposure {
     users: Mutex<Vec<CertificateUser>>,
 }
 
-/// A listener or the node's identity, which tells what it has loaded.
+/// A listener or the node's identity, which reports the certificates that it has loaded.
 struct CertificateUser(Box<dyn Fn() -> Vec<FileStatus> + Send>);
 
 impl Exposure {

@@ -50,7 +50,7 @@ pub fn why_not_a_property(key: &str, value: &str) -> Option<String> {
     }
 }
 
-/// What stays on although this value of a key that is not needed turns it off in Kafka.
+/// The behaviour that stays on here although this value of an unneeded key turns it off in Kafka.
 ///
 /// Released versions start with these values, so they are not refused.
 #[doc(hidden)]

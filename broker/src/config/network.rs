@@ -1,21 +1,21 @@
-//! A range of addresses, as an interface or an operator's rule has it.
+//! An IP network, of an interface or of an operator's rule.
 
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// Addresses that begin with the same bits. IPv4 addresses in IPv6 clothes count as IPv4.
+/// The addresses with a common prefix. IPv4-mapped IPv6 addresses count as IPv4.
 ///
 /// Invariant: bits behind the prefix are 0; the prefix fits the family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Network {
     address: IpAddr,
-    /// How many bits are the same, 0 to 32 or 128.
+    /// The prefix length, from 0 to 32 or 128.
     prefix: u8,
 }
 
 impl Network {
-    /// The network of `prefix` bits that `address` lies in; `None` if the family has not so many bits.
+    /// The network of `prefix` bits that `address` lies in; `None` if the address has fewer bits.
     pub fn of(address: IpAddr, prefix: u8) -> Option<Network> {
         let address = address.to_canonical();
         let masked = match address {
@@ -36,7 +36,7 @@ impl Network {
         Network::of(address, self.prefix) == Some(*self)
     }
 
-    /// Bits that are the same: of two networks that contain an address, the longer one means it more.
+    /// The prefix length. Of two networks that contain an address, the one with the longer prefix is more specific.
     pub fn prefix(&self) -> u8 {
         self.prefix
     }
@@ -52,7 +52,7 @@ impl FromStr for Network {
     type Err = String;
 
     /// # Errors
-    /// A text that is not address/bits, or an address with bits behind the prefix: a network that is not the one meant.
+    /// The text is not `address/bits`, or the address has bits set after the prefix, which is probably a mistake.
     fn from_str(text: &str) -> Result<Network, String> {
         let parsed = text.split_once('/').and_then(|(address, prefix)| {
             let address: IpAddr = address.parse().ok()?;

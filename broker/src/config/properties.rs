@@ -14,7 +14,7 @@ pub use self::table::{PROPERTIES, Property, Scope};
 use super::key::{Key, Text, Value};
 use super::security;
 
-/// What this node was told, over the defaults of [`PROPERTIES`]. Every value in it has been checked.
+/// The values given to this node, over the defaults of [`PROPERTIES`]. Every value in it has been checked.
 #[derive(Clone, Debug, Default)]
 pub struct Properties {
     given: BTreeMap<&'static str, String>,
@@ -181,7 +181,7 @@ impl Properties {
         given.filter(|(name, value)| is_bucket_setting(name) && !value.is_empty())
     }
 
-    /// What was given of the defaults for topics, under the topics' own keys.
+    /// The given defaults for topics, under the topics' own keys.
     pub fn topic_defaults(&self) -> BTreeMap<String, String> {
         let given = self.given.iter();
         given.filter_map(|(name, value)| Some((topic_key(name)?.to_owned(), value.clone()))).collect_tree()

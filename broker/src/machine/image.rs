@@ -39,7 +39,7 @@ use crate::config::{Network, properties};
 /// A snapshot of the cluster as of [`Image::index`].
 #[derive(Clone, Debug, Default)]
 pub struct Image {
-    /// The coordinator's log index that this is the state of.
+    /// The index in the coordinators' log that this snapshot reflects.
     pub index: u64,
     pub cluster_id: Arc<str>,
     pub brokers: Arc<BTreeMap<NodeId, BrokerImage>>,
@@ -91,7 +91,7 @@ pub(crate) type TopicNames = SharedMap<TopicId, TopicName>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Unopened {
     pub partitions: RedBlackTreeSetSync<TopicPartition>,
-    /// The new topics among them. The image leaves these out, so that clients hear of a topic only when it serves.
+    /// The new topics among them. The image leaves these out, so that clients see a topic only when it serves.
     pub topics: RedBlackTreeSetSync<TopicName>,
 }
 
@@ -106,9 +106,9 @@ pub struct BrokerImage {
     pub rack: Option<String>,
     pub fenced: bool,
     pub shutting_down: bool,
-    /// Is given no replicas.
+    /// The broker gets no new replicas.
     pub cordoned: bool,
-    /// Is to hold nothing.
+    /// All replicas are to be moved off the broker.
     pub draining: bool,
 }
 
@@ -117,13 +117,13 @@ pub struct Endpoint {
     pub listener: String,
     pub host: String,
     pub port: u16,
-    /// Told only to clients that come from there.
+    /// The endpoint is advertised only to clients in this network.
     pub clients: Option<Network>,
     /// The broker's interface has this address in this network. `None` for an address that its operator gave.
     pub network: Option<Network>,
 }
 
-/// One life of a topic.
+/// One topic id. A topic that is deleted and created again is another `TopicImage`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicImage {
     pub name: TopicName,
@@ -145,9 +145,9 @@ pub struct PartitionImage {
     pub leader: Option<NodeId>,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: PartitionEpoch,
-    /// Of `replicas`: on their way in (KIP-455).
+    /// The `replicas` that a reassignment adds (KIP-455).
     pub adding: Vec<NodeId>,
-    /// Of `replicas`: to go once those are in sync.
+    /// The `replicas` that a reassignment removes once the added ones are in sync.
     pub removing: Vec<NodeId>,
     pub recovering: bool,
 }
@@ -157,7 +157,7 @@ pub struct PartitionImage {
 pub enum ConfigScope {
     Topic(String),
     Broker(NodeId),
-    /// Every broker that does not say otherwise.
+    /// The default for every broker without its own value.
     BrokerDefault,
 }
 
@@ -166,7 +166,7 @@ pub enum ConfigScope {
 pub struct Changes {
     /// Partitions whose registration or head is new or changed.
     pub partitions: BTreeSet<(TopicName, PartitionIndex)>,
-    /// Lives of topics that are gone.
+    /// The deleted topics, including those that were replaced by another topic id.
     pub removed: Vec<(TopicName, TopicId)>,
     /// Topics whose configuration may differ.
     pub configs: BTreeSet<TopicName>,
@@ -174,20 +174,21 @@ pub struct Changes {
 }
 
 impl PartitionImage {
-    /// Whether replicas are on their way in or out.
+    /// Whether a reassignment is adding or removing replicas.
     pub fn is_moving(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
-    /// The number of replicas that `min.insync.replicas` is held against: without those that a move only has meanwhile. The
-    /// coordinator counts the same.
+    /// The replication factor that caps `min.insync.replicas`. It excludes the extra replicas of a move in progress.
+    /// The coordinator computes it in the same way.
     pub fn factor(&self) -> usize {
         self.replicas.len() - self.adding.len().max(self.removing.len()).min(self.replicas.len().saturating_sub(1))
     }
 }
 
 impl Image {
-    /// Of the feature thalweg.version: what the cluster may do (REPLICATION R4). 0 until it is known.
+    /// The level of the feature thalweg.version, which decides what the cluster may use (REPLICATION R4). 0 until it is
+    /// known.
     pub fn level(&self) -> u32 {
         self.features.get(VERSION_FEATURE).copied().unwrap_or(0)
     }
@@ -256,7 +257,7 @@ impl Image {
         self.topic(topic)?.partitions.get(&partition)
     }
 
-    /// What was set on this resource itself; empty if nothing was.
+    /// The values set on this resource itself; empty if there are none.
     pub fn overrides(&self, scope: &ConfigScope) -> &BTreeMap<String, String> {
         self.configs.get(scope).unwrap_or(&NO_OVERRIDES)
     }
@@ -283,11 +284,12 @@ impl Image {
         merged
     }
 
-    /// Whether the default of a topic's key holds where it is set; `None` is this broker's file.
+    /// Whether a default for a topic key takes effect when it is set in `scope`; `None` is this broker's file.
     ///
-    /// Durability is that of all brokers or none, and as long as the coordinators do not know of such a default it is `flushed`:
-    /// they count on a replica that lost what it had not flushed, unless they know that others counted it (REPLICATION B3).
-    /// The defaults of tiering are also the cluster's alone, because all replicas must agree on them.
+    /// A default durability counts only if it is set for all brokers, at a level where the coordinators know of it.
+    /// Otherwise it is `flushed`: the coordinators rely on a replica that has lost its unsynced records, unless they
+    /// know that such records may have been counted (REPLICATION B3). The defaults of tiering are also the cluster's
+    /// alone, because all replicas must agree on them.
     pub fn heeds_default(&self, topic_key: &str, scope: Option<&ConfigScope>) -> bool {
         if is_tier_key(topic_key) {
             return scope == Some(&ConfigScope::BrokerDefault);
@@ -328,7 +330,7 @@ impl Image {
         self.group_key_counts.contains_key(key)
     }
 
-    /// Brokers that may be told to clients, in the order of ids.
+    /// The brokers that responses may list for clients, in the order of ids.
     pub fn live_brokers(&self) -> impl Iterator<Item = (NodeId, &BrokerImage)> {
         self.brokers.iter().filter(|(_, broker)| !broker.fenced).map(|(id, broker)| (*id, broker))
     }

@@ -8,9 +8,9 @@ use super::listener::BoundListener;
 use crate::cluster::endpoints::Interface;
 use crate::config::Advertised;
 
-/// What is registered, the first listener's first: the rules, then the address that the operator gave or else what the
-/// listener is bound to. One bound to every address stands for all addresses of its family in `interfaces`; loopback is
-/// among them only if there is nothing else, since a remote client would reach its own machine there.
+/// The endpoints to register, in the order of the listeners. Each listener has its rules, and the address that the
+/// operator gave or else its bound address. A wildcard stands for all addresses of its family in `interfaces`. Loopback
+/// is included only if there is no other address, since a remote client would reach its own machine there.
 pub fn all(listeners: &[BoundListener], interfaces: &[Interface]) -> Vec<v1::Endpoint> {
     listeners.iter().flat_map(|listener| of_listener(listener, interfaces)).collect()
 }

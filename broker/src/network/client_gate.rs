@@ -49,7 +49,7 @@ impl ClientGate {
         let is_exempt = position == 0 && config.listeners.len() > 1 && own(keys::MAX_CONNECTIONS).is_some();
         let descriptor_count = open_files::for_connections();
         let total_max = if is_exempt {
-            // A little more, so that an operator gets in when the other listeners have used up the share.
+            // A little more, so that an operator can connect when the other listeners have used up the share.
             (descriptor_count.saturating_add(descriptor_count / 24), Resource::Descriptors)
         } else {
             (of_broker.total_max, Resource::Connections).min((descriptor_count, Resource::Descriptors))

@@ -1,4 +1,4 @@
-//! Counts open connections, in all and by address.
+//! Counts open connections, in total and by address.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use thalweg_world::sync::Mutex;
 
 use crate::machine::network::connection_limits::{ConnectionRates, Holder};
 
-/// How many connections there may be.
+/// The limits on the number of connections.
 #[derive(Debug)]
 pub struct ConnectionLimits {
     pub(super) total_max: usize,

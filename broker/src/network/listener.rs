@@ -66,7 +66,7 @@ impl BoundListener {
     /// Binds a PLAINTEXT listener.
     ///
     /// # Errors
-    /// The address is in use or not ours.
+    /// The address is in use, or does not belong to this machine.
     pub fn bind(config: ListenerConfig) -> io::Result<BoundListener> {
         let socket = listen(config.address)?;
         let local = socket.local_addr()?;
@@ -149,7 +149,7 @@ impl BoundListener {
                     }
                     return accepted;
                 }
-                // The peer was gone before we came to it.
+                // The peer closed the connection before it was accepted.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     // Most likely out of file descriptors: accepting again at once would only spin.

@@ -40,8 +40,8 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Binds the listeners, opens the log directories of earlier lives and goes on in the background: recovery, registration
-    /// (for as long as it takes), serving. Must be called within a tokio runtime.
+    /// Binds the listeners and opens the existing log directories. Recovery, registration (without a time limit) and
+    /// serving continue in the background. Must be called within a tokio runtime.
     ///
     /// # Errors
     /// See [`BrokerError`]; nothing is left running.
@@ -159,7 +159,7 @@ impl Broker {
         }
         self.life.stop.cancel();
         self.end_tasks().await;
-        // Only a life that served has logs to close, and only such a one may say that it ended cleanly.
+        // Only a broker that has served has logs to close, and may mark its shutdown as clean.
         if let (true, Some(dirs)) = (was_ready, &dirs) {
             shutdown::close_logs(&self.life.services, dirs, broker_epoch).await;
         }
@@ -172,7 +172,7 @@ impl Broker {
 }
 
 impl Broker {
-    /// Waits for what `stop` has told to end.
+    /// Waits for the connections and tasks that `stop` has cancelled.
     async fn end_tasks(&self) {
         for (tasks, what) in [(&self.connections, "connections"), (&self.life.tasks, "tasks")] {
             tasks.close();
@@ -262,7 +262,7 @@ async fn run(
         security::connection_overrides(properties),
     );
     let budget = ByteBudget::new(properties.read(keys::QUEUED_MAX_REQUEST_BYTES));
-    // Clients that come before the broker is let in wait in the kernel's queue.
+    // Clients that connect before the broker is ready wait in the kernel's queue.
     let mut ready = life.ready.subscribe();
     tokio::select! {
         () = life.stop.cancelled() => return Some(dirs),

@@ -26,7 +26,7 @@ pub(super) async fn run(services: Arc<Services>) {
         if !is_on(&services) {
             continue;
         }
-        // A stalled volume takes its time.
+        // A stalled volume can block this call.
         let measuring = Arc::clone(&services);
         let Ok(report) = tokio::task::spawn_blocking(move || measure(&measuring)).await else { continue };
         let call = services.coordinators.call(PERIOD, |channel| {

@@ -44,7 +44,7 @@ use crate::replication::replica_fetcher::CLIENT_ID as FOLLOWER_CLIENT_ID;
 use crate::replication::replica_fetcher::ReplicaFetcherManager;
 use crate::replication::{follower_lease, isr, probes};
 
-/// The running parts that the lifecycle looks after.
+/// The state and the tasks of a running broker.
 pub struct BrokerLifecycle {
     pub services: Arc<Services>,
     pub ready: watch::Sender<Readiness>,
@@ -79,10 +79,11 @@ impl BrokerLifecycle {
         self.lease.lock().expect("no code panics while it holds this lock").epoch()
     }
 
-    /// From nothing to a broker that follows the cluster. Waits for as long as it takes where a coordinator is needed.
+    /// Takes a starting broker to the point where it follows the metadata feed. Steps that need a coordinator wait
+    /// without a time limit.
     ///
     /// # Errors
-    /// The directories cannot be used, or the coordinator does not want this broker and will not.
+    /// The directories cannot be used, or the coordinator refuses this broker permanently.
     pub async fn begin(
         self: &Arc<Self>,
         disk: Arc<dyn Disk>,
@@ -139,7 +140,7 @@ impl BrokerLifecycle {
             known.write_registration_retrying(registration, || stop.is_cancelled());
             known.forget_failures();
         });
-        // Cancelled only at shutdown; the next life then tells it again.
+        // Cancelled only at shutdown. The next run then reports the failures again.
         let _ = noted.await;
         self.services.set_node_id(NodeId(answer.broker_id));
         let fetchers = ReplicaFetcherManager::new(Arc::clone(&self.services), self.tasks.clone(), self.stop.clone());
@@ -202,7 +203,7 @@ impl BrokerLifecycle {
         });
     }
 
-    /// Applies committed records as they come, from wherever the image stands.
+    /// Applies committed records as they arrive, starting from the image's index.
     async fn follow_feed(&self, reconciler: &mut Reconciler) {
         let mut builder = ImageBuilder::default();
         let (mut backoff, outage) = (BACKOFF, Lasting::new());
@@ -314,7 +315,7 @@ pub fn open_dirs(
     Ok(LogDirs::open(disk, &config.log_dirs, identity, new_ids, reserve)?)
 }
 
-/// Whether this program understands what the cluster does since its level was raised (REPLICATION R4).
+/// Checks that this binary supports the cluster's feature level (REPLICATION R4).
 fn check_level(level: u32) -> Result<(), CoordinatorError> {
     let ours = v1::Levels::ours();
     if level <= ours.max {

@@ -93,7 +93,7 @@ pub async fn run(
                 let is_noted = note_failures(&dirs).await;
                 if dirs.all().iter().all(|dir| dir.is_offline()) {
                     if !is_noted && is_counted_on(&services) {
-                        // A restart would forget it, and promise records that the disk does not have (B2).
+                        // A restart would forget the failure, and claim records that the disk does not have (B2).
                         if let Some(lasted_seconds) = untold.failed() {
                             error!(lasted_seconds, "no log directory works, and neither they nor the coordinator have been told; staying until then");
                         }
@@ -179,7 +179,7 @@ async fn write_high_watermarks(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     let _ = written.await;
 }
 
-/// An older copy of the registries is told from the present ones by how far they went.
+/// Stores the metadata index, by which an outdated copy of the registries can be recognized.
 async fn write_metadata_index(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     let index = *services.cleared.borrow();
     let dirs = Arc::clone(dirs);
@@ -187,7 +187,7 @@ async fn write_metadata_index(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     let _ = tokio::task::spawn_blocking(move || dirs.raise_metadata_index(index)).await;
 }
 
-/// Whether the next life will know of every failure.
+/// Whether the next run will know of every failed directory.
 async fn note_failures(dirs: &Arc<LogDirs>) -> bool {
     if dirs.offline_ids().is_empty() {
         return true;
@@ -196,7 +196,7 @@ async fn note_failures(dirs: &Arc<LogDirs>) -> bool {
     tokio::task::spawn_blocking(move || dirs.note_failures()).await.unwrap_or(false)
 }
 
-/// Whether some replica here may still be elected, as far as the feed has told.
+/// Whether the image shows that a local replica may still be elected.
 fn is_counted_on(services: &Services) -> bool {
     let (image, node) = (services.image(), services.node_id());
     let partitions = image.topics.values().flat_map(|topic| topic.partitions.values());
@@ -260,10 +260,11 @@ async fn measure_free_space(services: &Services, dirs: &Arc<LogDirs>) {
     let _ = measured.await;
 }
 
-/// How often leaders look whether followers lag.
+/// The shortest interval at which leaders check their followers' lag.
 const TICK_MIN: Duration = Duration::from_millis(10);
 const TICK_MAX: Duration = Duration::from_secs(1);
 const PRODUCERS_PERIOD_MAX: Duration = Duration::from_secs(600);
 const GAUGES_PERIOD: Duration = Duration::from_secs(5);
-/// Recovery points are written after so much, whatever their interval: a restart reads what came after them.
+/// Recovery points are written after this many bytes even before their interval ends, because a restart reads
+/// everything after them.
 const CHECKPOINT_BYTES: u64 = 256 << 20;

@@ -1,7 +1,7 @@
 //! Metrics by topic and group, and on request by partition.
 //!
-//! They are computed on request, so that a broker with many partitions keeps no counter for each. Everything here is of
-//! partitions that this broker leads: over all brokers each partition is there once.
+//! They are computed on request, so that a broker with many partitions keeps no counter for each. A broker reports only
+//! the partitions that it leads, so each partition appears once in the cluster.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -27,7 +27,7 @@ use crate::partition::fetch::unread::{FirstUnread, first_unread};
 use crate::partition::partitions::Partition;
 use crate::partition::tier::read::{TierReader, UNREAD_TIMEOUT, client_id, is_evicted};
 
-/// How much is told. Each holds what the ones before it do.
+/// The level of detail of the metrics. Each level includes the earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MetricsDetail {
     #[default]
@@ -82,7 +82,7 @@ pub(super) struct Lag {
     pub label: Arc<GroupLabel>,
     partition: i32,
     pub records: i64,
-    /// Since the oldest batch was written that the group has not read.
+    /// The age of the oldest batch that the group has not read.
     pub seconds: i64,
     /// Only for a share group.
     queue: Option<Box<QueueReport>>,
@@ -281,7 +281,7 @@ async fn committed(services: &Services) -> Option<(Vec<v1::GroupPositions>, Vec<
     Some((page.groups, shares.concat()))
 }
 
-/// `times` remembers what was read: groups that stand at one place share it.
+/// `times` caches the timestamps that were read, for groups at the same offset.
 fn lag(
     label: Arc<GroupLabel>,
     partition: &Partition,

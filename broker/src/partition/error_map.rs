@@ -1,6 +1,6 @@
 //! The one place where errors of logs become Kafka's codes. Exhaustive: a new error does not compile until it has a code.
 //!
-//! Batches and frames have theirs in `thalweg_wire::error`; the coordinator answers in Kafka's codes itself.
+//! Batches and frames have their codes in `thalweg_wire::error`; the coordinator answers in Kafka's codes itself.
 
 use thalweg_model::ErrorCode;
 use thalweg_storage::{AppendError, LogDirError, LogError, OpenError, ProducerError, ReadError};

@@ -1,4 +1,4 @@
-//! A replica's `retention.groups`, and what operators are told of them. [`crate::machine::partition::hold`] decides.
+//! A replica's `retention.groups`, and its reports for operators. [`crate::machine::partition::hold`] decides.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

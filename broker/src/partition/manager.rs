@@ -121,7 +121,7 @@ impl ReplicaManager {
         &self.workers
     }
 
-    /// What leaders propose for their ISRs; only the first caller gets it.
+    /// The receiver of the leaders' ISR proposals. Only the first caller gets it.
     pub(crate) fn take_proposals(&self) -> Option<ProposalQueue> {
         self.proposals.lock().expect("no code panics while it holds this lock").take()
     }
@@ -135,7 +135,7 @@ impl Deref for ReplicaManager {
     }
 }
 
-/// Bytes per second, until it has been seen how the disks take it.
+/// The first rate of moves in bytes per second, before their effect on the disks is measured.
 const MOVE_RATE_FIRST: u64 = 10 << 20;
 
 /// Threads that may wait for a disk on behalf of consumers at a time, and as many for followers.

@@ -25,10 +25,10 @@ use crate::cluster::connectivity::Connectivity;
 use crate::machine::partition::batch_order::BatchOrder;
 use crate::machine::partition::traffic::{Counted, LeaderRates, Rate};
 
-/// One replica. Its log belongs to a worker thread; what is here may be read from any thread without locks.
+/// One replica. Its log belongs to a worker thread; these fields may be read from any thread without locks.
 #[derive(Debug)]
 pub struct Partition {
-    /// Unlike any other partition's of this process, whatever their names.
+    /// Unique in this process, even among partitions of the same name.
     pub number: u64,
     pub topic: TopicName,
     pub topic_id: TopicId,
@@ -45,7 +45,7 @@ pub struct Partition {
     high_watermark: AtomicI64,
     /// -1 while this replica does not lead.
     leader_epoch: AtomicI32,
-    /// The epoch since which this replica has led without a break, and without a cut of its log.
+    /// The epoch since which this replica has led without a break, and without a truncation of its log.
     leads_since: AtomicI32,
     /// -1 while this replica does not follow.
     follower_epoch: AtomicI32,
@@ -59,7 +59,7 @@ pub struct Partition {
     is_stalled: AtomicBool,
     /// Consumers that wait for the visible end to move.
     pub waiters: FetchWaiters,
-    /// Followers; told also when the log grows.
+    /// The followers' sessions, which are also signalled when the log grows.
     pub followers: FollowerWatches,
     replica_lag: AtomicI64,
     traffic: Traffic,
@@ -75,7 +75,7 @@ pub struct Partition {
     connectivity: OnceLock<Arc<Connectivity>>,
 }
 
-/// Record bytes of clients, counted where they pass and looked at now and then.
+/// The record bytes that clients write and read. Requests add to the counters, and a timer samples them.
 #[derive(Debug, Default)]
 struct Traffic {
     bytes_in: AtomicU64,
@@ -112,7 +112,7 @@ pub struct LocalTopic {
 
 type Chunk = Vec<Option<Arc<Partition>>>;
 
-/// How a partition is to be made known.
+/// The arguments for adding a local partition.
 pub struct NewPartition {
     pub topic: TopicName,
     pub topic_id: TopicId,
@@ -234,17 +234,17 @@ impl Partition {
         self.is_arriving.load(Ordering::Acquire)
     }
 
-    /// Producers have written so much.
+    /// Counts bytes that producers have written.
     pub fn count_in(&self, bytes: u64) {
         self.traffic.bytes_in.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Consumers were given so much.
+    /// Counts bytes that were sent to consumers.
     pub fn count_out(&self, bytes: u64) {
         self.traffic.bytes_out.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Takes note of how much has come and gone by now.
+    /// Samples the byte counters, and updates the rates.
     pub fn look_at_traffic(&self, now: MonoTime) {
         let counts = [&self.traffic.bytes_in, &self.traffic.bytes_out].map(|count| count.load(Ordering::Relaxed));
         let mut rates = self.rates();
@@ -269,7 +269,7 @@ impl Partition {
         (span > span_min || is_new()).then_some(per_second)
     }
 
-    /// Bytes per second that producers write and consumers are given, of the last minutes.
+    /// The bytes per second that producers wrote and consumers read in the last minutes.
     pub fn bytes_per_second(&self) -> (u64, u64) {
         let rates = self.rates();
         (rates.0.per_second(), rates.1.per_second())
@@ -316,7 +316,8 @@ impl Partition {
         check_epoch(asked, epoch)
     }
 
-    /// Whether a consumer's request that names `asked` as its epoch may be served by this replica; says whether it leads.
+    /// Whether a consumer's request that names `asked` as its epoch may be served by this replica. Returns whether it
+    /// leads.
     ///
     /// # Errors
     /// As [`Partition::check_leader`].
@@ -328,12 +329,12 @@ impl Partition {
         self.check_leader(asked).map(|_| true)
     }
 
-    /// Records that the replica lacks that lacks most, as the leader last saw it; 0 where this replica does not lead.
+    /// The largest lag of a follower in records, as the leader last saw it; 0 unless this replica leads.
     pub fn replica_lag(&self) -> i64 {
         self.replica_lag.load(Ordering::Relaxed)
     }
 
-    // What follows is for the owner of the log alone.
+    // Only the log's writer calls the following methods.
 
     pub(super) fn publish_replica_lag(&self, records: i64) {
         self.replica_lag.store(records, Ordering::Relaxed);
@@ -417,7 +418,8 @@ impl Partitions {
         self.topics.load().values().flat_map(|topic| topic.partitions()).map(Arc::clone).collect()
     }
 
-    /// Whether every log whose topic became `flushed` has on disk what was counted before. Those that are offline are not waited for.
+    /// Whether every log whose topic became `flushed` has synced the records that it counted before. Offline logs are
+    /// ignored.
     pub fn have_synced_counted(&self) -> bool {
         let has_synced =
             |partition: &Arc<Partition>| partition.has_synced_counted.load(Ordering::Acquire) || partition.is_offline();
@@ -447,7 +449,7 @@ impl Partitions {
         self.unopened.lock().expect("no code panics while it holds this lock")
     }
 
-    /// Makes partitions known. Only one task changes the set.
+    /// Adds local partitions. Only one task changes the set.
     pub(crate) fn add(&self, added: Vec<Arc<Partition>>) {
         for partition in &added {
             self.forget_unopened(partition.topic_id, partition.index);

@@ -54,7 +54,7 @@ pub(crate) async fn check(
         let gone = writer.apply_retention(now.earliest, read_end);
         let removal = writer.log_mut().take_removal();
         if gone.as_ref().is_err_and(|error| error.shortage().is_none()) {
-            // The scrubber tells a shortened index, which is rebuilt, from lost records.
+            // The scrubber distinguishes a shortened index, which is rebuilt, from lost records.
             writer.partition().integrity().suspect(writer.partition().tp(), writer.log().log_start_offset());
         }
         if matches!(rolled, Err(AppendError::LogDirOffline)) {

@@ -262,8 +262,9 @@ impl PartitionWriter {
             }
         }
 
-        // Else: 1. a write waits for a follower that has won an unclean election; 2. we reach the coordinators again; 3. we
-        // first hear that the follower left the ISR, and acknowledge; 4. the record is truncated (REPLICATION B10).
+        // Else: 1. a write waits for a follower that has won an unclean election; 2. we reach the coordinators
+        // again; 3. we first learn that the follower left the ISR, and acknowledge; 4. the record is truncated
+        // (REPLICATION B10).
         if !self.env.lease.may_lead(now) {
             fail_all(&mut self.by_high_watermark, ErrorCode::NotLeaderOrFollower);
         }

@@ -34,12 +34,13 @@ use crate::partition::writer::{Configuration, PartitionWriter, TierMetadata};
 pub struct Reconciler {
     manager: Arc<ReplicaManager>,
     dirs: Arc<LogDirs>,
-    /// Found at start and not yet claimed by the image; several, where directories were away for a while.
+    /// The logs that were found at the start and that the image has not claimed yet. A partition has several if a
+    /// directory was missing for a while.
     found: HashMap<TopicPartition, Vec<FoundLog>>,
     is_first: bool,
     fetchers: ReplicaFetcherManager,
-    /// Up to here the feed tells of earlier lives of this broker: it must not lead in their epochs, whose records a crash may
-    /// have taken.
+    /// Up to this index the feed describes earlier broker epochs. The broker must not lead in their leader epochs,
+    /// because a crash may have lost their records.
     registered_at: u64,
     has_begun: bool,
     files: FileWork,
@@ -63,7 +64,7 @@ struct Wanted {
 }
 
 impl Reconciler {
-    /// `registered_at`: the index of this life's registration.
+    /// `registered_at`: the index of this run's registration.
     pub fn new(
         broker: Arc<impl HasReplicaManager>,
         dirs: Arc<LogDirs>,
@@ -298,14 +299,14 @@ impl Reconciler {
                         writer.configured();
                     }
                 };
-                // Gone means that its worker stopped: the broker is going down.
+                // `Gone` means that the worker has stopped because the broker is shutting down.
                 let _ = manager.workers().ask(&partition, order).await;
             });
         }
         join_all(told).await;
     }
 
-    /// Of topics that have partitions here and another configuration than before.
+    /// The new configurations of the topics that have local partitions.
     fn configurations(&self, changes: &Changes) -> BTreeMap<TopicName, Configuration> {
         let is_here = |name: &&TopicName| self.manager.partitions.topic(name.as_str()).is_some();
         changes.configs.iter().filter(is_here).map(|name| (name.clone(), self.configuration(name))).collect_tree()
@@ -345,7 +346,7 @@ impl Reconciler {
                         writer.configure(configuration);
                         writer.configured();
                     };
-                    // Gone means that its worker stopped: the broker is going down.
+                    // `Gone` means that the worker has stopped because the broker is shutting down.
                     let _ = manager.workers().ask(&partition, order).await;
                 });
             }

@@ -41,7 +41,8 @@ pub fn readable_end(partition: &Partition, committed_only: bool) -> Offset {
 
 /// Waits for the disk, and unpacks compacted batches, on another thread.
 ///
-/// The scan is empty while the records are downloaded from the bucket. The partition's waiters are told when they have arrived.
+/// The scan is empty while the records are downloaded from the bucket. The partition's waiters are signalled when they
+/// have arrived.
 pub async fn read(manager: &ReplicaManager, queue: &Queue, request: ReadRequest) -> Result<LogRead, ErrorCode> {
     let (partition, first) = (&queue.partition, request.offsets.start);
     let tier_reader = TierReader::new(manager, partition, client_id(&queue.group));

@@ -25,7 +25,7 @@ pub struct Queue {
     pub partition: Arc<Partition>,
     /// That of its claim. The queue lasts through later epochs of the same leader.
     pub leader_epoch: LeaderEpoch,
-    /// Told when records become available other than by an append, and when the queue closes.
+    /// Signalled when records become available other than by an append, and when the queue closes.
     pub waiters: FetchWaiters,
     /// Held from the read to the acquisition, so that two fetches do not read the same records.
     pub read_turn: Semaphore,

@@ -18,7 +18,8 @@ use crate::partition::partitions::Partition;
 pub(crate) struct BucketChecks(BTreeMap<PathBuf, AbortOnDropHandle<bool>>);
 
 impl BucketChecks {
-    /// Whether the bucket has all uploaded records of the `partitions` that the copy at `path` may be of. `None`: ask again later.
+    /// Whether the bucket has all uploaded records of the `partitions` to which the copy at `path` may belong. `None`:
+    /// ask again later.
     pub fn is_whole(
         &mut self,
         manager: &Arc<ReplicaManager>,

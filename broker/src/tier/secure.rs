@@ -48,7 +48,7 @@ pub(crate) struct MovedLog {
 /// What the bucket has just shown of some offsets.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Held {
-    /// It has those below.
+    /// The bucket has the offsets below this one.
     pub end: Offset,
     /// When the last of them were uploaded again.
     pub repaired_at: Option<Timestamp>,

@@ -180,5 +180,5 @@ pub(crate) fn measure(manager: &ReplicaManager) -> TieredSpace {
 
 const INTERVAL: Duration = Duration::from_millis(500);
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
-/// So many replicas roll before their leaders are asked.
+/// The most replicas that roll before their leaders are asked.
 const BATCH_COUNT: usize = 64;

@@ -1,7 +1,8 @@
 //! Cuts a connection's input into frames.
 //!
-//! Many small frames come with one read. Those of some size stay in its memory, which is freed with the last of them; smaller ones are
-//! copied, so that none keeps much more than its own size. An idle connection holds no buffer at all.
+//! Many small frames come with one read. Medium frames share the read's buffer, which is freed with the last of them.
+//! Smaller ones are copied, so that no frame keeps much more memory than its own size. An idle connection holds no
+//! buffer at all.
 
 use std::cell::Cell;
 use std::io;
@@ -30,10 +31,10 @@ pub struct Input {
     share: Option<BudgetShare>,
     /// Set while `buffer` is borrowed for that frame.
     loan: Option<Loan>,
-    /// How much the next read asks for when it need not stop at a frame's end: more while the client keeps up with it.
+    /// The size of the next read when it need not stop at a frame's end. It grows while the client fills the reads.
     read_bytes: usize,
     ended: bool,
-    /// How long a request that has begun may stand still.
+    /// How long a partly received request may make no progress.
     patience: Duration,
     /// Whether the last produce request had to wait for the disk or the followers.
     pub(crate) is_pushed_back: bool,
@@ -94,7 +95,8 @@ impl Input {
             let size = self.buffer.first_chunk::<4>().map(|prefix| u32::from_be_bytes(*prefix) as usize);
             if let Some(size) = size {
                 let kind = self.kind();
-                // The share comes before the memory, and after a first part of the frame: four bytes alone keep no room from others.
+                // The share is taken after the first part of the frame has arrived, and before its memory is allocated.
+                // A size prefix alone thus takes no room from others.
                 if self.share.is_none() && self.buffer.len() >= SIZE_BYTES + size.min(FIRST_BYTES) {
                     self.share = Some(self.budget.begin(size, kind).await);
                     if size >= spare_buffers::BYTES_MIN && missing > 0 {
@@ -112,11 +114,12 @@ impl Input {
             if self.ended {
                 return if self.buffer.is_empty() { Ok(None) } else { Err(InputError::Cut) };
             }
-            // Of a large frame exactly what its share covers, so that it ends where its memory ends; small ones come many at a time.
+            // A large frame is read exactly as far as its share covers, so that it ends with its buffer. Small frames
+            // are read many at a time.
             let is_large = size.is_some_and(|size| SIZE_BYTES + size > SHARED_BYTES_MAX);
             let wanted = match is_large {
                 true => SIZE_BYTES + self.share.as_ref().map_or(FIRST_BYTES, BudgetShare::bytes) - self.buffer.len(),
-                // No more than fits where the last read went: what is left of that moves to the front.
+                // Only as much as fits into the last read's buffer, whose remaining bytes move to the front.
                 false => self.read_bytes.saturating_sub(self.buffer.len()).max(missing),
             };
             self.more(stream).await?;
@@ -149,7 +152,7 @@ impl Input {
         Ok(())
     }
 
-    /// Waits for more to read; not for long within a request, which may hold a share of what others wait for.
+    /// Waits for more input. Within a request the wait is limited, because its share may block other connections.
     async fn more(&self, stream: &impl Source) -> Result<(), InputError> {
         if self.buffer.is_empty() {
             return Ok(stream.wait_readable().await?);
@@ -190,8 +193,9 @@ impl Input {
         self.next_from(stream).now_or_never().transpose().map(Option::flatten)
     }
 
-    /// Waits, while a request is being answered, for the client to go away: resolves at the end of input, or with an error
-    /// when the connection breaks. Reads ahead a little to see that end; `arrived` hears that there is something.
+    /// Waits, while a request is being answered, for the client to go away: resolves at the end of input, or with an
+    /// error when the connection breaks. Reads ahead a little to see that end; `arrived` is notified when there is
+    /// input.
     ///
     /// # Errors
     /// The connection is gone.
@@ -220,12 +224,12 @@ impl Input {
         !self.buffer.is_empty() || stream.may_have_input()
     }
 
-    /// Whether there is nothing more to take: the client sends no more and everything was taken.
+    /// Whether the input has ended and every frame was taken.
     pub fn is_exhausted(&self) -> bool {
         self.ended && self.buffer.is_empty()
     }
 
-    /// Whether the client has said that it sends no more; some of it may still wait here.
+    /// Whether the input has ended. Some frames may still be buffered.
     pub fn has_ended(&self) -> bool {
         self.ended
     }
@@ -271,7 +275,8 @@ impl Input {
             self.buffer.split_to(end).freeze().slice(SIZE_BYTES..)
         };
         if end > SHARED_BYTES_MAX {
-            // What follows it must not keep its memory, and neither will what is read ahead of the next one.
+            // The following bytes are copied, so that they do not keep this frame's memory. The next read is kept small
+            // for the same reason.
             self.read_bytes = self.read_bytes.min(READ_BEFORE_LARGE_MAX);
             self.buffer = BytesMut::from(&self.buffer[..]);
         } else {
@@ -296,7 +301,7 @@ const SHARED_BYTES_MIN: usize = 8 << 10;
 /// Larger frames get memory and reads of their own.
 const SHARED_BYTES_MAX: usize = 20 << 10;
 const READ_AHEAD_BYTES: usize = 64 << 10;
-/// So much of a frame is read before it has its share of the budget.
+/// This many bytes of a frame are read before it takes its share of the budget.
 const FIRST_BYTES: usize = 16 << 10;
 /// Clients themselves give up a request after this long.
 const STALL_MAX: Duration = Duration::from_secs(30);

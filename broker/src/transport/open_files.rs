@@ -1,4 +1,4 @@
-//! The broker's questions to the process's descriptor budget ([`thalweg_world::descriptors`]).
+//! The broker's queries of the process's descriptor budget ([`thalweg_world::descriptors`]).
 
 use std::os::fd::AsFd;
 

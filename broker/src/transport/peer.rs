@@ -35,7 +35,7 @@ pub struct Peer {
     first_byte_at: Option<Instant>,
 }
 
-/// Why a connection is of no use any more.
+/// Why a connection is no longer usable.
 #[derive(Debug, Error)]
 pub enum PeerError {
     #[error(transparent)]
@@ -52,7 +52,7 @@ pub enum PeerError {
 
 impl Peer {
     /// # Errors
-    /// It cannot be reached in time.
+    /// The broker cannot be reached in time.
     pub async fn connect(host: &str, port: u16, timeout: Duration) -> Result<Peer, PeerError> {
         let connecting = tokio::time::timeout(timeout, names::connect(host, port)).await;
         let stream = connecting.map_err(|_| PeerError::TimedOut(timeout))??;

@@ -1,4 +1,5 @@
-//! Bytes of requests in flight, over all connections: a connection that wants to read more waits until others are answered.
+//! Bounds the bytes of requests in flight over all connections. A connection that needs more waits until other requests
+//! are answered.
 //!
 //! No client can keep the budget from the others:
 //! - Bytes that were announced but have not arrived take at most half of it. Beyond that a share grows as its request arrives.
@@ -66,7 +67,8 @@ impl ByteBudget {
         }
     }
 
-    /// Waits for room. A request larger than the whole budget gets all of it: it is taken alone rather than never.
+    /// Waits for room. A request larger than the whole budget gets all of it, so that it runs alone instead of waiting
+    /// for ever.
     pub async fn take(&self, bytes: usize) -> BudgetShare {
         BudgetShare::new(self.acquire(&self.units, self.units_of(bytes)).await, bytes)
     }

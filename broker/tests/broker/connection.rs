@@ -1,4 +1,5 @@
-//! One connection against a whole broker: order, silence, half-closed ends, bytes that are no Kafka.
+//! One connection against a whole broker: the order of responses, acks=0, half-closed connections, and input that is
+//! not Kafka's protocol.
 
 use std::sync::Arc;
 
@@ -47,7 +48,8 @@ fn named_client() -> ApiVersionsRequest {
     }
 }
 
-/// Goal: acks=0 gets no byte back and its records come before what follows. Method: the next answer is the next request's.
+/// Goal: acks=0 gets no response, and its records precede those of later requests. Method: the next answer is the next
+/// request's.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_produce_without_acks_is_silent_and_an_error_in_it_closes() {
     let (_cluster, broker) = broker().await;
@@ -59,8 +61,8 @@ async fn a_produce_without_acks_is_silent_and_an_error_in_it_closes() {
     assert_eq!(client.frame().await, None);
 }
 
-/// Goal: a client that has said all it wants to say still gets its answers. Method: shut down the sending side while a fetch
-/// waits, then let another connection produce what it waits for.
+/// Goal: a client that has closed its sending side still gets its answers. Method: shut down the sending side while a
+/// fetch waits, then let another connection produce what it waits for.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_half_closed_connection_is_still_answered() {
     let (_cluster, broker) = broker().await;
@@ -89,7 +91,7 @@ async fn a_reset_connection_is_noticed_while_its_fetch_waits() {
     until("the connection to end", || connections.connections.get() == 0).await;
 }
 
-/// Goal: what is no Kafka request ends the connection and nothing else. Method: one bad start each, then a good client.
+/// Goal: invalid input ends only its own connection. Method: one bad start each, then a good client.
 #[tokio::test(flavor = "multi_thread")]
 async fn bytes_that_are_no_request_close_the_connection_without_an_answer() {
     let (_cluster, broker) = broker().await;
@@ -110,7 +112,7 @@ async fn bytes_that_are_no_request_close_the_connection_without_an_answer() {
         let mut client = Client::connect(&broker).await;
         client.stream.write_all(start).await.unwrap();
         let mut answer = Vec::new();
-        // A reset instead of an end is as good: not all of the garbage was read.
+        // A reset also counts as a close, because the broker did not read all of the invalid input.
         let _ = client.stream.read_to_end(&mut answer).await;
         assert_eq!(answer, [0; 0], "{start:?}");
     }

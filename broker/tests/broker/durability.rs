@@ -1,4 +1,4 @@
-//! What a whole broker keeps: over restarts, power cuts, a full disk and a failed one.
+//! The records that a whole broker keeps across restarts, power cuts, a full disk and a failed disk.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use thalweg_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig
 use thalweg_world::Clock;
 use thalweg_world::disk::{Fault, Operation, SimDisk, Survival};
 
-/// Goal: a clean stop loses nothing and the next life serves the same records. Method: one disk, two lives.
+/// Goal: a clean stop loses nothing and the next run serves the same records. Method: one disk, two runs.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_and_topics_are_there_after_a_clean_restart() {
     let cluster = Cluster::start().await;
@@ -61,7 +61,7 @@ async fn below_the_reserve_produces_are_refused_and_reads_go_on_until_space_retu
     let mut client = Client::connect(&broker).await;
     client.topic("t").await;
     disk.set_free_bytes(1 << 20);
-    // The first batches may still go into what was granted before.
+    // The first batches may still fit into the space that was granted before.
     let refused = within("a refusal", async {
         loop {
             match client.produce(&produce("t", -1, batch(&[&"x".repeat(1 << 19)]))).await {
@@ -77,8 +77,9 @@ async fn below_the_reserve_produces_are_refused_and_reads_go_on_until_space_retu
     assert_eq!(client.produce(&produce("t", -1, batch(&["y"]))).await.0, ErrorCode::None);
 }
 
-/// Goal: what a failed disk keeps from being flushed occupies no worker, which has other directories' partitions, too. Method: records
-/// that may wait for their flush until a clock is moved by hand, and a write to the same directory that fails before.
+/// Goal: a flush that a failed disk prevents does not occupy its worker, which also serves other directories. Method:
+/// records that may wait for their flush until a clock is moved by hand, and a write to the same directory that fails
+/// before.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flush_that_falls_due_after_its_disk_failed_holds_up_nobody() {
     let cluster = Cluster::start().await;
@@ -107,7 +108,8 @@ async fn a_flush_that_falls_due_after_its_disk_failed_holds_up_nobody() {
     within("the worker to answer", asked).await;
 }
 
-/// Goal: after a failed sync nothing is acknowledged from that directory, and the broker lives (REPLICATION G2).
+/// Goal: after a failed sync nothing is acknowledged from that directory, and the broker keeps running (REPLICATION
+/// G2).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_sync_takes_the_directory_offline_and_answers_56() {
     let cluster = Cluster::start().await;

@@ -19,9 +19,9 @@ use thalweg_world::disk::{DirEntry, Disk, DiskFile, DiskLock, Fault, OpenMode, O
 use crate::replication::Three;
 use crate::support::{Client, Cluster, batch, fetch, produce, within};
 
-/// Goal: a restart in the same boot does not turn a disk that failed into one that is believed (REPLICATION B2, B3). Method:
-/// the brokers die one by one, so that the last two may be elected; the sync of one of them fails in a life that never
-/// reached the coordinator. Without that failure it leads as soon as it is back.
+/// Goal: a restart in the same boot does not make a failed disk trusted again (REPLICATION B2, B3). Method: the brokers
+/// die one by one, so that the last two may be elected; the sync of one of them fails in a run that never reached the
+/// coordinator. Without that failure it leads as soon as it is back.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_whose_disk_failed_before_it_died_is_not_elected() {
     for has_failed in [false, true] {
@@ -67,8 +67,9 @@ async fn a_replica_whose_disk_failed_before_it_died_is_not_elected() {
     }
 }
 
-/// Goal: a directory that is away at a start is not replaced by empty logs, and its own serve again when it is back; what lies in
-/// the other serves all the time. Method: a broker of two directories starts while one of them cannot be read.
+/// Goal: a directory that is missing at a start is not replaced by empty logs, and its logs serve again when it
+/// returns. The other directory serves throughout. Method: a broker of two directories starts while one of them cannot
+/// be read.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_that_is_away_at_a_start_is_not_replaced_by_empty_logs() {
     let cluster = Cluster::start().await;
@@ -106,8 +107,8 @@ async fn a_directory_that_is_away_at_a_start_is_not_replaced_by_empty_logs() {
     assert_eq!((error, high_watermark, records.is_empty()), (ErrorCode::None, 1, false));
 }
 
-/// Goal: a name can be used again although a log of its deleted topic is damaged. Method: damage the only log while the broker is
-/// away, delete the topic, and make it anew.
+/// Goal: a name can be used again although a log of its deleted topic is damaged. Method: damage the only log while the
+/// broker is away, delete the topic, and create it again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_log_does_not_outlive_its_topic() {
     let cluster = Cluster::start().await;

@@ -1,4 +1,4 @@
-//! A disk that neither ends an operation nor fails.
+//! A disk whose operations neither finish nor fail.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -131,9 +131,9 @@ async fn fetches_that_wait_to_open_a_file_delay_no_other_request() {
     }
 }
 
-/// Goal: the coordinators count on a broker after a loss of power only once it has on disk what it let count before a topic became
-/// `flushed` (REPLICATION B3). Method: hold one follower's flushes while a record is acknowledged; change the topic; see what the
-/// heartbeats tell.
+/// Goal: the coordinators rely on a broker after a power loss only once it has synced the records that it counted
+/// before a topic became `flushed` (REPLICATION B3). Method: hold one follower's flushes while a record is
+/// acknowledged; change the topic; check the heartbeats.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_says_that_it_has_synced_a_topic_that_became_flushed_when_it_has() {
     let mut three = Three { cluster: Cluster::start().await, brokers: BTreeMap::new(), disks: BTreeMap::new() };
@@ -162,7 +162,7 @@ async fn a_broker_says_that_it_has_synced_a_topic_that_became_flushed_when_it_ha
     };
     let others = || three.brokers.keys().filter(|id| **id != follower);
     until("the word of those that have synced", || others().all(has_synced)).await;
-    // Whether it has heard of the change by now or not.
+    // This holds whether or not the follower has applied the change yet.
     assert!(!has_synced(&follower));
     gates[&follower].close(false);
     until("the word of the last", || has_synced(&follower)).await;

@@ -14,8 +14,8 @@ use thalweg_world::disk::SimDisk;
 
 use crate::support::{Client, Cluster, batch, fetch, produce};
 
-/// Goal: a broker that the coordinator no longer hears stops leading by itself (REPLICATION B4). Method: no heartbeat for the
-/// length of the lease, by a clock that is moved by hand.
+/// Goal: a broker whose heartbeats no longer reach the coordinator stops leading by itself (REPLICATION B4). Method: no
+/// heartbeat for the length of the lease, by a clock that is moved by hand.
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_lease_neither_produce_nor_fetch_is_served() {
     let cluster = Cluster::start().await;
@@ -65,7 +65,7 @@ async fn fetch_by_id(client: &mut Client, topic_id: TopicId) -> (ErrorCode, usiz
     (ErrorCode::from_code(partition.error_code).unwrap(), bytes)
 }
 
-/// Goal: a topic that is deleted and made again is another topic. Method: ask for the old id.
+/// Goal: a topic that is deleted and created again is another topic. Method: ask for the old id.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_made_again_starts_empty_and_the_old_id_is_unknown() {
     let cluster = Cluster::start().await;

@@ -1,4 +1,4 @@
-//! Heartbeats tell a busy broker from a hung one.
+//! Heartbeats distinguish a busy broker from a hung one.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

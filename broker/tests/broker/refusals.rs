@@ -1,4 +1,5 @@
-//! Brokers and coordinators that do not belong together: each ends with the reason and the way out, and harms nothing.
+//! Brokers and coordinators that do not belong together: each broker stops with the reason and the remedy, and damages
+//! nothing.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,7 +17,7 @@ fn start(cluster: &Cluster, disk: &SimDisk) -> Broker {
     cluster.broker_of(None, vec![PathBuf::from("/data")], Clock::real(), Arc::new(disk.clone()), &properties)
 }
 
-/// What it says when it gives up.
+/// The reason with which the broker fails.
 async fn reason(broker: &Broker) -> String {
     match broker.ready().wait_for(|now| matches!(now, Readiness::Failed(_))).await.as_deref() {
         Ok(Readiness::Failed(reason)) => reason.clone(),
@@ -41,8 +42,9 @@ async fn with_a_record(cluster: &Cluster) -> (Broker, SimDisk) {
     (broker, disk)
 }
 
-/// Goal: a copy of a broker's directories is no second life of it: neither beside it nor after it. Method: the copy is started
-/// while the first lives; then the first ends and the copy, which has counted as many lives, comes before it.
+/// Goal: a copy of a broker's directories is not accepted as its next incarnation, either beside it or after it.
+/// Method: the copy starts while the original runs. Then the original stops, and the copy, which has the same
+/// incarnation number, starts before it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cloned_data_directory_is_refused() {
     let cluster = Cluster::start().await;
@@ -58,7 +60,7 @@ async fn a_cloned_data_directory_is_refused() {
 
     let second = start(&cluster, &disk);
     is_ready(&second).await;
-    // Its second life, as that of the other.
+    // The copy now has the same incarnation number as the original.
     let clone = start(&cluster, &copy);
     let said = reason(&clone).await;
     assert!(said.contains("alive in another process"), "{said}");
@@ -109,8 +111,8 @@ async fn a_coordinator_of_another_cluster_is_passed_over() {
     assert_eq!(stranger.coordinator.shared().machine().state().brokers().count(), 0);
 }
 
-/// Goal: coordinators that were restored from an older copy are not followed by brokers that know more. Method: the broker's
-/// directory knows of an entry that is still to come.
+/// Goal: coordinators that were restored from an older copy are refused by brokers with newer metadata. Method: the
+/// broker's directory stores an index that the coordinators have not reached.
 #[tokio::test(flavor = "multi_thread")]
 async fn coordinators_older_than_a_brokers_directories_are_refused() {
     let cluster = Cluster::start().await;

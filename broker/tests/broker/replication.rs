@@ -1,4 +1,4 @@
-//! Three brokers and one coordinator: what replicas owe each other and their clients.
+//! Three brokers and one coordinator: the guarantees of replication.
 //!
 //! Waits are for conditions, with a limit that only a failure reaches.
 
@@ -35,7 +35,7 @@ impl Three {
 
     /// With other properties of the brokers.
     pub async fn start_with(others: &[(&str, &str)]) -> Three {
-        // Short, so that a test does not wait for a lease; brokers that live renew it many times over.
+        // Short, so that a test does not wait for a lease; running brokers renew it many times over.
         let settings = CoordinatorSettings { broker_lease_ms: 2_000, ..Default::default() };
         let cluster = Cluster::start_with(settings).await;
         let mut three = Three { cluster, brokers: BTreeMap::new(), disks: BTreeMap::new() };
@@ -152,7 +152,7 @@ impl Three {
         self.brokers.remove(&id).unwrap().abandon().await;
     }
 
-    /// Another life on what the killed one's kernel had.
+    /// Restarts a killed broker on its disk, whose page cache has survived.
     pub async fn revive(&mut self, id: NodeId) {
         let disk = self.disks[&id].fork();
         assert_eq!(self.add(disk).await, id);
@@ -173,8 +173,8 @@ impl Three {
     }
 }
 
-/// Goal: producers that wait for followers do not keep those from fetching. Method: room for one large request; many are sent at
-/// once, and each needs the followers to be answered.
+/// Goal: producers that wait for followers do not keep the followers from fetching. Method: room for one large request;
+/// many are sent at once, and each needs the followers to be answered.
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_that_wait_for_followers_leave_them_room_to_fetch() {
     let cluster = Cluster::start().await;
@@ -275,8 +275,9 @@ fn batch_count(mut log: &[u8]) -> usize {
     count
 }
 
-/// Goal: what only the leader had goes when it comes back as a follower (REPLICATION F2). Method: with both followers dead,
-/// acks=1 records go into the leader alone; they come back without it, write others; then it comes back.
+/// Goal: a former leader truncates the records that only it had when it returns as a follower (REPLICATION F2). Method:
+/// with both followers dead, the leader alone stores acks=1 records. The followers return without it and store others.
+/// Then it returns.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_parted_is_cut_by_epoch_and_becomes_the_same() {
     let mut three = Three::start().await;
@@ -330,8 +331,8 @@ async fn below_min_insync_replicas_acks_all_is_refused_and_comes_back_with_the_r
     assert_eq!(three.produce("t", "c").await, 1);
 }
 
-/// Goal: all power gone at once loses nothing that was acknowledged on a `flushed` topic (REPLICATION 3.8). Method: every
-/// disk forgets what was not synced.
+/// Goal: a power loss on all brokers loses nothing that was acknowledged on a `flushed` topic (REPLICATION 3.8).
+/// Method: every disk forgets what was not synced.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_acknowledged_survives_a_power_cut_of_all_brokers() {
     let mut three = Three::start().await;
@@ -353,7 +354,7 @@ async fn what_was_acknowledged_survives_a_power_cut_of_all_brokers() {
     assert_eq!(batch_count(&three.same_logs("t").await), 31);
 }
 
-/// Goal: an orderly stop moves leaderships before it goes; no record and no producer is lost on the way.
+/// Goal: an orderly stop moves leaderships before the broker exits, and neither loses a record nor fails a producer.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_stops_in_order_has_handed_its_partitions_over() {
     let mut three = Three::start().await;
@@ -380,7 +381,7 @@ async fn fetch_as(client: &mut Client, topic: &FetchTopic, state: ReplicaState) 
     client.call(18, &request).await
 }
 
-/// Goal: a fetch that claims to be a broker's is served only to that broker in its present life.
+/// Goal: a follower's fetch is served only if it has that broker's current broker epoch.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forged_or_outdated_followers_fetch_is_refused() {
     let three = Three::start().await;
@@ -416,9 +417,9 @@ async fn a_forged_or_outdated_followers_fetch_is_refused() {
     }
 }
 
-/// Goal: a follower hears that its log has parted from the leader's, however many records the same answer has. Method: as a
-/// follower, ask a leader for the records of one partition and, with the last epoch of a log that has parted, for another; one
-/// batch fills the answer.
+/// Goal: a follower learns that its log has diverged from the leader's, however many records the same answer has.
+/// Method: as a follower, ask a leader for the records of one partition and, with the last epoch of a diverged log, for
+/// another; one batch fills the answer.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_answer_still_tells_where_logs_part() {
     let three = Three::start().await;
@@ -578,7 +579,7 @@ async fn a_consumer_reads_in_its_own_rack_what_is_committed() {
     assert!(!fetch_in_rack(&mut at_follower, "", 1, -1).await.records.unwrap().is_empty());
 }
 
-/// Goal: a damaged replica is copied anew and its files are kept; no leader or election relies on it meanwhile
+/// Goal: a damaged replica is copied again and its files are kept; no leader or election relies on it meanwhile
 /// (REPLICATION G4). Method: a byte of the first of several batches changes while the broker is down; once with the ISR
 /// at its minimum or above, once with it below, where the damaged replica is one that might have been elected.
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! A broker with a coordinator in memory, and a client that says exactly what a test wants.
+//! A broker with a coordinator in memory, and a client that sends exactly the requests that a test builds.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -213,7 +213,7 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::Quorum | Question::VoterRacks => on_cluster("quorum"),
         Question::BrokerHealth | Question::MetadataLag | Question::Clocks => on_cluster("health"),
         Question::Obstacles | Question::Paths => on_cluster("health"),
-        // Metadata tells every client as much.
+        // Metadata gives every client the same information.
         Question::Identity => Need::EachItem,
         Question::Diagnostics => on_cluster("diagnostics"),
         Question::BucketHealth | Question::TieredSpace => on_cluster("health"),
@@ -225,7 +225,7 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::TopicLink => on("topic-link", ResourceType::Topic, subject.clone()),
         Question::LinkedSchemas => Need::EachItem,
         Question::DeleteStray => on_cluster("delete-stray"),
-        // They tell only about their own connection.
+        // They describe only the caller's own connection.
         Question::Caller | Question::Rights => Need::EachItem,
         Question::Access => on_cluster("access"),
         Question::Exposure => on_cluster("exposure"),

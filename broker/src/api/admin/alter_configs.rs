@@ -1,7 +1,8 @@
 //! AlterConfigs (key 33, versions 0-2): replaces the whole configuration of a resource.
 //!
-//! What is not named goes back to its default. Unknown keys and bad values are 40, a missing topic 3, a null value, a
-//! resource or key that is named twice, or a broker's fixed key 42; a refused resource stays as it was.
+//! A key that the request omits returns to its default. An unknown key or a bad value is error 40, and a missing
+//! topic 3. A null value, a resource or key that is named twice, or a broker's fixed key is 42. A refused resource is
+//! unchanged.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -108,7 +109,7 @@ fn retention_in_file(services: &Services) -> BTreeMap<String, String> {
     defaults
 }
 
-/// What became of one resource.
+/// The result for one resource.
 pub(super) struct Outcome {
     pub error_code: i16,
     /// Null on success.
@@ -117,7 +118,7 @@ pub(super) struct Outcome {
     pub resource_name: String,
 }
 
-/// Has the coordinators make those changes that passed this broker's checks; one outcome for each, in order.
+/// Sends the changes that passed this broker's checks to the coordinators. Returns one outcome for each, in order.
 pub(super) async fn alter<R>(
     services: &Services,
     named: Vec<(ResourceId, R)>,

@@ -1,7 +1,7 @@
-//! AlterPartitionReassignments (key 45, versions 0-1): moves partitions to other brokers, or calls moves off (KIP-455).
+//! AlterPartitionReassignments (key 45, versions 0-1): moves partitions to other brokers, or cancels moves (KIP-455).
 //!
-//! Replicas null call the move off (85 if there is none). Answered when the moves have begun; each goes on by itself. Version 1
-//! can ask that the number of replicas stays as it is (KIP-860).
+//! Null replicas cancel the move (error 85 if there is none). The response is sent when the moves have begun, and each
+//! continues independently. Version 1 can require that the replication factor stays the same (KIP-860).
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;

@@ -1,9 +1,9 @@
-//! AlterReplicaLogDirs (key 34, versions 0-2): in which of its directories this broker should keep replicas.
+//! AlterReplicaLogDirs (key 34, versions 0-2): chooses the log directory of replicas on this broker.
 //!
-//! Replicas do not move between directories here, so what is asked for is granted where it is so already, which with one
-//! directory is always, and refused (42) where it would be a move. A directory that is not one of the broker's is 57, one
-//! that is offline 56, a partition that does not exist 3, one without a replica here 9: as in Kafka, whose tool asks again
-//! after 9 until a replica that is on its way has come.
+//! Replicas do not move between directories. A request succeeds if the replica is already in the named directory, as it
+//! always is with one directory, and otherwise gets error 42. An unknown directory is 57, an offline one 56, an unknown
+//! partition 3, and a partition without a replica here 9. Kafka uses the same codes, and its tool retries after 9 until
+//! a moving replica has arrived.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf, absolute};
@@ -22,7 +22,7 @@ pub async fn handle(
     _: &RequestContext,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    // A partition that is named for two directories is meant for the last, and answered once.
+    // If a partition is named for two directories, the last counts, and it gets one result.
     let mut wanted: BTreeMap<String, BTreeMap<i32, String>> = BTreeMap::new();
     for dir in request.dirs {
         for topic in dir.topics {

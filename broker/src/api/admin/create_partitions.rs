@@ -1,7 +1,8 @@
 //! CreatePartitions (key 37, versions 0-3): gives a topic more partitions.
 //!
-//! The count is the new total; no more than before is 37. Assignments null places the new partitions automatically, else
-//! there is one for each new partition (39). A topic that is named twice is 42, one that does not exist 3.
+//! The count is the new total, and must exceed the current one (error 37). With null assignments the new partitions are
+//! placed automatically; otherwise each needs an assignment (39). A topic that is named twice is 42, and an unknown one
+//! 3.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +43,7 @@ pub async fn handle(
     CreatePartitionsResponse { results: results.collect(), ..Default::default() }
 }
 
-/// Each topic once, in the order of the request, and what is to be asked of the coordinators for it.
+/// Returns each topic once, in the request's order, with its request for the coordinators.
 fn check(image: &Image, topics: Vec<CreatePartitionsTopic>) -> (Vec<String>, Vec<Result<v1::GrowTopic, Refusal>>) {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for topic in &topics {

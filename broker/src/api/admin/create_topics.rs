@@ -1,9 +1,10 @@
 //! CreateTopics (key 19, versions 0-7).
 //!
 //! - -1 for partitions or replication factor takes the cluster's default (4+, KIP-464).
-//! - A topic named twice is error 42 for each mention; a bad name 17, a topic that exists 36: each topic stands on its own.
-//! - The answer comes when this broker serves the topics; from version 5 on it shows their configuration, also the one that a
-//!   topic would get that is only validated.
+//! - Each topic succeeds or fails separately. A topic named twice is error 42 for each mention, a bad name 17, and an
+//!   existing topic 36.
+//! - The response is sent when this broker serves the topics. From version 5 on it shows their configuration, also for
+//!   a topic that is only validated.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -68,7 +69,7 @@ async fn respond(services: &Services, request: CreateTopicsRequest) -> CreateTop
     }
     let (once, twice): (Vec<&CreatableTopic>, Vec<&CreatableTopic>) =
         request.topics.iter().partition(|topic| mentions.get(topic.name.as_str()) == Some(&1));
-    // The coordinator takes an absent value for "the default"; here it is a mistake.
+    // The coordinator takes an absent value for "the default"; in this request it is an error.
     let has_null = |topic: &&CreatableTopic| topic.configs.iter().any(|config| config.value.is_none());
     let (null_valued, once): (Vec<&CreatableTopic>, Vec<&CreatableTopic>) = once.into_iter().partition(has_null);
     let is_reserved = |topic: &&CreatableTopic| offsets_topic::is_reserved(&services.image(), &topic.name);
@@ -135,7 +136,7 @@ async fn create(
     let image = services.image();
     let asked: HashMap<&str, &CreatableTopic> = topics.iter().map(|topic| (topic.name.as_str(), *topic)).collect();
     let results = response.topics.into_iter().map(|topic| {
-        // The image has no topic that was only looked at.
+        // A topic that was only validated is not in the image.
         let own = match asked.get(topic.name.as_str()).filter(|_| validate_only) {
             Some(asked) => asked.configs.iter().filter_map(|c| Some((c.name.clone(), c.value.clone()?))).collect(),
             None => image.overrides(&ConfigScope::Topic(topic.name.clone())).clone(),

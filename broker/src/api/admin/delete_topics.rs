@@ -1,7 +1,7 @@
 //! DeleteTopics (key 20, versions 0-6): by name, or by id from version 6 on.
 //!
-//! A topic named with both name and id, or twice, is error 42; an unknown one 3 (100 by id). The answer comes when this broker
-//! has taken the topics out of sight. `delete.topic.enable=false` gives 73, and `deletion.protection` 44.
+//! A topic named with both name and id, or twice, is error 42; an unknown one 3 (100 by id). The response is sent when
+//! this broker no longer shows the topics. `delete.topic.enable=false` gives 73, and `deletion.protection` 44.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! DescribeCluster (key 60, versions 0-2): brokers without topics (KIP-700).
 //!
-//! Version 1 tells brokers and controllers apart: a broker answers for brokers only (114), other kinds are 115. Version 2
-//! shows fenced brokers on request (KIP-1073).
+//! Version 1 names an endpoint type. Only brokers are described: controllers are error 114, and other types 115.
+//! Version 2 shows fenced brokers on request (KIP-1073).
 
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::messages::describe_cluster::DescribeClusterBroker;
@@ -48,13 +48,13 @@ pub async fn handle(
     }
 }
 
-/// As in Metadata: this broker if it is live, else any that is; any broker forwards what a controller does.
+/// As in Metadata: this broker if it is live, or else any live one. Every broker forwards controller requests.
 fn controller(own: NodeId, brokers: &[DescribeClusterBroker]) -> i32 {
     let live = || brokers.iter().filter(|broker| !broker.is_fenced).map(|broker| broker.broker_id);
     live().find(|id| *id == own.0).or_else(|| live().next()).unwrap_or(NodeId::NONE.0)
 }
 
-/// What is answered is always about brokers, as Kafka has it.
+/// As in Kafka, the response's endpoint type is always that of brokers.
 fn failed(code: ErrorCode, message: &str) -> DescribeClusterResponse {
     DescribeClusterResponse {
         error_code: code.code(),

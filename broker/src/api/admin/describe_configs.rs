@@ -4,9 +4,10 @@
 //!   3, the configuration file 4, the built-in default 5. Synonyms list all of these that have a value, the effective first.
 //! - A throttle that is not set is left out, as in Kafka, unless the request asks for documentation.
 //! - A broker also shows some keys that only Kafka has, because tools read them; see [`for_tools`].
-//! - Keys null asks for all, and so does an empty list (as in Kafka).
+//! - A null list of keys asks for all, and so does an empty list (as in Kafka).
 //! - Version 3 adds the type and, on request, a sentence of documentation (KIP-569).
-//! - A broker without a name stands for what is set for all brokers. Another broker is 42, a missing topic 3, another kind 42.
+//! - An empty broker name selects the defaults of all brokers. Another broker is error 42, a missing topic 3, and
+//!   another resource type 42.
 
 mod for_tools;
 
@@ -46,7 +47,7 @@ pub async fn handle(
         include_documentation: request.include_documentation,
         is_own_client: services.own_clients.contains(&cx.connection),
     };
-    // Once each, so that an answer is not larger than the cluster.
+    // Each resource once, so that the cluster's size bounds the response.
     let mut seen = BTreeSet::new();
     let once =
         request.resources.into_iter().filter(|asked| seen.insert((asked.resource_type, asked.resource_name.clone())));
@@ -274,7 +275,7 @@ impl View<'_> {
 
     fn static_level(&self, property: &'static Property) -> Option<Level<'_>> {
         if matches!(property.name, "node.id" | "broker.id") {
-            // Perhaps the coordinators gave it out; it stays for ever all the same.
+            // The id is read-only even if the coordinators assigned it.
             return Some(Level { name: property.name, value: &self.own_text, source: Source::StaticBroker });
         }
         let (value, is_given) = self.properties.text(property.name)?;
@@ -310,7 +311,7 @@ impl View<'_> {
     }
 }
 
-/// A broker's default that is empty stands for none at all; a topic's list may be empty. A secret has no value.
+/// An empty default of a broker means no value, but a topic's list may be empty. A secret has no value.
 fn shown(level: &Level<'_>) -> Option<String> {
     let is_absent = level.value.is_empty()
         && level.source == Source::Default
@@ -371,7 +372,8 @@ mod tests {
         synonyms.map(|synonym| (synonym.name.as_str(), synonym.value.as_deref().unwrap(), synonym.source)).collect()
     }
 
-    /// Goal: every source in its order of precedence. Method: set one key everywhere, then take away from the front.
+    /// Goal: the sources apply in order of precedence. Method: set one key in every source, then remove the strongest
+    /// in turn.
     #[test]
     fn a_topics_value_comes_from_the_nearest_place_that_has_one() {
         let properties = Properties::parse([("log.retention.ms", "4")]).unwrap();

@@ -1,7 +1,7 @@
 //! DescribeLogDirs (key 35, versions 0-5): sizes of partitions per log directory.
 //!
-//! Topics null asks for all. A directory whose disk failed is error 56. Version 4 tells how large the volume is and how
-//! much it still takes (KIP-827). In version 5 all directories of a cordoned broker are cordoned (KIP-1066).
+//! A null topic list asks for all. A directory whose disk failed is error 56. Version 4 adds the volume's total and
+//! usable bytes (KIP-827). In version 5 all directories of a cordoned broker are cordoned (KIP-1066).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -77,7 +77,7 @@ fn topics<'a>(partitions: impl Iterator<Item = &'a Partition>) -> Vec<DescribeLo
     topics
 }
 
-/// Of the volume, all and free. Asked off this thread: a stalled volume takes its time. -1 where it does not say.
+/// The volume's total and free bytes, or -1 if unknown. Runs on another thread, because a stalled volume blocks.
 async fn space(services: &Services, path: &Path) -> (i64, i64) {
     let Some(dirs) = services.dirs().map(Arc::clone) else { return (-1, -1) };
     let path = path.to_owned();

@@ -92,7 +92,7 @@ fn offset(offset: u64) -> i64 {
     i64::try_from(offset).unwrap_or(i64::MAX)
 }
 
-/// Kafka's name of what its controllers keep.
+/// The name of Kafka's metadata topic.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Kafka's usual name of the listener of controllers.
 const LISTENER: &str = "CONTROLLER";

@@ -1,7 +1,8 @@
 //! DescribeTopicPartitions (key 75, version 0): topics page by page, with the eligible leader replicas (KIP-966).
 //!
-//! No topics asks for all. Topics come in the order of names, partitions in the order of numbers; the answer stops after so
-//! many partitions and says where to go on. A cursor that does not fit the topics asked for is 42 at each of them.
+//! An empty list asks for all topics. Topics are sorted by name and partitions by index. The response stops at the
+//! partition limit and returns a cursor. A cursor that does not match the requested topics is error 42 for each of
+//! them.
 
 use std::collections::BTreeSet;
 
@@ -153,7 +154,8 @@ mod tests {
             .collect()
     }
 
-    /// Goal: pages put together are the whole, whatever their size. Method: walk with every limit from 1 to above the total.
+    /// Goal: the pages together hold every partition, whatever their size. Method: walk with every limit from 1 to
+    /// above the total.
     #[test]
     fn pages_together_hold_every_partition_once() {
         let image = testing::image(&[("a", 3), ("b", 1), ("c", 4)]);

@@ -1,7 +1,7 @@
 //! ElectLeaders (key 43, versions 0-2): runs preferred and unclean elections (KIP-460).
 //!
-//! Partitions null asks for all; of those, only where something happened or could not happen is answered. Version 0 knows
-//! preferred elections only, and has no error of the whole.
+//! A null list asks for all partitions, and the response then lists only those with an election or a failure. Version 0
+//! has only preferred elections, and no top-level error.
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
@@ -47,7 +47,7 @@ pub async fn handle(services: &Services, _: &RequestContext, request: ElectLeade
     ElectLeadersResponse { error_code: code.code(), replica_election_results: results.collect(), ..Default::default() }
 }
 
-/// The same for each partition: version 0 has no other place for it.
+/// Each partition repeats the error, because version 0 has no top-level error.
 fn refused(named: Vec<v1::TopicPartitions>, code: ErrorCode, message: &str) -> Vec<(String, PartitionResult)> {
     let each =
         named.into_iter().flat_map(|topic| topic.partitions.into_iter().map(move |index| (topic.topic.clone(), index)));

@@ -1,6 +1,7 @@
 //! IncrementalAlterConfigs (key 44, versions 0-1): sets, deletes, appends to or subtracts from single keys (KIP-339).
 //!
-//! What is not named stays, and deleting an unknown key of a topic succeeds. Errors as for AlterConfigs; APPEND and SUBTRACT of what is no list are 40.
+//! Keys that the request omits are unchanged, and deleting an unknown key of a topic succeeds. Errors are those of
+//! AlterConfigs. APPEND or SUBTRACT on a key that is not a list is error 40.
 
 use std::collections::HashSet;
 

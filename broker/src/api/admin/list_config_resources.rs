@@ -1,7 +1,7 @@
-//! ListConfigResources (key 74, versions 0-1): what can be configured (KIP-1142).
+//! ListConfigResources (key 74, versions 0-1): lists the configurable resources (KIP-1142).
 //!
-//! Version 0 knows client metrics only, of which there are none here. From version 1 on the request names kinds, none for
-//! all of them; client metrics list nothing, and unknown kinds are 35. Groups are listed if
+//! Version 0 lists only client metrics, which Thalweg does not have. From version 1 on the request names resource
+//! types, or none for all. Client metrics give an empty list, and an unknown type is error 35. Groups are listed if
 //! they have values of their own.
 
 use std::collections::BTreeSet;

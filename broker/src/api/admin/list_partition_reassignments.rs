@@ -1,6 +1,6 @@
 //! ListPartitionReassignments (key 46, version 0): the moves under way (KIP-455).
 //!
-//! Topics null asks for all of them. What does not exist or does not move is left out.
+//! A null topic list asks for all moves. Partitions that do not exist or are not moving are left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 

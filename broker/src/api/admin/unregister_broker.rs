@@ -1,6 +1,6 @@
-//! UnregisterBroker (key 64, version 0): forgets a broker that is gone for good.
+//! UnregisterBroker (key 64, version 0): removes a broker's registration permanently.
 //!
-//! Refused (42) while it lives or holds replicas; unknown is 102.
+//! A broker that is alive or holds replicas is refused (42). An unknown broker is error 102.
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;

@@ -1,7 +1,8 @@
 //! UpdateFeatures (key 57, versions 0-2): raises the level of thalweg.version (KIP-584).
 //!
-//! No other can be updated. Lower than now, or above what some node can do, is 95 with the node's name; another feature is 95
-//! too, as in Kafka. All updates of a request stand or fall together, so there is one at most, and an error is that of the whole.
+//! Any other feature is error 95, as in Kafka. So is a level below the current one, or above what some node supports;
+//! the message names that node. A request's updates succeed or fail together, so there is at most one, and its error is
+//! the top-level error.
 
 use thalweg_model::ErrorCode;
 use thalweg_wire::messages::update_features::{FeatureUpdateKey, UpdatableFeatureResult};
@@ -30,7 +31,7 @@ pub async fn handle(
             error_message: Some(message),
             ..UpdateFeaturesResponse::default()
         },
-        // Up to version 1 each feature has a result of its own, unless the whole failed.
+        // Up to version 1 each feature has a result of its own, unless there is a top-level error.
         Ok(()) if cx.version() <= 1 => UpdateFeaturesResponse {
             results: request.feature_updates.into_iter().map(done).collect(),
             ..UpdateFeaturesResponse::default()

@@ -1,4 +1,5 @@
-//! DescribeProducers (key 61, version 0): what a partition remembers of its producers (KIP-664). Every replica answers for its own log.
+//! DescribeProducers (key 61, version 0): the producer state of partitions (KIP-664). Every replica answers for its own
+//! log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ pub async fn handle(
     _: &RequestContext,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
-    // Once each, so that an answer is not larger than what there is.
+    // Each partition once, so that repeating one cannot multiply the response.
     let mut asked: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
     for topic in request.topics {
         asked.entry(topic.name).or_default().extend(topic.partition_indexes);

@@ -13,7 +13,7 @@
 //! - Versions 0-3 get their records converted; see [`old_formats`].
 //! - A consumer in another rack than the leader is sent to an in-sync replica in its rack (KIP-392). Followers serve
 //!   consumers up to their own high watermark. An offset that they lack is error 78, and the consumer asks the leader.
-//! - A consumer whose position is beyond the end of its last epoch in this log is told that end (KIP-320).
+//! - A consumer whose position is beyond the end of its last epoch in this log gets that end in the response (KIP-320).
 //! - After another broker has died in silence, readers of its topics may get error 6 once; see [`prompts`].
 
 pub(crate) mod old_formats;
@@ -458,7 +458,7 @@ struct Leaders<'a> {
 
 impl Leaders<'_> {
     fn of(&mut self, wanted: &Wanted) -> LeaderIdAndEpoch {
-        // A client that is told the leader would not fetch metadata.
+        // A client that gets the leader from this response would not fetch metadata.
         if self.cx.version() < LEADER_VERSION_MIN || self.prompter.has_chosen(wanted) {
             return LeaderIdAndEpoch::default();
         }

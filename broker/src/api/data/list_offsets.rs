@@ -143,7 +143,7 @@ fn find(
     Ok(Found::Offset(offset.map(at)))
 }
 
-/// What a client asks for.
+/// The offset that a client asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum What {
     Latest,
@@ -196,7 +196,7 @@ fn respond(partition_index: i32, found: Result<Option<TimestampOffset>, ErrorCod
 }
 
 const READ_COMMITTED: i8 = 1;
-/// Of one request, at a time.
+/// The most concurrent searches of one request.
 const SEARCHES_MAX: usize = 32;
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
 //! Metadata (key 3, versions 0-13): brokers, topics, partitions and their leaders.
 //!
-//! - Topics null asks for all, empty for none; in version 0 empty asks for all.
-//! - A missing topic is created if both the request and `auto.create.topics.enable` allow it; the answer comes when it serves.
-//!   Kafka's internal topics are never created this way, but `__consumer_offsets` is created for any client that may describe it.
-//!   A standby does not create a topic that its link selects.
+//! - A null topic list asks for all topics, and an empty one for none. In version 0 an empty list asks for all.
+//! - A missing topic is created if both the request and `auto.create.topics.enable` allow it; the response waits until
+//!   this broker serves it. Kafka's internal topics are never created this way, but `__consumer_offsets` is created for
+//!   any client that may describe it. A standby does not create a topic that its link selects.
 //! - A new topic whose logs this broker is still creating has error 5, which clients retry.
 //! - While this broker applies a new leader epoch to one of the topics, the request waits; see [`super::epoch_wait`].
 //! - From version 12 on topics can be asked for by id; 10 and 11 have the fields but must not use them (error 42).
-//! - The controller is a live broker of the list: any broker forwards what a controller does.
+//! - The controller is a live broker of the list, because every broker forwards controller requests.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
@@ -240,7 +240,7 @@ fn describe_partition(image: &Image, partition_index: i32, partition: &Partition
     }
 }
 
-/// No leader is better than one that has just gone: the client asks again soon.
+/// Names no leader in place of one that has just failed, so that the client asks again soon.
 fn withhold(
     topics: &mut [MetadataResponseTopic],
     is_suspect: impl Fn(NodeId) -> bool,

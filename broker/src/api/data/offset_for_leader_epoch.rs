@@ -1,10 +1,10 @@
 //! OffsetForLeaderEpoch (key 23, versions 0-4): where a leader epoch ended, so that a client can tell whether its position
 //! still exists (KIP-320).
 //!
-//! Answered by the leader alone (else 6). The largest known epoch not above the asked one, with its end; an epoch above the
-//! current one, or none known: -1 and -1. Replica ids are not looked at. Epochs below the local start are read from the
-//! bucket; if it does not answer in time, that is error 56. A request that names a newer leader epoch than this broker knows
-//! waits for it; see [`super::epoch_wait`].
+//! Only the leader answers; other brokers give error 6. The result is the largest known epoch up to the requested one,
+//! with its end offset. Both are -1 if there is none, or if the requested epoch is above the current one. Replica ids
+//! are ignored. Epochs below the local start are read from the bucket; if it does not answer in time, that is error 56.
+//! A request that names a newer leader epoch than this broker knows waits for it; see [`super::epoch_wait`].
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `compression.type` of a topic: turns a producer's batch into the topic's own codec. Only where a topic asks for it.
+//! Converts a producer's batch to the codec of the topic's `compression.type`, if that names one.
 
 use std::io::{self, Write};
 
@@ -8,7 +8,7 @@ use thalweg_wire::batch::{Attributes, BATCH_HEADER_BYTES, BatchError, BatchHeade
 use thalweg_wire::compression::{Compression, compress, decompress};
 use thalweg_wire::records::{ProduceRules, replace_header};
 
-/// The codec that a topic insists on; `None` leaves batches as they come.
+/// The codec that a topic requires. `None` keeps the producer's.
 pub fn wanted_codec(compression: CompressionType) -> Option<Compression> {
     match compression {
         CompressionType::Producer => None,
@@ -20,7 +20,7 @@ pub fn wanted_codec(compression: CompressionType) -> Option<Compression> {
     }
 }
 
-/// Packs a checked batch anew. Records, timestamps and the producer's sequence stay; the batch's size changes.
+/// Recompresses a validated batch. Records, timestamps and the producer's sequence stay; the batch's size changes.
 ///
 /// # Errors
 /// The records do not fit a batch of that codec; the producer's fault.
@@ -35,7 +35,7 @@ pub(crate) fn recompress_at(batch: &Bytes, codec: Compression, levels: CodecConf
     let sent = batch.slice(BATCH_HEADER_BYTES..header.size_bytes());
     let records = decompress(header.compression().ok_or(unknown)?, &sent, ProduceRules::UNPACKED_BYTES_MAX)?;
     let packed = pack(codec, levels, &records);
-    // The codecs write into memory, so only a size that no length field holds fails.
+    // The codecs write into memory, so only a size that overflows a length field fails.
     let too_large = || BatchError::TooLarge { size: batch.len(), max: i32::MAX as usize };
     let mut batch = [&[0; BATCH_HEADER_BYTES][..], &packed.map_err(|_| too_large())?].concat();
     header.length = i32::try_from(batch.len() - LOG_OVERHEAD_BYTES).map_err(|_| too_large())?;

@@ -117,7 +117,7 @@ pub fn follower(request: &FetchRequest) -> Option<FollowerId> {
 }
 
 /// # Errors
-/// The answer cannot be written.
+/// The response cannot be encoded.
 pub async fn handle(
     services: &Services,
     cx: &RequestContext,

@@ -204,7 +204,7 @@ async fn resolve(
     Ok(v1::ResolvedPattern { pattern, matches })
 }
 
-/// A moving partition has no consumer until its next owner's heartbeat, so that member is told to return sooner.
+/// A moving partition has no consumer until its next owner's heartbeat, so that member gets a shorter interval.
 pub(super) const WAITING_INTERVAL_MS: i32 = 500;
 const ANSWER_TIMES_PER_INTERVAL: u128 = 4;
 const TOPICS_WAIT: Duration = Duration::from_secs(3);

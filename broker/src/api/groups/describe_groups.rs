@@ -1,7 +1,8 @@
 //! DescribeGroups (key 15, versions 0-6): state and members of classic groups.
 //!
-//! A group that does not exist is in state Dead: with error 0 before version 6, with 69 and a sentence from then on
-//! (KIP-1043). Operations are told only on request (versions 3 and later); without authorization they are all of a group's.
+//! A group that does not exist is in state Dead: with error 0 before version 6, with 69 and a message from then on
+//! (KIP-1043). Authorized operations are returned only on request (versions 3 and later); without authorization they
+//! are all group operations.
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
@@ -38,7 +39,7 @@ fn answer(version: i16, group: v1::DescribedGroup, authorized_operations: i32) -
     if code == ErrorCode::GroupIdNotFound {
         let code = if version >= 6 { code } else { ErrorCode::None };
         let dead = DescribedGroup { group_state: DEAD.to_owned(), error_message, ..failed(group.group_id, code) };
-        // Version 6 answers an error, and errors tell no operations.
+        // Version 6 returns an error, and an error has no authorized operations.
         return if version >= 6 { dead } else { DescribedGroup { authorized_operations, ..dead } };
     }
     if code.is_error() {

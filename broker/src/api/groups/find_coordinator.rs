@@ -1,4 +1,4 @@
-//! FindCoordinator (key 10, versions 0-6): which broker fronts a group or a transactional id.
+//! FindCoordinator (key 10, versions 0-6): the broker that serves a group or a transactional id.
 //!
 //! - Addresses are those of the listener that the request came in on, as in Metadata.
 //! - An error's node is -1, its host empty, its port -1.

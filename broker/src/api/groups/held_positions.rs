@@ -120,7 +120,7 @@ async fn ask(services: &Services, leader: NodeId, lookups: &[(&Key, &Lookup)]) -
     let mut known_ends = BTreeMap::new();
     for topic in &ends.topics {
         for found in topic.partitions.iter().filter(|found| found.error_code == 0) {
-            // A log without epochs does not tell its end.
+            // A log without epochs does not report its end.
             let end = if found.end_offset < 0 { Offset::MAX } else { Offset(found.end_offset) };
             known_ends.insert((topic.topic.as_str(), found.partition), end);
         }

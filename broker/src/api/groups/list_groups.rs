@@ -1,7 +1,7 @@
-//! ListGroups (key 16, versions 0-5): the groups that this broker fronts.
+//! ListGroups (key 16, versions 0-5): the groups for which FindCoordinator names this broker.
 //!
-//! Clients ask every broker and put the answers together, so each group is listed by the one broker that FindCoordinator
-//! names. 4 filters by state (KIP-518), 5 by type (KIP-848).
+//! Clients ask every broker and merge the responses, so each group is listed by the one broker that FindCoordinator
+//! names. Version 4 filters by state (KIP-518), and 5 by type (KIP-848).
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;

@@ -43,7 +43,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetDel
 
 type Answered = (String, OffsetDeleteResponsePartition);
 
-/// What goes to the coordinator, and what does not exist here.
+/// Separates the partitions for the coordinator from those that this broker does not know.
 fn split(image: &Image, request: OffsetDeleteRequest) -> (v1::DeleteOffsetsRequest, Vec<Answered>) {
     let mut missing = Vec::new();
     let mut topics = Vec::new();

@@ -1,10 +1,10 @@
 //! OffsetFetch (key 9, versions 0-10): reads a group's positions.
 //!
-//! - Topics null asks for every offset of the group.
-//! - No offset is -1 with leader epoch -1, empty metadata and error 0.
+//! - A null topic list asks for every offset of the group.
+//! - A partition without an offset gets -1, leader epoch -1, empty metadata and error 0.
 //! - Partitions that are asked for by name have a position if their topic holds records for the group; see [`held_positions`].
-//! - Versions 1-7 ask for one group; its error stands at each partition in version 1, on top from 2 on. From version 8 on
-//!   there are several groups, each with an error of its own.
+//! - Versions 1-7 ask for one group; its error is at each partition in version 1, and top-level from 2 on. From version
+//!   8 on there are several groups, each with an error of its own.
 
 use std::collections::HashMap;
 
@@ -98,7 +98,7 @@ fn forwarded(group: &OffsetFetchRequestGroup) -> v1::FetchGroupOffsets {
     }
 }
 
-/// What was asked for, in the order of the request; everything that there is if all was asked for.
+/// The requested offsets in the request's order, or all offsets of the group if it names no topics.
 fn answer((asked, fetched): (OffsetFetchRequestGroup, v1::FetchedGroup)) -> OffsetFetchResponseGroup {
     let code = kafka_code(fetched.error.as_ref());
     if code.is_error() {
@@ -161,7 +161,7 @@ fn refused(asked: Vec<OffsetFetchRequestGroup>, code: ErrorCode) -> Vec<OffsetFe
     asked.into_iter().map(|group| group_error(group, code)).collect()
 }
 
-/// Names the partitions all the same: version 1 has no other place for the error, and the others leave them out.
+/// Still lists the partitions, because version 1 has no other place for the error. Later versions omit them.
 fn group_error(asked: OffsetFetchRequestGroup, code: ErrorCode) -> OffsetFetchResponseGroup {
     let topics = asked.topics.into_iter().flatten().map(|asked| {
         let partitions = asked.partition_indexes.into_iter().map(|index| no_offset(index, code)).collect();

@@ -104,6 +104,6 @@ fn invalid(message: String) -> Refusal {
     (ErrorCode::StreamsInvalidTopology, message)
 }
 
-/// Of a whole heartbeat.
+/// The size limit of a whole heartbeat.
 pub(super) const BYTES_MAX: usize = 8 << 20;
 const KAFKA_INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__share_group_state", "__transaction_state"];

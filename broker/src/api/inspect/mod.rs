@@ -1,6 +1,6 @@
-//! Inspect (key 1000, version 0): Thalweg's own. What operators ask and no Kafka API answers, as JSON
-//! (docs/internals/decisions/0004): what a group went through, why a topic's segments are kept, what the broker says of itself,
-//! where replicas lie, and orders about that.
+//! Inspect (key 1000, version 0): Thalweg's own API, which answers in JSON the operator questions that no Kafka API
+//! does (docs/internals/decisions/0004). It covers a group's history, why a topic's segments are kept, the broker's
+//! state, replica placement, and orders that change it.
 //!
 //! Listed to our own client only, so that no Kafka client meets a key that it does not know.
 
@@ -349,7 +349,7 @@ fn delete_rule(reason: DeleteReason) -> &'static str {
     }
 }
 
-/// Held by the limit that is reached first, as far as that can be said: by age if there is a limit, else by size.
+/// Explains the hold by age if that is limited, and otherwise by size.
 fn within(age_ms: Option<i64>, log_bytes: u64, age: &SegmentAge, config: &LogConfig) -> (bool, &'static str, String) {
     let by_size = match u64::try_from(config.retention_bytes) {
         Ok(limit) => {

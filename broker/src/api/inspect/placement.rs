@@ -65,10 +65,10 @@ pub(super) fn automatic_plans(services: &Services) -> Vec<AutomaticPlan> {
     services.image().automatic_plans.plans.iter().map(told).collect()
 }
 
-/// Sends an order to the coordinators; answers when this broker knows of its outcome.
+/// Sends an order to the coordinators; returns when this broker has applied its outcome.
 ///
 /// # Errors
-/// The order is none (42); what [`admin_calls::operate`] says.
+/// The order is malformed (42), or as [`admin_calls::operate`].
 pub async fn carry_out(services: &Services, order: &str) -> Result<(), Refusal> {
     let order = serde_json::from_str(order).map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))?;
     let kind = match order {

@@ -21,7 +21,7 @@ use crate::partition::manager::ReplicaManager;
 use crate::share::log_reader::{self, ReadRequest, readable_end};
 use crate::share::queue::Queue;
 
-/// How much the response still takes.
+/// The room that is left in the response.
 pub struct Budget {
     pub demand: Demand,
     pub bytes: usize,

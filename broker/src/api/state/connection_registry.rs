@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use crate::api::request::ConnectionInfo;
 use crate::config::ListenerConfig;
 
-/// Counts open connections by listener, where from and where to. No larger than there are connections.
+/// Counts open connections by listener, source and destination. It has at most one entry for each connection.
 #[derive(Debug, Default)]
 pub struct ConnectionRegistry(Mutex<BTreeMap<Route, Open>>);
 

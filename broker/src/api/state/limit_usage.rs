@@ -14,7 +14,7 @@ use crate::machine::image::limits::from_record;
 
 #[derive(Default)]
 pub(crate) struct SharedUsage {
-    /// The bytes of each limit, and when the coordinators told them.
+    /// The bytes of each limit, and when the coordinators reported them.
     pub bytes: Mutex<(BTreeMap<String, u64>, MonoTime)>,
     pub throttled: Mutex<ThrottledUsers>,
 }

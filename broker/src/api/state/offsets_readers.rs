@@ -1,4 +1,4 @@
-//! What the readers of `__consumer_offsets` and its writer know of each other.
+//! The state that the readers of `__consumer_offsets` share with its writer.
 
 use std::time::Duration;
 

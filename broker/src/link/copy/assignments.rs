@@ -53,7 +53,7 @@ pub(super) fn of(manager: &ReplicaManager, image: &Image, link: &LinkRecord) -> 
 fn retention(config: &TopicConfig, has_groups: bool, zero_ms: i64) -> Retention {
     let applies = |limit: i64| config.cleanup_policy.delete && limit >= 0;
     if has_groups && applies(config.retention_ms) {
-        // Age does not tell that the copy's records may go, and the size of the source's disks is a limit.
+        // The copy's records cannot be deleted by age, and the size of the source's disks is a limit.
         return Retention { expired_at_zero_ms: None, has_size_limit: true };
     }
     Retention {

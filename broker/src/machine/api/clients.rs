@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use thalweg_wire::inspect::ClientReport;
 
-/// Connections by software and version, since the broker started.
+/// Connection counts by software and version, since the broker started.
 #[derive(Debug, Default)]
 pub struct ClientKinds {
     counts: BTreeMap<(String, String), u64>,
 }
 
 impl ClientKinds {
-    /// A connection has named its client. Names come from outside: after a while only known ones are counted.
+    /// Counts a connection's client. Clients choose the names, so beyond a limit only known names are counted.
     pub fn note(&mut self, software: &str, version: &str) {
         let key = (shortened(software), shortened(version));
         if self.counts.len() < KINDS_MAX || self.counts.contains_key(&key) {

@@ -1,10 +1,12 @@
-//! Fetch sessions: what a consumer asked for last time, so that it need not ask again (KIP-227).
+//! Fetch sessions (KIP-227): the broker remembers a consumer's partitions, so that later requests name only the
+//! changes.
 //!
 //! Transitions of a session, by the epoch of the request:
-//! - `-1`: the session named ends; the fetch stands alone.
-//! - `0`: the session named ends; a new one begins if there is room, with every partition of the request.
-//! - as expected: partitions are added, changed and forgotten; the epoch moves on. A session left without partitions ends.
-//! - anything else: an error, the session stays as it is.
+//! - `-1`: the named session ends, and the fetch has no session.
+//! - `0`: the named session ends, and a new one begins if there is room, with every partition of the request.
+//! - the expected epoch: partitions are added, changed and forgotten, and the epoch rises. A session left without
+//!   partitions ends.
+//! - any other epoch: an error, and the session is unchanged.
 //!
 //! The partitions of one session and of all sessions are bounded. A full fetch above a bound is served without a session. A
 //! session that grows above one ends like an evicted one, so its client starts over with a full fetch.
@@ -49,7 +51,8 @@ pub struct PartitionKey {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
     pub key: PartitionKey,
-    /// The life of the topic when the client first asked by name; zero if unknown. A later life is an error, not more data.
+    /// The topic id when the client first asked by name; zero if unknown. A recreated topic gives an error, not its
+    /// records.
     pub topic_id: TopicId,
     pub current_leader_epoch: LeaderEpoch,
     pub fetch_offset: Offset,
@@ -70,7 +73,7 @@ pub struct SessionRequest {
 /// What to fetch and how to answer it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchPlan {
-    /// What the answer carries; 0 is "no session".
+    /// The session id in the response; 0 means no session.
     pub session_id: i32,
     /// Whether unchanged partitions are left out of the answer.
     pub incremental: bool,
@@ -78,14 +81,14 @@ pub struct FetchPlan {
     pub wanted: Vec<Wanted>,
 }
 
-/// What an answer would say of one partition.
+/// The result for one partition, which decides whether an incremental response lists it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answered {
     pub error: ErrorCode,
     pub high_watermark: Offset,
     pub log_start_offset: Offset,
     pub records_bytes: usize,
-    /// Something else that the client must hear: another replica to read from, where its epoch ended.
+    /// The response has a preferred read replica or a diverging epoch, so it must list the partition.
     pub is_told_more: bool,
 }
 
@@ -107,7 +110,7 @@ struct Cached {
     wanted: Wanted,
     /// Lower turns are served first. A partition that gets records goes to the end, so that it cannot starve the others.
     turn: u64,
-    /// As last answered; `None` forces an answer.
+    /// The offsets in the last response. `None` forces the next response to list the partition.
     answered: Option<(Offset, Offset)>,
 }
 
@@ -216,8 +219,8 @@ impl FetchSessions {
         FetchPlan { session_id: session.map_or(NO_SESSION, |_| id), incremental: session.is_some(), wanted }
     }
 
-    /// Takes note of what is answered. For an incremental fetch the result says, in the plan's order, what the answer must
-    /// name; for any other fetch that is everything.
+    /// Records the results of a fetch. Returns, in the plan's order, whether the response must list each partition.
+    /// Only an incremental response omits any.
     pub fn finish(&mut self, plan: &FetchPlan, answers: &[Answered]) -> Vec<bool> {
         let mut named = vec![!plan.incremental; plan.wanted.len()];
         let Some(session) = self.sessions.get_mut(&plan.session_id) else { return vec![true; plan.wanted.len()] };
@@ -231,7 +234,7 @@ impl FetchSessions {
         if !self.make_room(now, wanted.len()) {
             return NO_SESSION;
         }
-        // Ids are random, so a few tries find a free one; without one the fetch simply stands alone.
+        // Ids are random, so a few tries find a free one; without one the fetch has no session.
         let free = (0..ID_TRIES).map(|_| fresh_id()).find(|id| *id > 0 && !self.sessions.contains_key(id));
         let Some(id) = free else { return NO_SESSION };
         let mut session = Session {
@@ -326,7 +329,8 @@ impl Session {
         let marks = (answer.high_watermark, answer.log_start_offset);
         let failed = answer.error.is_error();
         let changed = cached.answered != Some(marks);
-        // After an error the next answer names the partition whatever it says: the client must hear that it is over.
+        // After an error the next response always lists the partition, so that the client learns that the error has
+        // ended.
         cached.answered = (!failed).then_some(marks);
         if answer.records_bytes > 0 {
             cached.turn = self.next_turn;

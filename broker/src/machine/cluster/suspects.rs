@@ -1,27 +1,27 @@
 //! Tracks the leaders that this broker has just lost contact with.
 //!
-//! Between the end of a broker's process and the election that follows (REPLICATION B5) the image still names it as leader. A
-//! client that is told so believes to know the leader and asks again only some time later; one that is told that there is no
-//! leader at the moment (error 5) asks again at once. So for a short while after a leader refused a connection we say that.
+//! Between the end of a broker's process and the election that follows (REPLICATION B5), the image still names it as
+//! leader. A client that gets this leader asks again only after some time, while one that gets no leader (error 5) asks
+//! again at once. So for a short time after a leader has refused a connection, this broker reports no leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use thalweg_model::{BrokerEpoch, MonoTime, NodeId};
 
-/// Brokers that refused us a connection, until one stands again.
+/// Brokers that have refused a connection from this one, until a connection succeeds.
 #[derive(Debug, Default)]
 pub struct Suspects(BTreeMap<NodeId, Suspect>);
 
 #[derive(Debug)]
 struct Suspect {
-    /// A broker that has registered anew is another one.
+    /// A suspicion applies only to this broker epoch.
     epoch: BrokerEpoch,
     since: MonoTime,
 }
 
 impl Suspects {
-    /// It refused a connection: only the first time counts.
+    /// Records a refused connection. Only the first refusal starts the suspicion.
     pub fn refused(&mut self, now: MonoTime, broker: NodeId, epoch: BrokerEpoch) {
         let suspect = self.0.entry(broker).or_insert(Suspect { epoch, since: now });
         if suspect.epoch != epoch {
@@ -29,18 +29,18 @@ impl Suspects {
         }
     }
 
-    /// A connection to it stands.
+    /// Records a successful connection, which ends the suspicion.
     pub fn answers(&mut self, broker: NodeId) {
         self.0.remove(&broker);
     }
 
-    /// Whether clients are not to be sent there for now.
+    /// Whether the broker is suspected, so that clients must not be sent there.
     pub fn holds(&self, now: MonoTime, broker: NodeId, epoch: BrokerEpoch) -> bool {
         self.0.get(&broker).is_some_and(|suspect| suspect.epoch == epoch && now.since(suspect.since) < SUSPICION_MAX)
     }
 }
 
-/// A broker that we cannot reach for longer may still be reached by clients; whether it leads is the coordinator's to say.
+/// Clients may still reach a broker that this one cannot reach for longer. The coordinator decides whether it leads.
 const SUSPICION_MAX: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
@@ -61,7 +61,8 @@ mod tests {
         assert!(!suspects.holds(now, LEADER, FIRST));
     }
 
-    /// Goal: a broken path between two brokers does not hide a leader that clients reach. Method: it goes on refusing.
+    /// Goal: a broken path between two brokers does not hide a leader that clients reach. Method: the leader keeps
+    /// refusing.
     #[test]
     fn a_suspicion_ends_however_often_the_connection_fails() {
         let mut suspects = Suspects::default();

@@ -35,8 +35,8 @@ impl ImageBuilder {
         self.before.as_ref().unwrap_or(&self.image).clone()
     }
 
-    /// Begins with another stream, which may know nothing of an image that the one before did not finish; returns up to where the
-    /// last complete state goes, so that the stream goes on from there.
+    /// Prepares for a new stream, by discarding a whole image that the previous stream did not finish. Returns the
+    /// index of the last complete state, from which the new stream continues.
     pub fn resume(&mut self) -> u64 {
         if let Some(before) = self.before.take() {
             self.image = before;

@@ -82,8 +82,8 @@ fn a_second_whole_image_reports_only_what_differs_and_shows_nothing_half_done() 
     assert_eq!(builder.image().index, 9);
 }
 
-/// Goal: a broker goes on hearing of changes although a coordinator died in the middle of an image. Method: half an image, then
-/// another coordinator's stream from where the broker was.
+/// Goal: a broker keeps receiving changes although a coordinator died in the middle of an image. Method: half an image,
+/// then another coordinator's stream from where the broker was.
 #[test]
 fn half_an_image_is_forgotten_when_another_stream_begins() {
     let mut builder = ImageBuilder::default();
@@ -118,8 +118,8 @@ fn a_topics_own_value_wins_over_every_default_and_goes_back_when_removed() {
     assert_eq!(retention(&builder.image()), 9);
 }
 
-/// Goal: no broker counts on page caches where the coordinators do not know of it. Method: `replicated` as a default in
-/// every place, at the level where the coordinators heed that of all brokers and below it.
+/// Goal: no broker uses `replicated` durability unless the coordinators know of it. Method: `replicated` as a default
+/// in every scope, at the level where the coordinators heed that of all brokers and below it.
 #[test]
 fn replicated_durability_is_a_default_only_where_the_coordinators_know_it() {
     let file = BTreeMap::from([("durability".to_owned(), "replicated".to_owned())]);

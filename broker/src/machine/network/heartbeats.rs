@@ -15,7 +15,8 @@ pub(crate) struct Heartbeats {
     opened_at: MonoTime,
     /// The most recent is last.
     members: Vec<Member>,
-    /// A request has failed or was slow since the last good heartbeat. Living clients close their connection after that.
+    /// A request has failed or was slow since the last good heartbeat. Healthy clients close their connection after
+    /// that.
     has_failed: bool,
 }
 
@@ -31,7 +32,7 @@ struct Member {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Beat {
     Classic,
-    /// The broker has told the member its interval.
+    /// The broker has sent the member its heartbeat interval.
     Consumer {
         interval: Duration,
     },
@@ -96,7 +97,7 @@ impl Heartbeats {
 }
 
 impl Member {
-    /// A living client may not reconnect before its next heartbeat, so the grace lasts until that is overdue.
+    /// A healthy client may not reconnect before its next heartbeat, so the grace lasts until that is overdue.
     fn grace(&self, now: MonoTime, configured: Duration) -> Duration {
         let overdue_at = self.due_at.map_or(now, |due_at| due_at.plus(SLOW_ANSWER.min(configured / 3)));
         configured.max(overdue_at.since(now))

@@ -1,4 +1,4 @@
-//! What is known of each client library, and what it therefore gets.
+//! The known behaviour of each client library, which decides the broker features that apply to it.
 
 /// The default is for a library that is not recognized. The broker then does only what Kafka does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

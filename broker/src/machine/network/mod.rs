@@ -1,4 +1,5 @@
-//! Decides which new connections a listener admits, what the close of a connection means, and which client library gets what.
+//! Decides which new connections a listener admits, what the close of a connection means, and which features apply to a
+//! client library.
 
 pub(crate) mod connection_limits;
 pub(crate) mod heartbeats;

@@ -1,6 +1,6 @@
 //! Tells a node's connection from a client's by its first bytes, before the connection gets any request memory.
 
-/// What the other end says that it is.
+/// The identity that the peer claims.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
     Client,

@@ -6,7 +6,7 @@ use thalweg_model::{NodeId, mutant};
 
 use crate::machine::image::Image;
 
-/// Judges one directory by the age of its oldest file operation, which it is told every [`SAMPLE_INTERVAL`].
+/// Judges one directory by the age of its oldest file operation, which is sampled every [`SAMPLE_INTERVAL`].
 #[derive(Debug, Default)]
 pub(crate) struct DiskHistory {
     /// A bit for each of the last intervals, the newest lowest: set if a long operation lasted through it.

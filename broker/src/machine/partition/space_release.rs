@@ -84,7 +84,8 @@ impl SpaceRelease {
         unfreed.has_risen |=
             unfreed.step_count == 1 && (is_back || rise_bytes >= unfreed.deleted_bytes.div_ceil(RISE_DIVISOR));
 
-        // A temporary file that caused the shortage is absent whenever there is none, so only a shortage gives a fair measure.
+        // A temporary file that caused the shortage is absent whenever there is no shortage, so only a shortage gives a
+        // fair measure.
         if is_back && usage.missing_bytes() > 0 {
             self.unfreed = None;
             // Once, it may be the removal of a temporary file, so the next step stays small.

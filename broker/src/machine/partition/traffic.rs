@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use thalweg_model::MonoTime;
 
-/// A rate made from looks at a count that only grows.
+/// A rate computed from samples of a counter that only grows.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Rate {
     last: Option<(MonoTime, u64)>,
@@ -14,12 +14,12 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// Takes note of the count at a moment. The first look says nothing yet.
+    /// Samples the counter. The first sample gives no rate yet.
     pub fn look(&mut self, now: MonoTime, count: u64) {
         self.advance(now, count);
     }
 
-    /// Returns the bytes per second since the last look, if time has passed.
+    /// Returns the bytes per second since the last sample, if time has passed.
     fn advance(&mut self, now: MonoTime, count: u64) -> Option<f64> {
         let (then, before) = self.last.replace((now, count))?;
         let seconds = now.since(then).as_secs_f64();
@@ -62,12 +62,12 @@ impl LeaderRates {
         }
     }
 
-    /// From the first look to the last.
+    /// The time from the first sample to the last.
     pub fn span(&self) -> Duration {
         self.span
     }
 
-    /// Bytes per second of the `traffic`; zero before the second look.
+    /// Bytes per second of the `traffic`; zero before the second sample.
     pub fn per_second(&self, traffic: Counted) -> [u64; 2] {
         let weight = 1.0 - 0.5f64.powf(self.span.as_secs_f64() / HALF_LIFE.as_secs_f64());
         [0, 1].map(|at| {
@@ -89,7 +89,7 @@ pub(crate) enum Counted {
     LastingOrPresent,
 }
 
-/// The bytes per second in each of the last intervals between looks.
+/// The bytes per second in each of the last intervals between samples.
 #[derive(Clone, Debug, Default)]
 struct History {
     /// Up to [`INTERVALS_MAX`].
@@ -134,7 +134,7 @@ impl History {
 }
 
 const HALF_LIFE: Duration = Duration::from_secs(60);
-/// Five minutes, with a look every 5 s.
+/// Five minutes, with a sample every 5 s.
 const INTERVALS_MAX: usize = 60;
 
 #[cfg(test)]

@@ -1,15 +1,15 @@
 //! The fetch session of one follower, for the partitions that this broker leads (KIP-227).
 //!
-//! A session lives as long as its connection. What the follower names stands until it is named again or forgotten. Unlike a
-//! consumer's, the session does not look at every partition for each request: only at those that were named and those that
-//! have news since.
+//! A session lasts as long as its connection. A partition's position stays valid until the follower names the partition
+//! again or forgets it. Unlike a consumer's fetch, a request does not examine every partition, but only those that were
+//! named or have changed since.
 //!
 //! ```text
-//! standing --told, named--> to be looked at --nothing new--> standing
-//!                              |        +----marks alone--> standing
-//!                              +--records, an error, an end of an epoch--> answered --named again--> to be looked at
+//! idle --changed or named--> to examine --nothing new, or only marks--> idle
+//!                                |
+//!                                +--records, an error or a diverging epoch--> answered --named again--> to examine
 //! ```
-//! An answered partition is not looked at before it is named again: its position is an old one.
+//! A partition that was answered is not examined until it is named again, because its position is outdated.
 //!
 //! The partition that was answered longest ago comes first. One that finds no room in a response keeps its turn, so no other
 //! partition takes that room twice.
@@ -26,7 +26,7 @@ use super::leader::FollowerId;
 pub struct FollowerSession {
     /// `None` before the first request.
     follower: Option<FollowerId>,
-    /// That the next request must carry; 0 before the first.
+    /// The session epoch that the next request must carry; 0 before the first request.
     epoch: i32,
     slots: BTreeMap<Slot, Asked>,
     slot_of: BTreeMap<(TopicId, PartitionIndex), Slot>,
@@ -56,7 +56,7 @@ pub struct Asked {
 #[derive(Clone, Debug)]
 pub struct FollowerRequest {
     pub follower: FollowerId,
-    /// 0 starts anew.
+    /// 0 starts a new session.
     pub session_epoch: i32,
     pub asked: Vec<(TopicId, PartitionIndex, FetchPosition, i32)>,
     pub forgotten: Vec<(TopicId, PartitionIndex)>,
@@ -65,7 +65,7 @@ pub struct FollowerRequest {
 /// The slots that a request has changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Begun {
-    /// To be checked and noted by their leaders, in the order of the request.
+    /// The slots whose writers must check and record the position, in the order of the request.
     pub named: Vec<Slot>,
     /// Removed from the session.
     pub gone: Vec<Slot>,
@@ -76,18 +76,18 @@ pub struct Begun {
 pub enum Looked {
     /// The response leaves the partition out.
     Quiet,
-    /// No records, but the follower hears of a higher watermark or log start.
+    /// No records, but a higher high watermark or log start offset.
     Marks { high_watermark: Offset, log_start_offset: Offset },
     /// Anything else.
     Answered,
 }
 
 impl FollowerSession {
-    /// Takes a request in.
+    /// Merges a request into the session.
     ///
     /// # Errors
-    /// `FETCH_SESSION_ID_NOT_FOUND`: there is none, or it is another follower's or life's. `INVALID_FETCH_SESSION_EPOCH`. The
-    /// follower starts anew.
+    /// `FETCH_SESSION_ID_NOT_FOUND`: there is no session, or it belongs to another follower or broker epoch.
+    /// `INVALID_FETCH_SESSION_EPOCH`: the session epoch is wrong. After either, the follower starts a new session.
     pub fn begin(&mut self, request: FollowerRequest) -> Result<Begun, ErrorCode> {
         let mut begun = Begun::default();
         if request.session_epoch == 0 {

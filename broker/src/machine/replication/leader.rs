@@ -51,7 +51,7 @@ pub struct Leader {
     uploaded_end: Option<Offset>,
     /// The epoch of the last unclean election, if replicas may have evicted records before it.
     loss_epoch: Option<LeaderEpoch>,
-    /// Followers that were told to empty their logs, and have not done so yet.
+    /// Followers that must empty their logs, and have not done so yet.
     recopying: BTreeSet<NodeId>,
     handover: Handover,
     /// The broker stops, and no replica can take over. A batch that it stored now might never be answered or copied.

@@ -2,16 +2,16 @@
 //! processors. It exceeds the limit where a move would otherwise never end.
 //! Without a limit the rate rises until producers or disks show strain, and never falls below [`ADAPTIVE_RATE_MIN`].
 //!
-//! Only those replicas ask here. What an in-sync replica copies is never held back: producers wait for it.
+//! Only moving replicas are paced. An in-sync replica is never delayed, because producers wait for it.
 
 use std::time::Duration;
 
 use thalweg_model::MonoTime;
 
-/// Bytes that may be copied now. One for a broker, and one for each leader that it copies from.
+/// A token bucket of bytes that moves may copy. A broker has one in total, and one for each leader that it copies from.
 #[derive(Clone, Debug)]
 pub struct MovePace {
-    /// Bytes; negative after a large answer, which is paid off before the next.
+    /// In bytes. It is negative after a large response, and that debt is paid before the next request.
     credit: i64,
     counted_at: MonoTime,
     /// Bytes per second at present.
@@ -26,15 +26,16 @@ pub struct MovePace {
     doubled_at: MonoTime,
 }
 
-/// Whether a replica on its way in comes nearer to its leader, looked at over some time.
+/// Tracks whether a moving replica's lag shrinks within a window of time.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
     since: MonoTime,
-    /// Records that it lacked then.
+    /// The replica's lag in records at the start of the window.
     lag: i64,
 }
 
-/// How long full answers take that a leader could give at once: what it takes more is its trouble, or ours.
+/// The shortest time of a full response that the leader could send at once. A longer time shows strain on the leader or
+/// on this broker.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AnswerTimes {
     least: Option<Duration>,
@@ -49,9 +50,9 @@ pub(crate) struct Distance {
 /// The limits on a move's rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
-    /// Bytes per second, not exceeded over time but by [`MovePace::give_way`].
+    /// The average limit in bytes per second. Only [`MovePace::give_way`] exceeds it.
     pub rate_max: u64,
-    /// Others wait for disks or processors longer than they should.
+    /// Other work waits too long for disks or processors.
     pub is_strained: bool,
 }
 
@@ -71,8 +72,8 @@ impl MovePace {
         }
     }
 
-    /// A move has made no progress. If it is the limit that holds it, the limit is doubled for some time; gives what it is
-    /// then.
+    /// Handles a move that has made no progress. If the limit is the cause, doubles it for some time and returns the
+    /// new limit.
     pub fn give_way(&mut self, now: MonoTime, limit: Limit) -> Option<u64> {
         let rate_max = self.rate_max(limit);
         let is_held = self.credit < 0 && (limit.is_adaptive() || (self.rate >= rate_max && !limit.is_strained));
@@ -110,7 +111,7 @@ impl MovePace {
         i64::try_from(bytes).unwrap_or(i64::MAX)
     }
 
-    /// Takes note of `bytes` copied; how long to leave off before the next are asked for, if at all.
+    /// Counts `bytes` as copied. Returns the pause before the next request, if one is needed.
     pub fn copied(&mut self, now: MonoTime, bytes: u64, limit: Limit) -> Option<Duration> {
         self.copied_over(Distance::default(), now, bytes, limit)
     }
@@ -130,7 +131,7 @@ impl MovePace {
         if earned > 0 {
             self.counted_at = now;
         }
-        // What was not used up is kept for a moment only, so that a pause is not followed by a flood.
+        // Unused credit is kept only briefly, so that no burst follows a pause.
         let credit = self.credit.saturating_add(earned).min(self.earned_in(BURST_TIME.max(distance.piece_time())));
         self.credit = credit.saturating_sub_unsigned(bytes);
         let missing = u64::try_from(self.credit.saturating_neg()).ok().filter(|missing| *missing > 0)?;
@@ -138,7 +139,7 @@ impl MovePace {
         Some(Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)).clamp(WAIT_MIN, WAIT_MAX))
     }
 
-    /// Halves the rate under strain, and else comes back to the limit step by step.
+    /// Halves the rate under strain, and otherwise raises it towards the limit in steps.
     fn judge(&mut self, now: MonoTime, limit: Limit) {
         if self.doublings > 0 && now.since(self.doubled_at) >= DOUBLING_KEPT {
             self.doublings -= 1;
@@ -192,7 +193,7 @@ impl Progress {
         Progress { since: now, lag }
     }
 
-    /// Takes note of what it lacks now; whether it has come no nearer in a whole window.
+    /// Records the current lag. Returns whether it has not shrunk for a whole window.
     pub fn is_stuck(&mut self, now: MonoTime, lag: i64) -> bool {
         if now.since(self.since) < PROGRESS_WINDOW {
             return false;
@@ -216,14 +217,15 @@ impl Distance {
         self.waits.into_iter().min().unwrap_or_default()
     }
 
-    /// The time whose worth of bytes is requested at once.
+    /// One request asks for the bytes that the rate allows in this time.
     fn piece_time(self) -> Duration {
         (self.round_trip() * ROUND_TRIPS_PER_PIECE).min(WAIT_MAX)
     }
 }
 
 impl AnswerTimes {
-    /// Takes note of how long a full answer took; whether that is a sign of trouble. What the network takes is in each of them.
+    /// Records the time of a full response, and returns whether it shows strain. The comparison with the shortest time
+    /// allows for the network's delay.
     pub fn is_slow(&mut self, took: Duration) -> bool {
         let least = self.least.map_or(took, |least| least.min(took));
         self.least = Some(least);
@@ -231,7 +233,7 @@ impl AnswerTimes {
     }
 }
 
-/// The time whose worth of bytes may be saved up.
+/// Credit accumulates for at most this long.
 const BURST_TIME: Duration = Duration::from_millis(100);
 pub(crate) const PIECE_BYTES_MIN: u64 = 256 << 10;
 const PIECES_PER_SECOND: u64 = 128;
@@ -240,14 +242,14 @@ const ROUND_TRIPS_PER_PIECE: u32 = 4;
 const NO_LIMIT: u64 = i64::MAX.unsigned_abs();
 const ADAPTIVE_RATE_MIN: u64 = 10 << 20;
 pub(crate) const JUDGE_INTERVAL: Duration = Duration::from_millis(250);
-/// Bytes per second that a move gets in any case, so that it ends.
+/// The lowest rate of a move in bytes per second, so that it always ends.
 const RATE_MIN: u64 = 1 << 20;
-/// A move that has come no nearer for so long is stuck.
+/// A move whose lag has not shrunk for this long is stuck.
 const PROGRESS_WINDOW: Duration = Duration::from_secs(10);
-/// After this without another doubling one is taken back.
+/// One doubling is undone after this long without another.
 const DOUBLING_KEPT: Duration = Duration::from_secs(30);
 const DOUBLINGS_MAX: u32 = 10;
-/// An answer that takes no longer is never slow.
+/// A response within this time is never slow.
 const ANSWER_MAX: Duration = Duration::from_millis(50);
 const ANSWER_FACTOR: u32 = 4;
 const WAIT_MIN: Duration = Duration::from_millis(1);
@@ -261,7 +263,7 @@ mod tests {
         MonoTime::ZERO.plus(Duration::from_millis(ms))
     }
 
-    /// Copies answers of `answer` bytes for `seconds`, each as soon as it may be asked for; the bytes.
+    /// Copies responses of `answer` bytes for `seconds`, each as soon as the pace allows. Returns the bytes copied.
     fn copied(pace: &mut MovePace, from_ms: u64, seconds: u64, answer: u64, limit: Limit) -> u64 {
         let (mut now, end, mut total) = (at(from_ms), at(from_ms + seconds * 1_000), 0);
         while now < end {
@@ -292,7 +294,7 @@ mod tests {
         let mut pace = MovePace::new(at(0), strained.rate_max);
         copied(&mut pace, 0, 10, 1 << 20, strained);
         assert_eq!(pace.rate(), RATE_MIN);
-        // Less what the last answer before has taken in advance.
+        // The margin allows for the debt of the previous response.
         assert!(copied(&mut pace, 10_000, 10, 64 << 10, strained) >= 8 * RATE_MIN);
         copied(&mut pace, 20_000, 10, 1 << 20, Limit { is_strained: false, ..strained });
         assert_eq!(pace.rate(), strained.rate_max);

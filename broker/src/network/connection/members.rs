@@ -30,7 +30,7 @@ impl Connection {
     }
 
     pub(super) async fn report_members(&mut self, caller: &Caller) {
-        // A commit that reached the coordinators after the report would look like a sign of life.
+        // A commit that reached the coordinators after the report would suggest that the member is alive.
         let is_finished = tokio::time::timeout(SLOW_ANSWER, self.pending.finish_calls()).await.is_ok();
         let may_be_evidence = self.library.lock().has_background_heartbeats && is_finished;
 

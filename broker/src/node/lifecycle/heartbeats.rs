@@ -103,7 +103,7 @@ impl BrokerLifecycle {
                 was_unfenced = unfenced;
             }
             if unfenced && !self.ready.borrow().is_ready() && self.is_let_in() {
-                // The feed may have failed the broker while its lease still stands.
+                // The feed may have failed the broker while its lease is still valid.
                 self.ready.send_modify(|readiness| {
                     if !matches!(readiness, Readiness::Failed(_)) {
                         *readiness = Readiness::Ready;

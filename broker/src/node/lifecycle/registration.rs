@@ -28,8 +28,8 @@ pub(super) struct Registrar {
 }
 
 impl BrokerLifecycle {
-    /// Registers. Waits for a coordinator as long as it takes, and for another life of this broker to be fenced a few times as
-    /// long as the coordinator may take for that.
+    /// Registers this broker. Waits for a coordinator without a time limit. Waits for an earlier incarnation of this
+    /// broker to be fenced, but only for a few times as long as the coordinator may need for that.
     ///
     /// # Errors
     /// [`BrokerError::Refused`]: waiting would not help.
@@ -101,7 +101,8 @@ impl BrokerLifecycle {
                                 }
                                 Some(_) => {}
                             },
-                            // Our directories are new to the cluster: now we know whose place we take.
+                            // The directories are new to the cluster, and the refusal gives the index of the
+                            // registration that they replace.
                             ErrorCode::StaleBrokerEpoch => {
                                 wanted.metadata_index = wanted.metadata_index.max(answer.index)
                             }
@@ -159,5 +160,5 @@ pub(super) fn new_dir(id: [u8; 16]) -> v1::LogDir {
     v1::LogDir { dir_id: id.to_vec().into(), clean_broker_epoch: -1, ..v1::LogDir::default() }
 }
 
-/// Until a process that ended without a word is fenced takes one session, if the coordinators have a leader.
+/// A process that died silently is fenced after one session timeout, if the coordinators have a leader.
 const DUPLICATE_SESSIONS: u32 = 3;

@@ -19,7 +19,7 @@ use thalweg_world::disk::Disk;
 use tokio::sync::oneshot;
 use tracing::{error, warn};
 
-/// Whatever is left when it is dropped goes with the next start.
+/// Files that remain when it is dropped are deleted at the next start.
 #[derive(Debug)]
 pub struct FileDeleter(Sender<Request>);
 
@@ -33,7 +33,7 @@ enum Request {
     LimitLag(Duration),
 }
 
-/// When a file or directory goes.
+/// A file or directory, and when to delete it.
 type Deletion = (Instant, PathBuf);
 
 impl FileDeleter {
@@ -49,9 +49,9 @@ impl FileDeleter {
         FileDeleter(sender)
     }
 
-    /// A file, or a directory with all that is in it. To be given twice does no harm.
+    /// Deletes a file, or a directory with its contents. Naming a path twice does no harm.
     pub fn remove(&self, path: PathBuf, after: Duration) {
-        // Fails only without a thread, which was said.
+        // Fails only if the thread could not start, which was logged.
         let _ = self.0.send(Request::Remove((Instant::now() + after, path)));
     }
 
@@ -122,7 +122,7 @@ fn sweep_first(disk: &dyn Disk, waiting: &mut BTreeSet<Deletion>) {
         Ok(Left::Nothing) => {}
         Ok(Left::Files(files)) => {
             waiting.extend(files.into_iter().map(|file| (at, file)));
-            // After its files.
+            // The directory itself is deleted after its files.
             waiting.insert((at + Duration::from_nanos(1), path));
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -132,17 +132,17 @@ fn sweep_first(disk: &dyn Disk, waiting: &mut BTreeSet<Deletion>) {
         }
         Err(error) => {
             warn!(%error, path = %path.display(), "what was deleted still takes space");
-            // Its directory would name it again and again.
+            // Also drops its parent directories, which would list it again for ever.
             waiting.retain(|(_, other)| !path.starts_with(other));
         }
     }
 }
 
-/// Of a file or directory.
+/// What remains of a file or directory after one step.
 #[derive(Debug, PartialEq, Eq)]
 enum Left {
     Nothing,
-    /// A directory's, which are too much to go at once.
+    /// The files of a directory that is too large for one step.
     Files(Vec<PathBuf>),
 }
 
@@ -160,7 +160,7 @@ fn remove_some(disk: &dyn Disk, path: &Path) -> io::Result<Left> {
     Ok(Left::Files(entries.iter().map(|entry| path.join(&entry.name)).collect()))
 }
 
-/// How many times as long as removing took.
+/// A rest lasts this multiple of the time that the removal took.
 const RESTS: u32 = 4;
 const SHORTAGE_PAUSE: Duration = Duration::from_secs(1);
 const SMALL_BYTES: u64 = 256 << 10;
@@ -172,7 +172,7 @@ mod tests {
 
     use super::*;
 
-    /// Removes `dir` until nothing waits; how much there was in it after each step.
+    /// Removes `dir` step by step. Returns how much it held after each step.
     fn sweep(disk: &SimDisk, dir: &Path) -> Vec<u64> {
         let (mut waiting, mut left) = (BTreeSet::from([(Instant::now(), dir.to_owned())]), Vec::new());
         while !waiting.is_empty() {

@@ -31,10 +31,10 @@ pub struct LogDirs {
     dirs: Vec<Arc<LogDir>>,
     /// How many partitions each directory holds, in the order of `dirs`.
     loads: Vec<AtomicUsize>,
-    /// A configured directory could not be opened: what it holds is not known.
+    /// A configured directory could not be opened, so its logs are unknown.
     is_short: bool,
     deleter: FileDeleter,
-    /// Of this life; -1 before it is registered.
+    /// The broker epoch of this run; -1 before its registration.
     broker_epoch: AtomicI64,
     /// The highest that [`LogDirs::raise_metadata_index`] has written. Held during the write.
     metadata_index: Mutex<u64>,
@@ -58,12 +58,12 @@ pub struct FoundLog {
     pub log: PartitionLog,
 }
 
-/// Of several logs of one partition the one that is further; sets the others aside.
+/// Keeps the most advanced of several logs of one partition, and sets the others aside.
 ///
-/// A directory that was away comes back with logs that were copied anew elsewhere meanwhile. The last epoch is compared first, as
-/// in an election, since records of an older one may have been replaced. Before this life is registered. Else: 1. it is, and both
-/// directories count as its own; 2. the power fails before anything is set aside; 3. the one with the present log is away, and the
-/// other passes for a directory that has it.
+/// A directory that was missing can return with logs that were copied again into another directory meanwhile. The last
+/// epoch is compared first, as in an election, since records of an older one may have been replaced. This must precede
+/// the registration. Otherwise: 1. the broker registers with both directories; 2. the power fails before any log is set
+/// aside; 3. the directory with the current log is missing, and the outdated log passes for it.
 fn keep_furthest(found: Vec<FoundLog>) -> Vec<FoundLog> {
     let reach = |found: &FoundLog| (found.log.latest_epoch(), found.log.log_end_offset());
     let mut kept: HashMap<(TopicPartition, TopicId), FoundLog> = HashMap::with_capacity(found.len());
@@ -95,10 +95,10 @@ fn replicas_in(dir: &Arc<LogDir>, found: &[FoundLog]) -> Vec<v1::TopicPartitions
     topics.into_iter().map(named).collect()
 }
 
-/// What the directories say of this broker; `None` before its first registration.
+/// The identity that the directories store; `None` before the broker's first registration.
 ///
 /// # Errors
-/// A directory cannot be read, or its identity is none.
+/// A directory cannot be read, or its identity is invalid.
 pub fn stored_identity(disk: &dyn Disk, paths: &[PathBuf]) -> Result<Option<Identity>, LogDirError> {
     let mut failed = None;
     for path in paths {
@@ -130,7 +130,7 @@ pub fn stored_identity(disk: &dyn Disk, paths: &[PathBuf]) -> Result<Option<Iden
     failed.map_or(Ok(None), Err)
 }
 
-/// What registration says of a directory that does not exist yet.
+/// The directory ids to register for directories that do not exist yet.
 pub fn new_directory_ids(count: usize) -> Vec<TopicId> {
     (0..count).map(|_| TopicId(*uuid::Uuid::new_v4().as_bytes())).collect()
 }
@@ -162,7 +162,7 @@ impl LogDirs {
             };
             match LogDir::open(Arc::clone(&disk), path, &identity, LogDirConfig { reserve_bytes }) {
                 Ok(dir) => dirs.push(Arc::new(dir)),
-                // Leaving it out would make its replicas pass for lost.
+                // Leaving it out would make its replicas count as lost.
                 Err(LogDirError::Io { path, source }) if Shortage::of(&source).is_some() => {
                     return Err(LogDirError::Io { path, source });
                 }
@@ -208,7 +208,8 @@ impl LogDirs {
         !self.is_short && !self.dirs.iter().any(|dir| dir.is_offline())
     }
 
-    /// Whether the next life will know of every directory that has failed, from one directory or another. Blocks on disks.
+    /// Records the failed directories in whichever directory takes the write. Returns whether the next run will know of
+    /// them all. Blocks on disks.
     pub fn note_failures(&self) -> bool {
         let failed: Vec<&Arc<LogDir>> = self.dirs.iter().filter(|dir| dir.is_offline()).collect();
         let is_noted = |dir: &&Arc<LogDir>| {
@@ -218,7 +219,7 @@ impl LogDirs {
         failed.iter().filter(|dir| !is_noted(dir)).count() == 0
     }
 
-    /// The coordinator knows of the failures of earlier lives. Blocks on disks.
+    /// Clears the failures of earlier runs, once the coordinator knows of them. Blocks on disks.
     pub fn forget_failures(&self) {
         for dir in &self.dirs {
             if let Err(error) = dir.forget_failures() {
@@ -237,12 +238,12 @@ impl LogDirs {
         self.dirs.iter().map(|dir| dir.path().to_owned()).collect()
     }
 
-    /// The largest number of lives that any directory has seen, this one included.
+    /// The highest incarnation number of any directory, which counts this run.
     pub fn incarnation(&self) -> u64 {
         self.dirs.iter().map(|dir| dir.incarnation()).max().unwrap_or(1)
     }
 
-    /// As registration tells them to the coordinator, with the logs that were found there.
+    /// The directories as the registration request describes them, with the logs that were found in each.
     pub fn describe(&self, found: &[FoundLog]) -> Vec<v1::LogDir> {
         let describe = |dir: &Arc<LogDir>| v1::LogDir {
             dir_id: dir.directory_id().0.to_vec().into(),
@@ -259,12 +260,12 @@ impl LogDirs {
         self.dirs.first().map(|dir| dir.meta().cluster_id.clone())
     }
 
-    /// How far the registries went at least, as earlier lives knew.
+    /// The metadata index that earlier runs stored. The registries have reached at least this index.
     pub fn metadata_index(&self) -> u64 {
         self.dirs.iter().filter_map(|dir| dir.last_registration()).map(|last| last.metadata_index).max().unwrap_or(0)
     }
 
-    /// Remembers this life's registration. Blocks on disks.
+    /// Stores this run's registration. Blocks on disks.
     pub fn write_registration(&self, broker_epoch: i64, metadata_index: u64) {
         self.broker_epoch.store(broker_epoch, Ordering::Relaxed);
         self.write_metadata_index(metadata_index);
@@ -284,7 +285,7 @@ impl LogDirs {
         }
     }
 
-    /// Remembers how far the registries went at least. Blocks on disks.
+    /// Stores an index that the registries are known to have reached. Blocks on disks.
     pub fn write_metadata_index(&self, metadata_index: u64) {
         let registration = Registration { broker_epoch: self.broker_epoch.load(Ordering::Relaxed), metadata_index };
         for dir in self.dirs.iter().filter(|dir| !dir.is_offline()) {
@@ -296,7 +297,7 @@ impl LogDirs {
         }
     }
 
-    /// As [`LogDirs::write_metadata_index`], unless this life has written a higher one.
+    /// As [`LogDirs::write_metadata_index`], unless this run has written a higher one.
     pub(crate) fn raise_metadata_index(&self, metadata_index: u64) {
         let mut written = self.metadata_index.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         if metadata_index > *written {
@@ -335,7 +336,7 @@ impl LogDirs {
                     loop {
                         let job = jobs.lock().expect("no code panics while it holds this lock").next();
                         let Some((dir, partition)) = job else { return };
-                        // Without an id it is a creation that did not finish; it is opened when the id is known.
+                        // A log without an id is an unfinished creation. It is opened when the id is known.
                         if let Some(id) = partition.topic_id {
                             let open = || dir.open_partition(&partition.tp, id, LogConfig::default());
                             match resources::retry(|| progress.is_closed(), open) {
@@ -360,7 +361,7 @@ impl LogDirs {
         if total > 0 {
             let scanned_bytes: u64 = found.iter().map(|found| found.log.recovery_report().scanned_bytes).sum();
             info!(total, opened = found.len(), scanned_bytes, "logs opened");
-            // What was just read and synced the next life need not read again, however soon this one ends.
+            // The next run then need not read again what was just recovered and synced, however soon this run ends.
             self.write_checkpoints();
         }
         found
@@ -377,7 +378,7 @@ impl LogDirs {
         }
     }
 
-    /// The directory that a new partition goes to: the one with the fewest.
+    /// The directory for a new partition: the one with the fewest partitions.
     pub fn place(&self) -> Option<Arc<LogDir>> {
         let working = self.dirs.iter().zip(&self.loads).filter(|(dir, _)| !dir.is_offline());
         let (dir, load) = working.min_by_key(|(_, load)| load.load(Ordering::Relaxed))?;
@@ -397,7 +398,7 @@ impl LogDirs {
         }
     }
 
-    /// Takes back what [`LogDirs::place`] counted: the partition could not be made.
+    /// Undoes the count of [`LogDirs::place`] for a partition that could not be created.
     pub fn discount(&self, path: &Path) {
         if let Some(load) = self.load(path) {
             load.fetch_sub(1, Ordering::Relaxed);

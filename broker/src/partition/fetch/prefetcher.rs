@@ -17,7 +17,7 @@ impl Prefetcher {
         Prefetcher { threads: Arc::new(Semaphore::new(threads_max.max(1))) }
     }
 
-    /// Returns when the slices are in the page cache, or cannot be brought there (the send then says why).
+    /// Returns when the slices are in the page cache, or cannot be loaded; the send then reports the error.
     pub async fn warm(&self, slices: impl Iterator<Item = &FileSlice>) {
         let cold: Vec<FileSlice> = slices.filter(|slice| send::ends_cold(slice)).cloned().collect();
         if cold.is_empty() {
@@ -33,7 +33,7 @@ impl Prefetcher {
         .await;
     }
 
-    /// Runs what may wait for a disk on a thread that may; `None` only at shutdown.
+    /// Runs work that may wait for a disk on a blocking thread; `None` only at shutdown.
     pub async fn run<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let _thread = self.threads.acquire().await.ok()?;
         tokio::task::spawn_blocking(read).await.ok()

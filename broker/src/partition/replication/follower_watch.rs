@@ -1,7 +1,7 @@
 //! Wakes follower fetches when a partition grows, its high watermark moves or its leader changes.
 //!
-//! Unlike a consumer's wait, an interest stands for as long as its follower's session has the partition; it is told once and
-//! then again only after it has been looked at.
+//! Unlike a consumer's wait, a watch lasts as long as the follower's session has the partition. It signals once, and
+//! again only after the session has examined the partition.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Mutex};
@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex};
 use crate::machine::replication::follower_session::Slot;
 use crate::partition::fetch::delayed::FetchWait;
 
-/// One session's interest in one partition. Dropping it ends it.
+/// One session's watch on one partition. Dropping it ends the watch.
 #[derive(Debug)]
 pub struct FollowerWatch(Arc<Shared>);
 
-/// The interests in one partition.
+/// The watches on one partition.
 #[derive(Debug, Default)]
 pub struct FollowerWatches {
     /// So that a partition without followers costs its writer one load.
@@ -30,7 +30,8 @@ struct Shared {
 }
 
 impl FollowerWatches {
-    /// From here on `wait` is told of the partition as `slot`. Look at the partition afterwards: it may have moved just before.
+    /// From now on the partition signals `wait` as `slot`. The caller must examine the partition afterwards, because it
+    /// may have changed just before.
     pub fn add(&self, slot: Slot, wait: &Arc<FetchWait>) -> FollowerWatch {
         let (is_told, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
         let shared = Arc::new(Shared { slot, wait: Arc::clone(wait), is_told, is_over });
@@ -57,7 +58,7 @@ impl FollowerWatches {
 }
 
 impl FollowerWatch {
-    /// The session is about to look: what moves from here on is told again.
+    /// Call it before the session examines the partition. The next change then signals again.
     pub fn looking(&self) {
         self.0.is_told.store(false, Ordering::SeqCst);
         fence(Ordering::SeqCst);

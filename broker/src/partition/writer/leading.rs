@@ -149,7 +149,7 @@ mod tests {
         assert!(!knows(&writer));
     }
 
-    /// Goal: a producer does not wait for a leader that is cut off until the way is open again (REPLICATION B4).
+    /// Goal: a producer does not wait for a leader that is cut off until its connection returns (REPLICATION B4).
     #[tokio::test]
     async fn who_waits_for_followers_is_sent_away_when_the_lease_has_run_out() {
         let (_dir, mut writer) = writer();

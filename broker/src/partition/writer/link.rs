@@ -19,7 +19,7 @@ impl PartitionWriter {
         self.was_linked = is_linked;
     }
 
-    /// The end of a promotion brings no registration, so the image in effect tells of it.
+    /// The end of a promotion brings no registration, so the image in effect reports it.
     pub(crate) fn is_linked(&self) -> bool {
         self.was_linked && {
             let (image, id) = (self.env.image.load(), self.partition.topic_id);

@@ -25,7 +25,7 @@ use crate::tier::secure::{Log, MovedLog, SecureError, Securing};
 #[derive(Default)]
 pub(super) struct MovedLogs {
     waiting: BTreeMap<TopicPartition, Vec<Waiting>>,
-    /// Each tells whether its log may be deleted.
+    /// Each job returns whether its log may be deleted.
     pub jobs: JoinSet<(Arc<MovedLog>, bool)>,
 }
 

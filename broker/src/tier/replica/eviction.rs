@@ -124,7 +124,7 @@ async fn ask<T: Send + 'static>(
     asked.await.ok()?.ok()?
 }
 
-/// So many wait for the bucket at a time.
+/// The most partitions that wait for the bucket at a time.
 const PARTITIONS_MAX: usize = 16;
 const SPACE_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(5);

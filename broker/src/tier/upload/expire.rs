@@ -93,7 +93,7 @@ async fn expire_objects(
     expiry: &mut Expiry,
     known: Option<Oldest>,
 ) -> Result<Option<Oldest>, Failure> {
-    // The byte count tells an object from one that held the same offsets before tiering was switched off.
+    // The byte count distinguishes an object from one that held the same offsets before tiering was switched off.
     let is_oldest = |entry: &ObjectEntry| {
         entry.bytes_before == head.trimmed_bytes
             && (entry.base_offset..entry.end_offset).contains(&head.log_start_offset)

@@ -26,7 +26,7 @@ pub trait Audited: Request {
         Changes::default()
     }
 
-    /// What only the response tells of those changes.
+    /// The effects of those changes, which only the response shows.
     fn effects(_response: &Self::Response) -> Changes {
         Changes::default()
     }
@@ -87,7 +87,7 @@ pub(super) fn denied(access: &Access<'_>, resource_type: ResourceType, name: &st
     let services = access.services;
     services.metrics.authorization_denials.inc();
 
-    // Tools, `doctor` among them, ask these of every topic that they see, and do without the answer.
+    // Tools, `doctor` among them, send these for every topic that they see, and tolerate a denial.
     let api = access.cx.header.api;
     if !matches!(api, Api::DescribeConfigs | Api::DescribeProducers) {
         let topic = if resource_type == ResourceType::Topic { name } else { "" };

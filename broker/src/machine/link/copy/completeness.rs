@@ -8,7 +8,7 @@ pub(super) struct Completeness {
     at_ms: i64,
     /// An end of the source that is not committed here yet, and the time before the source named it.
     goal: Option<(Offset, i64)>,
-    /// What the coordinators have, or are being told.
+    /// The time that the coordinators have, or that is being reported to them.
     reported_ms: Option<i64>,
 }
 

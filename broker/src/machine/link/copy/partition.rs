@@ -1,4 +1,4 @@
-//! The life of one partition's copy. [`super::reading`] handles the source's answers.
+//! The state machine of one partition's copy. [`super::reading`] handles the source's answers.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -28,7 +28,7 @@ pub(super) struct PartitionCopy {
     pub seen: Option<Seen>,
     pub copied_bytes: u64,
     pub expired: Expired,
-    /// What the coordinators are being told.
+    /// The value that is being reported to the coordinators.
     reported_expired: Expired,
     /// 0 while `Idle`.
     generation: u64,

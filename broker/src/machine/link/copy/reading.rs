@@ -17,7 +17,7 @@ pub(super) struct Arrival {
     pub now: MonoTime,
     pub sent_at: MonoTime,
     pub response: u64,
-    /// That was asked for.
+    /// The offset that was requested.
     pub offset: Offset,
     /// No earlier partition of the response has records, so no limit on its size has kept any back.
     pub had_room: bool,

@@ -18,9 +18,9 @@ use super::{Ends, Local, RETRY_PAUSE, batches, warning};
 pub(crate) struct SourceGroup {
     pub id: String,
     pub is_share: bool,
-    /// In lower case; empty if the source does not tell.
+    /// In lower case; empty if the source does not report it.
     pub group_type: String,
-    /// Also if the source does not tell.
+    /// Also true if the source does not report the members.
     pub has_members: bool,
     pub offsets: Result<Vec<SourceOffset>, Unread>,
 }
@@ -32,7 +32,7 @@ pub(crate) struct SourceOffset {
     /// `None` while a transaction holds it.
     pub offset: Option<i64>,
     pub metadata: String,
-    /// A share group's unfinished records, if the source tells.
+    /// A share group's unfinished records, if the source reports them.
     pub lag: Option<i64>,
 }
 

@@ -52,7 +52,7 @@ fn broker(epoch: i64) -> BrokerImage {
     }
 }
 
-/// Brokers 1, 2 and 3 in their lives 11, 12 and 13.
+/// Brokers 1, 2 and 3, with the broker epochs 11, 12 and 13.
 fn brokers() -> BTreeMap<NodeId, BrokerImage> {
     (1..=3).map(|id| (NodeId(id), broker(i64::from(id) + 10))).collect()
 }
@@ -114,7 +114,7 @@ impl Node {
         self.replica.advance_high_watermark();
     }
 
-    /// One fetch of `follower`, carried out on both sides; what the follower did.
+    /// One fetch of `follower`, carried out on both sides. Returns the follower's action.
     fn fetch_from(&mut self, ms: u64, leader: &mut Node) -> FollowerAction {
         let last = self.records.last().copied();
         let (id, position) = self.replica.next_fetch(Offset::ZERO, last).unwrap();
@@ -242,7 +242,7 @@ fn min_insync_replicas_beyond_the_replicas_counts_as_their_number() {
     assert_eq!(node.replica.admit(true, true), Err(ErrorCode::NotEnoughReplicas));
 }
 
-/// A member that is only proposed counts at once, one that leaves until metadata says that it is gone.
+/// A proposed member counts at once. A leaving member counts until the metadata confirms its removal.
 #[test]
 fn the_watermark_waits_for_the_maximal_isr() {
     let mut node = leading(&[1], 1, 5);
@@ -262,8 +262,8 @@ fn a_follower_counts_no_more_than_it_says_it_has() {
     assert_eq!(node.high_watermark(), 3);
 }
 
-/// Goal: a replica knows when it has on disk what it let count before its topic became `flushed`. Method: change the topic back and
-/// forth, flush, and cut the log.
+/// Goal: a replica knows when it has synced the records that it counted before its topic became `flushed`. Method:
+/// change the topic back and forth, flush, and truncate the log.
 #[test]
 fn what_counted_before_the_topic_became_flushed_is_owed_to_the_disk() {
     let ends = |log_end_offset, flushed_offset| LogEnds {
@@ -373,7 +373,7 @@ fn a_new_epoch_of_the_same_leader_forgets_what_followers_had() {
 
 // Followers' fetches (L3).
 
-/// Neither another epoch nor an earlier life of the follower is taken note of.
+/// A fetch with another leader epoch, or with an earlier broker epoch of the follower, records no progress.
 #[test]
 fn a_fetch_of_another_epoch_or_an_ended_life_is_refused_and_counts_nothing() {
     let mut node = leading(&[1, 2], 1, 5);
@@ -457,7 +457,7 @@ fn who_is_fenced_leaving_or_in_another_life_does_not_join() {
 #[test]
 fn a_member_that_falls_behind_for_too_long_leaves_and_one_that_keeps_up_under_load_stays() {
     let mut node = leading(&[1, 2, 3], 1, 1);
-    // Broker 2 always lacks the newest record, but has what was newest a second ago. Broker 3 stands still.
+    // Broker 2 always lacks the newest record, but is only a second behind. Broker 3 makes no progress.
     node.fetched(0, life(3), 1, 1);
     for second in 1..=10 {
         node.append(second * 1_000, 1);
@@ -541,8 +541,8 @@ fn a_lost_proposal_is_repeated_unchanged_though_the_follower_has_been_replaced()
     assert_eq!(node.high_watermark(), 2);
 }
 
-/// Goal: what a loss that was accepted has left is not lost to the next power cut. Method: the replica that is to lead has copied two
-/// records more than its disk has.
+/// Goal: the records that remain after an unclean election survive the next power cut. Method: the new leader has
+/// copied two records that it has not synced.
 #[test]
 fn a_recovering_leader_puts_all_that_it_has_on_disk_first() {
     let change = |durability, recovering| {
@@ -627,8 +627,9 @@ fn a_follower_below_the_leaders_start_begins_anew_there() {
 }
 
 /// Goal: records that cannot be verified do not stay in a log whose own start a crash may bring back (simulator seed
-/// 29444). Method: everything that the follower holds lies below the leader's start; once the leader says where it
-/// parts, once it has nothing to compare with. A follower that knows it to be committed keeps it.
+/// 29444). Method: everything that the follower holds lies below the leader's start; in one case the leader returns a
+/// diverging epoch, and in the other it has nothing to compare with. A follower that knows its records to be committed
+/// keeps them.
 #[test]
 fn a_log_that_lies_wholly_below_the_leaders_start_is_given_up_unless_it_is_committed() {
     let end = EpochEnd { epoch: LeaderEpoch(0), end_offset: Offset(4) };
@@ -652,8 +653,8 @@ fn a_log_that_lies_wholly_below_the_leaders_start_is_given_up_unless_it_is_commi
     }
 }
 
-/// Goal: offsets of records that were committed and deleted are never given away again. Method: the leader has not heard
-/// that they are deleted, and has nothing of what the follower holds above them (simulator seed 607).
+/// Goal: offsets of records that were committed and deleted are never assigned again. Method: the leader does not know
+/// that they are deleted, and lacks the follower's records above them (simulator seed 607).
 #[test]
 fn a_log_whose_every_record_diverges_stays_empty_above_what_was_deleted() {
     let mut node = Node::with(2, settings(Durability::Replicated, 1), &[0; 9]);
@@ -688,8 +689,9 @@ fn an_empty_log_beyond_the_leaders_end_begins_at_the_leaders_start() {
     assert_eq!(replica.fetch_answered(id, answer, Offset(9), |_| None), FollowerAction::StartAt(Offset::ZERO));
 }
 
-/// Goal: the place of an emptied log does not pass for a copy of what others wrote below it since an operator accepted a loss
-/// (simulator seed 9004067). Method: a log that is empty from 2 on, in the ISR, merely eligible, and neither.
+/// Goal: the position of an emptied log does not count as a copy of the records that were written below it after an
+/// unclean election (simulator seed 9004067). Method: a log that is empty from 2 on, in the ISR, merely eligible, and
+/// neither.
 #[test]
 fn an_emptied_log_keeps_its_place_only_if_it_may_be_elected() {
     let position = FetchPosition {
@@ -733,7 +735,7 @@ fn catch_up(follower: &mut Node, leader: &mut Node) {
     panic!("no end: {:?} against {:?}", follower.records, leader.records);
 }
 
-/// Two elections without writes in between, and logs that part more than once.
+/// Two elections without writes in between, and logs that diverge more than once.
 #[test]
 fn logs_that_parted_more_than_once_become_one_by_epochs() {
     for (ours, theirs) in [
@@ -767,7 +769,7 @@ fn an_epoch_without_records_does_not_keep_a_follower_apart() {
     assert_eq!(follower.epochs.latest().map(|entry| entry.epoch), Some(LeaderEpoch(0)));
 }
 
-/// With a diverging answer nothing else is believed.
+/// The follower ignores the other fields of a response with a diverging epoch.
 #[test]
 fn the_watermark_is_not_taken_from_a_leader_whose_log_differs() {
     let mut leader = Node::with(1, settings(Durability::Replicated, 1), &[0, 2, 2, 2]);

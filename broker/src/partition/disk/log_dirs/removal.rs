@@ -12,7 +12,7 @@ use tracing::{error, info, warn};
 use super::{FoundLog, LogDirs};
 
 impl FoundLog {
-    /// Keeps the files and takes them out of the way.
+    /// Renames a log's directory as a stray, and keeps its files.
     pub fn set_aside(self) {
         FoundLog::set_aside_all(vec![self]);
     }

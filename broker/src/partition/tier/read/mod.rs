@@ -1,7 +1,8 @@
 //! Reads of the records below the local start, from the bucket (REPLICATION S11).
 //!
-//! A read never waits here. If the cache lacks a footer or a chunk, the read starts a download and gets [`Miss::Pending`], and
-//! the partition's waiters are told when to try again. Downloads are shared, and outlive their requests.
+//! A read never waits here. If the cache lacks a footer or a chunk, the read starts a download and gets
+//! [`Miss::Pending`], and the partition's waiters are signalled when to try again. Downloads are shared, and outlive
+//! their requests.
 
 mod cache;
 mod chunk;

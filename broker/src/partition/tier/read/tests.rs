@@ -26,7 +26,7 @@ fn reader<'a>(broker: &'a Broker, wanted: &'a [Wanted]) -> Reader<'a> {
     Reader::new(&broker.manager, bounds, wanted)
 }
 
-/// Waits as a fetch does, until a partition has something to say or none is pending.
+/// Waits as a fetch does, until a partition has a result or none is pending.
 async fn fetch(broker: &Broker, wanted: &[Wanted]) -> Vec<PartitionRead> {
     let reader = reader(broker, wanted);
     loop {
