@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_told_the_rule_for_its_network_else_the_given_address_else_where_it_came_in() {
+    fn a_client_gets_its_networks_rule_else_the_advertised_address_else_the_local_one() {
         let local = "10.0.0.2:9092".parse().unwrap();
         let bare = ListenerConfig {
             name: "a".into(),
@@ -144,9 +144,10 @@ mod tests {
             advertised_to: vec![("10.0.0.0/8".parse().unwrap(), "near.example:2".parse().unwrap())],
             ..bare.clone()
         };
-        let told = |listener: &ListenerConfig, peer: &str| listener.told(peer.parse().unwrap(), local).to_string();
-        assert_eq!(told(&bare, "10.9.9.9"), "10.0.0.2:9092");
-        assert_eq!(told(&ruled, "10.9.9.9"), "near.example:2");
-        assert_eq!(told(&ruled, "203.0.113.1"), "public.example:1");
+        let address_for =
+            |listener: &ListenerConfig, peer: &str| listener.told(peer.parse().unwrap(), local).to_string();
+        assert_eq!(address_for(&bare, "10.9.9.9"), "10.0.0.2:9092");
+        assert_eq!(address_for(&ruled, "10.9.9.9"), "near.example:2");
+        assert_eq!(address_for(&ruled, "203.0.113.1"), "public.example:1");
     }
 }

@@ -187,10 +187,10 @@ mod tests {
     }
 
     #[test]
-    fn the_level_is_told_with_all_three_tags_or_with_none() {
-        let told = |level| with_features(ApiVersionsResponse::default(), level);
-        assert_eq!(told(0), ApiVersionsResponse::default(), "before the cluster is known");
-        let known = told(3);
+    fn the_level_is_sent_with_all_three_tags_or_with_none() {
+        let response_at = |level| with_features(ApiVersionsResponse::default(), level);
+        assert_eq!(response_at(0), ApiVersionsResponse::default(), "before the cluster is known");
+        let known = response_at(3);
         let supported = &known.supported_features[0];
         assert_eq!((supported.min_version, supported.max_version), (1, *LEVELS.end() as i16));
         let finalized = &known.finalized_features[0];

@@ -11,7 +11,7 @@ pub const CLUSTER_OPERATIONS: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
 
 /// Returns `all` if the request asks for it, or else the value for "not requested". `Access::restrict` clears the
 /// denied ones.
-pub fn told(all: i32, on_request: bool) -> i32 {
+pub fn if_requested(all: i32, on_request: bool) -> i32 {
     if on_request { all } else { i32::MIN }
 }
 

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn fenced_brokers_front_nothing_and_those_that_stop_only_if_they_are_alone() {
+    fn fenced_brokers_serve_no_group_and_stopping_ones_only_if_they_are_alone() {
         let mut image = brokers([0, 1]);
         let all = Arc::make_mut(&mut image.brokers);
         all.get_mut(&NodeId(0)).unwrap().shutting_down = true;

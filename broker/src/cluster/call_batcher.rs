@@ -315,7 +315,7 @@ mod tests {
 
     /// Goal: no timer and no lone calls under load. Method: submit one, hold its call, submit three, release the call.
     #[tokio::test]
-    async fn what_arrives_during_a_call_makes_up_the_next() {
+    async fn items_that_arrive_during_a_call_form_the_next() {
         let (batcher, mut seen, gate) = gated(10, 1_000);
         let first = batcher.submit(1);
         tokio::pin!(first);
@@ -337,7 +337,7 @@ mod tests {
     /// Goal: repeating callers share calls instead of taking turns. Method: one is answered while another waits. The
     /// gathering time is an hour, so only the first caller's return can end it.
     #[tokio::test]
-    async fn who_was_just_answered_is_waited_for() {
+    async fn the_next_call_waits_for_the_callers_that_were_just_answered() {
         let (mut batcher, mut seen, gate) = gated(10, 1_000);
         Arc::get_mut(&mut batcher.shared).unwrap().gathered_within = Duration::from_secs(3_600);
         let (first, second) = (batcher.submit(1), batcher.submit(2));
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_that_panics_or_is_dropped_leaves_nobody_waiting() {
+    async fn a_call_that_panics_or_is_dropped_fails_its_waiting_items() {
         let batcher: Batcher<usize, usize> = Batcher::new(
             10,
             10,
@@ -427,7 +427,7 @@ mod tests {
     /// Goal: any number of unhurried senders share calls. Method: half of an hour's pace is over when enough
     /// items wait.
     #[tokio::test]
-    async fn with_a_pace_many_that_come_slowly_wait_for_it() {
+    async fn items_that_arrive_slowly_wait_for_the_pace() {
         let pace = Pace { interval: Duration::from_secs(3_600), items_enough: 2 };
         let (batcher, mut seen, gate) = paced(Some(pace), 10, 1_000);
         gate.add_permits(100);

@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_falls_silent_is_not_asked_again_before_the_others() {
+    fn a_silent_coordinator_is_not_tried_again_before_the_others() {
         let coordinators = coordinators();
         let mut asked = Vec::new();
         for _ in 0..4 {
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn coordinators_that_came_later_are_asked_when_those_of_the_configuration_are_gone() {
+    fn coordinators_that_joined_later_are_tried_when_the_seeds_are_down() {
         let coordinators = CoordinatorClient::new(vec!["a".to_owned()]);
         coordinators.know(vec!["a".to_owned(), "d".to_owned()]);
         let mut asked = Vec::new();

@@ -33,8 +33,8 @@ impl FencingIndex {
 
     /// Takes the index from a coordinator's response or refusal, if it has one.
     pub(super) fn learn(&self, metadata: &MetadataMap) {
-        if let Some(told) = read_fencing_index(metadata) {
-            self.0.send_if_modified(|index| std::mem::replace(index, told.max(*index)) < told);
+        if let Some(reported) = read_fencing_index(metadata) {
+            self.0.send_if_modified(|index| std::mem::replace(index, reported.max(*index)) < reported);
         }
     }
 }

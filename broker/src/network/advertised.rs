@@ -35,8 +35,8 @@ fn of_listener(listener: &BoundListener, interfaces: &[Interface]) -> Vec<v1::En
         let of_family = |interface: &&Interface| interface.address.is_ipv4() || local.is_ipv6();
         let reachable: Vec<&Interface> = interfaces.iter().filter(of_family).collect();
         let has_others = reachable.iter().any(|interface| !interface.address.is_loopback());
-        let told = reachable.iter().filter(|interface| !(has_others && interface.address.is_loopback()));
-        endpoints.extend(told.map(|interface| v1::Endpoint {
+        let offered = reachable.iter().filter(|interface| !(has_others && interface.address.is_loopback()));
+        endpoints.extend(offered.map(|interface| v1::Endpoint {
             network: interface.network.to_string(),
             ..given(&at(interface.address), String::new())
         }));

@@ -32,7 +32,7 @@ use crate::{BrokerConfig, BrokerError, Metrics, Readiness};
 
 /// A running broker.
 pub struct Broker {
-    life: Arc<BrokerLifecycle>,
+    lifecycle: Arc<BrokerLifecycle>,
     local_addrs: Vec<SocketAddr>,
     ready: watch::Receiver<Readiness>,
     connections: TaskTracker,
@@ -112,11 +112,11 @@ impl Broker {
             services.coordinators.tls.get_or_init(|| tls);
         }
         let (ready, watched) = watch::channel(Readiness::Starting);
-        let life = BrokerLifecycle::new(services, ready, CancellationToken::new());
+        let lifecycle = BrokerLifecycle::new(services, ready, CancellationToken::new());
         let local_addrs = listeners.iter().map(|listener| listener.local).collect();
         let connections = TaskTracker::new();
-        let main = tokio::spawn(run(Arc::clone(&life), disk, opened, listeners, connections.clone(), cluster_id));
-        Ok(Broker { life, local_addrs, ready: watched, connections, main })
+        let main = tokio::spawn(run(Arc::clone(&lifecycle), disk, opened, listeners, connections.clone(), cluster_id));
+        Ok(Broker { lifecycle, local_addrs, ready: watched, connections, main })
     }
 
     /// The addresses that clients reach, in the order of the configured listeners.
@@ -131,39 +131,39 @@ impl Broker {
     /// The refusal that has made this broker fail, if it is one to act on.
     #[doc(hidden)]
     pub fn dismissal(&self) -> Option<Dismissal> {
-        self.life.dismissal.get().copied()
+        self.lifecycle.dismissal.get().copied()
     }
 
     pub fn metrics(&self) -> Arc<Metrics> {
-        Arc::clone(&self.life.services.metrics)
+        Arc::clone(&self.lifecycle.services.metrics)
     }
 
     pub fn services(&self) -> &Arc<Services> {
-        &self.life.services
+        &self.lifecycle.services
     }
 
     /// Stops in order: leaderships move away, connections end, logs are flushed and closed, the directories are marked clean.
     pub async fn shutdown(self) {
-        let was_ready = self.ready.borrow().is_ready() || self.life.stops_in_order.load(Ordering::Acquire);
+        let was_ready = self.ready.borrow().is_ready() || self.lifecycle.stops_in_order.load(Ordering::Acquire);
         if !was_ready {
             // It may be waiting for a coordinator that never comes.
-            self.life.stop.cancel();
+            self.lifecycle.stop.cancel();
             self.main.abort();
         }
-        let broker_epoch = self.life.broker_epoch();
-        let dirs = self.life.services.dirs().map(Arc::clone);
+        let broker_epoch = self.lifecycle.broker_epoch();
+        let dirs = self.lifecycle.services.dirs().map(Arc::clone);
         if let (true, Some(dirs)) = (was_ready, &dirs)
-            && self.life.services.config.properties.read(keys::CONTROLLED_SHUTDOWN_ENABLE)
+            && self.lifecycle.services.config.properties.read(keys::CONTROLLED_SHUTDOWN_ENABLE)
         {
-            self.life.controlled_shutdown(dirs).await;
+            self.lifecycle.controlled_shutdown(dirs).await;
         }
-        self.life.stop.cancel();
+        self.lifecycle.stop.cancel();
         self.end_tasks().await;
         // Only a broker that has served has logs to close, and may mark its shutdown as clean.
         if let (true, Some(dirs)) = (was_ready, &dirs) {
-            shutdown::close_logs(&self.life.services, dirs, broker_epoch).await;
+            shutdown::close_logs(&self.lifecycle.services, dirs, broker_epoch).await;
         }
-        let services = Arc::clone(&self.life.services);
+        let services = Arc::clone(&self.lifecycle.services);
         if tokio::task::spawn_blocking(move || services.workers().stop()).await.is_err() {
             error!("the worker threads did not stop in order");
         }
@@ -174,7 +174,7 @@ impl Broker {
 impl Broker {
     /// Waits for the connections and tasks that `stop` has cancelled.
     async fn end_tasks(&self) {
-        for (tasks, what) in [(&self.connections, "connections"), (&self.life.tasks, "tasks")] {
+        for (tasks, what) in [(&self.connections, "connections"), (&self.lifecycle.tasks, "tasks")] {
             tasks.close();
             if tokio::time::timeout(TASKS_WAIT, tasks.wait()).await.is_err() {
                 error!("some {what} did not end in time");
@@ -185,12 +185,12 @@ impl Broker {
     /// Stops as if the process had been killed: it notifies no other node, flushes nothing and marks no directory as
     /// clean.
     pub async fn abandon(mut self) {
-        self.life.stop.cancel();
+        self.lifecycle.stop.cancel();
         self.main.abort();
         // The task holds the directories' locks until it ends, and the next broker needs them.
         let _ = (&mut self.main).await;
         self.end_tasks().await;
-        let services = Arc::clone(&self.life.services);
+        let services = Arc::clone(&self.lifecycle.services);
         if tokio::task::spawn_blocking(move || services.workers().stop()).await.is_err() {
             error!("the worker threads did not stop in order");
         }
@@ -198,19 +198,19 @@ impl Broker {
 }
 
 async fn run(
-    life: Arc<BrokerLifecycle>,
+    lifecycle: Arc<BrokerLifecycle>,
     disk: Arc<dyn Disk>,
     opened: Option<LogDirs>,
     listeners: Vec<BoundListener>,
     connections: TaskTracker,
     mut cluster_id: watch::Receiver<Option<TopicId>>,
 ) -> Option<Arc<LogDirs>> {
-    let services = &life.services;
+    let (services, tasks, stop) = (&lifecycle.services, &lifecycle.tasks, &lifecycle.stop);
     // The first download overlaps the recovery of the logs.
     for validator in services.token_validators() {
         let (log_dirs, metrics) = (services.config.log_dirs.clone(), Arc::clone(&services.metrics));
         let reloads = Arc::clone(validator).watch(log_dirs, services.clock.clone(), metrics);
-        life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(reloads));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(reloads));
     }
 
     let begun = async {
@@ -220,7 +220,7 @@ async fn run(
                 services.coordinators.bind(&id.to_base64());
             }
         }
-        let begin = life.begin(Arc::clone(&disk), opened, &listeners);
+        let begin = lifecycle.begin(Arc::clone(&disk), opened, &listeners);
         dir_paths::while_in_place(&*disk, &services.config.log_dirs, begin).await?
     };
     let dirs = match begun.await {
@@ -230,31 +230,30 @@ async fn run(
             if !Dismissal::is_removal(&error.to_string()) {
                 error!(%error, "the broker does not come up");
             }
-            life.ready.send_replace(Readiness::Failed(error.to_string()));
+            lifecycle.ready.send_replace(Readiness::Failed(error.to_string()));
             return None;
         }
     };
     for validator in services.token_validators() {
         let log_dirs = dirs.paths();
-        life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(Arc::clone(validator).keep_stored(log_dirs)));
+        tasks.spawn(stop.clone().run_until_cancelled_owned(Arc::clone(validator).keep_stored(log_dirs)));
     }
-    let maintenance = maintenance::run(Arc::clone(services), Arc::clone(&dirs), life.ready.clone(), life.stop.clone());
-    life.tasks.spawn(maintenance);
-    life.tasks
-        .spawn(life.stop.clone().run_until_cancelled_owned(fail_if_displaced(Arc::clone(&life), Arc::clone(&dirs))));
-    life.tasks.spawn(maintenance::retain(Arc::clone(services), Arc::clone(&dirs), life.stop.clone()));
+    let maintenance = maintenance::run(Arc::clone(services), Arc::clone(&dirs), lifecycle.ready.clone(), stop.clone());
+    tasks.spawn(maintenance);
+    tasks.spawn(stop.clone().run_until_cancelled_owned(fail_if_displaced(Arc::clone(&lifecycle), Arc::clone(&dirs))));
+    tasks.spawn(maintenance::retain(Arc::clone(services), Arc::clone(&dirs), stop.clone()));
     let held_space = super::held_space::run(services.replica_manager(), Arc::clone(&dirs));
-    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(held_space));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(held_space));
     let tiered_replicas = crate::tier::replica::run(services.replica_manager(), Arc::clone(&dirs));
-    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(tiered_replicas));
-    life.tasks.spawn(super::sampler::run(Arc::clone(services), life.stop.clone()));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(tiered_replicas));
+    tasks.spawn(super::sampler::run(Arc::clone(services), stop.clone()));
     for dir in dirs.all() {
-        life.tasks.spawn(super::journals::run(Arc::clone(services), Arc::clone(dir), life.stop.clone()));
+        tasks.spawn(super::journals::run(Arc::clone(services), Arc::clone(dir), stop.clone()));
     }
-    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(super::bounds_report::run(Arc::clone(services))));
-    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(super::disk_report::run(Arc::clone(services))));
-    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(super::load_report::run(Arc::clone(services))));
-    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(super::size_report::run(Arc::clone(services))));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(super::bounds_report::run(Arc::clone(services))));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(super::disk_report::run(Arc::clone(services))));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(super::load_report::run(Arc::clone(services))));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(super::size_report::run(Arc::clone(services))));
     let properties = &services.config.properties;
     let limits = ConnectionLimits::with_overrides(
         properties.read(keys::MAX_CONNECTIONS),
@@ -263,35 +262,35 @@ async fn run(
     );
     let budget = ByteBudget::new(properties.read(keys::QUEUED_MAX_REQUEST_BYTES));
     // Clients that connect before the broker is ready wait in the kernel's queue.
-    let mut ready = life.ready.subscribe();
+    let mut ready = lifecycle.ready.subscribe();
     tokio::select! {
-        () = life.stop.cancelled() => return Some(dirs),
+        () = stop.cancelled() => return Some(dirs),
         _ = ready.wait_for(Readiness::is_ready) => {}
     }
-    life.tasks.spawn(txn_markers::run(services.replica_manager(), life.stop.clone()));
-    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(crate::tier::upload::run(services.replica_manager())));
-    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(crate::link::run(Arc::clone(&services.links))));
-    life.tasks.spawn(crate::api::shares::tasks::run(Arc::clone(services), life.stop.clone()));
+    tasks.spawn(txn_markers::run(services.replica_manager(), stop.clone()));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(crate::tier::upload::run(services.replica_manager())));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(crate::link::run(Arc::clone(&services.links))));
+    tasks.spawn(crate::api::shares::tasks::run(Arc::clone(services), stop.clone()));
     let offsets_writer = crate::api::offsets_topic::writer::run(Arc::clone(services));
-    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(offsets_writer));
-    life.tasks.spawn(LogCleaner::new(services.replica_manager()).run(life.stop.clone()));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(offsets_writer));
+    tasks.spawn(LogCleaner::new(services.replica_manager()).run(stop.clone()));
     let cluster = Arc::clone(services);
     let bucket_maintenance = async move { crate::tier::bucket_maintenance::run(&cluster).await };
-    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(bucket_maintenance));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(bucket_maintenance));
     for listener in listeners {
         let protocol = Protocol::of(properties, &listener.config.name).name();
         info!(listener = %listener.config.name, %protocol, address = %listener.local, "listening");
         let (services, limits, budget) = (Arc::clone(services), Arc::clone(&limits), budget.clone());
-        life.tasks.spawn(listener.run(services, limits, budget, connections.clone(), life.stop.clone()));
+        tasks.spawn(listener.run(services, limits, budget, connections.clone(), stop.clone()));
     }
     Some(dirs)
 }
 
-async fn fail_if_displaced(life: Arc<BrokerLifecycle>, dirs: Arc<LogDirs>) {
+async fn fail_if_displaced(lifecycle: Arc<BrokerLifecycle>, dirs: Arc<LogDirs>) {
     let cause = dir_paths::until_all_displaced(dirs).await;
     error!(%cause, "the broker stops, and writes nothing to the directory that is now at that path");
-    life.ready.send_modify(|readiness| {
-        life.stops_in_order.store(readiness.is_ready(), Ordering::Release);
+    lifecycle.ready.send_modify(|readiness| {
+        lifecycle.stops_in_order.store(readiness.is_ready(), Ordering::Release);
         *readiness = Readiness::Failed(cause.to_string());
     });
 }

@@ -21,13 +21,13 @@ use crate::machine::tier::bucket_maintenance::BACKOFF;
 ///
 /// # Errors
 /// The cluster has no bucket, and the configured one is unusable or belongs to another cluster. Or an allowed endpoint is not valid.
-pub(super) async fn apply(life: &BrokerLifecycle) -> Result<(), String> {
-    Endpoints::of_node(|key| life.services.config.properties.given(key)).listed()?;
-    if life.services.config.properties.bucket_settings().next().is_none() {
+pub(super) async fn apply(lifecycle: &BrokerLifecycle) -> Result<(), String> {
+    Endpoints::of_node(|key| lifecycle.services.config.properties.given(key)).listed()?;
+    if lifecycle.services.config.properties.bucket_settings().next().is_none() {
         return Ok(());
     }
-    let (services, (first, outcome)) = (Arc::clone(&life.services), oneshot::channel());
-    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(async move { run(&services, first).await }));
+    let (services, (first, outcome)) = (Arc::clone(&lifecycle.services), oneshot::channel());
+    lifecycle.tasks.spawn(lifecycle.stop.clone().run_until_cancelled_owned(async move { run(&services, first).await }));
     match timeout(START_WAIT, outcome).await {
         Ok(Ok(refusal)) => Err(refusal),
         Ok(Err(_)) | Err(_) => Ok(()),

@@ -149,9 +149,9 @@ impl BrokerLifecycle {
         if let Some(proposals) = self.services.take_proposals() {
             self.until_stop(isr::run(Arc::clone(&self.services), proposals));
         }
-        let life = Arc::clone(self);
+        let lifecycle = Arc::clone(self);
         self.tasks.spawn(async move {
-            life.follow_feed(&mut reconciler).await;
+            lifecycle.follow_feed(&mut reconciler).await;
             reconciler.close().await;
         });
         self.services.reached(answer.index).await;

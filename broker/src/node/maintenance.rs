@@ -49,7 +49,7 @@ pub async fn run(
     let mut moved_bytes = 0;
     let mut checkpointed_bytes = 0;
     let mut flushed_sum = 0;
-    let untold = Lasting::new();
+    let unreported = Lasting::new();
     loop {
         tokio::select! {
             biased;
@@ -94,7 +94,7 @@ pub async fn run(
                 if dirs.all().iter().all(|dir| dir.is_offline()) {
                     if !is_noted && is_counted_on(&services) {
                         // A restart would forget the failure, and claim records that the disk does not have (B2).
-                        if let Some(lasted_seconds) = untold.failed() {
+                        if let Some(lasted_seconds) = unreported.failed() {
                             error!(lasted_seconds, "no log directory works, and neither they nor the coordinator have been told; staying until then");
                         }
                         continue;

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forgotten_duty_and_one_that_comes_too_late_leave_nobody_waiting() {
+    fn a_dropped_or_late_completion_leaves_no_task_waiting() {
         let (acks, handles) = Acks::new(2);
         let mut handles: Vec<Ack> = handles.collect();
         drop(handles.pop());

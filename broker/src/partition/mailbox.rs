@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_mailbox_makes_its_clients_wait_but_nobody_else() {
+    fn a_full_mailbox_blocks_only_bounded_sends() {
         let mailbox = Mailbox::new(1);
         assert!(mailbox.send_bounded(1).now_or_never().is_some());
         assert!(mailbox.send_bounded(2).now_or_never().is_none());
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_mailbox_drops_what_it_gets_and_blocks_nobody() {
+    fn a_closed_mailbox_drops_messages_and_blocks_no_sender() {
         let mailbox = Mailbox::new(1);
         mailbox.send_bounded(1).now_or_never().unwrap();
         mailbox.close();

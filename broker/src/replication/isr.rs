@@ -102,12 +102,12 @@ async fn ask(manager: &ReplicaManager, call: &[Outgoing]) -> Vec<ProposalAnswer>
             // A response that omits a partition decides nothing about it.
             results.next().map_or(ErrorCode::NotController, |result| kafka_code(result.error.as_ref()))
         };
-        told(manager, one, code)
+        proposal_answer(manager, one, code)
     };
     call.iter().map(answer).collect()
 }
 
-fn told(manager: &ReplicaManager, one: &Outgoing, code: ErrorCode) -> ProposalAnswer {
+fn proposal_answer(manager: &ReplicaManager, one: &Outgoing, code: ErrorCode) -> ProposalAnswer {
     let tp = one.partition.tp();
     let isr = format!("[{}]", Vec::from_iter(one.proposal.isr.iter().map(|member| member.id.0.to_string())).join(", "));
     match code {

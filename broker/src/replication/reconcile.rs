@@ -259,7 +259,7 @@ impl Reconciler {
     /// Gives each partition's worker the registration from the image.
     async fn register(&mut self, partitions: Vec<Arc<Partition>>, configurations: &BTreeMap<TopicName, Configuration>) {
         let (image, node) = (&self.image, self.manager.node_id());
-        let mut told = Vec::new();
+        let mut updates = Vec::new();
         for partition in partitions {
             let Some(registered) = image.partition(partition.topic.as_str(), partition.index) else { continue };
             let registration = registered.clone();
@@ -277,7 +277,7 @@ impl Reconciler {
             partition.set_schema_validation(image.schema_validation(partition.topic.as_str()));
             partition.set_codecs(image.codec_config(partition.topic.as_str(), node, &manager.config.properties));
 
-            told.push(async move {
+            updates.push(async move {
                 let order = move |writer: &mut PartitionWriter| {
                     writer.set_tier(tier);
                     writer.partition().holds.set_groups(groups);
@@ -303,7 +303,7 @@ impl Reconciler {
                 let _ = manager.workers().ask(&partition, order).await;
             });
         }
-        join_all(told).await;
+        join_all(updates).await;
     }
 
     /// The new configurations of the topics that have local partitions.
@@ -325,7 +325,7 @@ impl Reconciler {
         configurations: &BTreeMap<TopicName, Configuration>,
         is_registered: impl Fn(&Partition) -> bool,
     ) {
-        let mut told = Vec::new();
+        let mut updates = Vec::new();
         for (name, configuration) in configurations {
             let Some(topic) = self.manager.partitions.topic(name.as_str()) else { continue };
             let validation = self.image.schema_validation(name.as_str());
@@ -339,7 +339,7 @@ impl Reconciler {
                 let (configuration, tier) = (configuration.clone(), tier_metadata(&self.image, &partition));
                 let groups = self.image.retention_groups(name.as_str());
 
-                told.push(async move {
+                updates.push(async move {
                     let order = move |writer: &mut PartitionWriter| {
                         writer.set_tier(tier);
                         writer.partition().holds.set_groups(groups);
@@ -351,7 +351,7 @@ impl Reconciler {
                 });
             }
         }
-        join_all(told).await;
+        join_all(updates).await;
     }
 }
 

@@ -399,7 +399,7 @@ mod tests {
     /// midway holds it only for a while. Method: a frame of the whole budget; first its size arrives, then a part of
     /// it.
     #[tokio::test]
-    async fn a_frame_that_does_not_come_holds_up_nobody_for_long() {
+    async fn a_stalled_frame_blocks_other_connections_only_briefly() {
         let (mut client, server) = pair().await;
         let budget = ByteBudget::new(1 << 20);
         let mut input = Input::new(1 << 20, budget.clone());
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_end_of_input_and_a_reset_are_told_apart() {
+    async fn the_end_of_input_and_a_reset_are_distinguished() {
         let (client, server) = pair().await;
         let mut half = input();
         let mut client = client;

@@ -122,7 +122,7 @@ async fn bytes_that_are_no_request_close_the_connection_without_an_answer() {
 
 /// Goal: a version above ours leaves the connection usable (KIP-511).
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unknown_api_versions_version_is_answered_in_version_0_and_the_connection_lives() {
+async fn an_unknown_api_versions_version_is_answered_in_version_0_and_keeps_the_connection() {
     let (_cluster, broker) = broker().await;
     let mut client = Client::connect(&broker).await;
     client.stream.write_all(&[0, 0, 0, 10, 0, 18, 0, 99, 0, 0, 0, 5, 0xff, 0xff]).await.unwrap();

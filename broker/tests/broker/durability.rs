@@ -81,7 +81,7 @@ async fn below_the_reserve_produces_are_refused_and_reads_go_on_until_space_retu
 /// records that may wait for their flush until a clock is moved by hand, and a write to the same directory that fails
 /// before.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flush_that_falls_due_after_its_disk_failed_holds_up_nobody() {
+async fn a_flush_that_falls_due_after_its_disk_failed_blocks_no_worker() {
     let cluster = Cluster::start().await;
     let disk = SimDisk::new();
     let (clock, hands) = Clock::manual(Timestamp(1_800_000_000_000));

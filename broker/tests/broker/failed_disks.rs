@@ -47,8 +47,8 @@ async fn a_replica_whose_disk_failed_before_it_died_is_not_elected() {
                 node_id: identity.node_id,
                 new_directory_id: TopicId::ZERO,
             };
-            let life = Arc::new(disk.clone());
-            let dir = LogDir::open(life, Path::new("/data"), &identity, LogDirConfig::default()).unwrap();
+            let shared_disk = Arc::new(disk.clone());
+            let dir = LogDir::open(shared_disk, Path::new("/data"), &identity, LogDirConfig::default()).unwrap();
             disk.inject(Fault { operation: Operation::SyncData, skip: 0, error: io::ErrorKind::Other, short: 0 });
             dir.write_checkpoints().unwrap_err();
         }

@@ -135,7 +135,7 @@ async fn fetches_that_wait_to_open_a_file_delay_no_other_request() {
 /// before a topic became `flushed` (REPLICATION B3). Method: hold one follower's flushes while a record is
 /// acknowledged; change the topic; check the heartbeats.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_says_that_it_has_synced_a_topic_that_became_flushed_when_it_has() {
+async fn a_broker_reports_a_topic_that_became_flushed_only_after_its_sync() {
     let mut three = Three { cluster: Cluster::start().await, brokers: BTreeMap::new(), disks: BTreeMap::new() };
     let mut gates = BTreeMap::new();
     for _ in 0..3 {

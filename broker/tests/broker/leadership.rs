@@ -67,7 +67,7 @@ async fn fetch_by_id(client: &mut Client, topic_id: TopicId) -> (ErrorCode, usiz
 
 /// Goal: a topic that is deleted and created again is another topic. Method: ask for the old id.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_made_again_starts_empty_and_the_old_id_is_unknown() {
+async fn a_recreated_topic_starts_empty_and_the_old_id_is_unknown() {
     let cluster = Cluster::start().await;
     let broker = cluster.broker(Arc::new(SimDisk::new()), &[]).await;
     let mut client = Client::connect(&broker).await;

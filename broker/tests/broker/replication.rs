@@ -279,7 +279,7 @@ fn batch_count(mut log: &[u8]) -> usize {
 /// with both followers dead, the leader alone stores acks=1 records. The followers return without it and store others.
 /// Then it returns.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_parted_is_cut_by_epoch_and_becomes_the_same() {
+async fn a_diverged_log_is_truncated_by_epoch_and_matches_the_leaders() {
     let mut three = Three::start().await;
     three.topic("t", &[("min.insync.replicas", "2")]).await;
     three.until_in_sync("t", 3).await;
@@ -334,7 +334,7 @@ async fn below_min_insync_replicas_acks_all_is_refused_and_comes_back_with_the_r
 /// Goal: a power loss on all brokers loses nothing that was acknowledged on a `flushed` topic (REPLICATION 3.8).
 /// Method: every disk forgets what was not synced.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_acknowledged_survives_a_power_cut_of_all_brokers() {
+async fn acknowledged_records_survive_a_power_cut_of_all_brokers() {
     let mut three = Three::start().await;
     three.topic("t", &[("min.insync.replicas", "2")]).await;
     three.until_in_sync("t", 3).await;
@@ -421,7 +421,7 @@ async fn a_forged_or_outdated_followers_fetch_is_refused() {
 /// Method: as a follower, ask a leader for the records of one partition and, with the last epoch of a diverged log, for
 /// another; one batch fills the answer.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_answer_still_tells_where_logs_part() {
+async fn a_full_response_still_has_the_diverging_epoch() {
     let three = Three::start().await;
     let mut led_by: BTreeMap<NodeId, Vec<&str>> = BTreeMap::new();
     // Of four topics two have the same leader.
@@ -433,7 +433,7 @@ async fn a_full_answer_still_tells_where_logs_part() {
     }
     let (leader, topics) = led_by.into_iter().find(|(_, topics)| topics.len() > 1).unwrap();
     let image = three.brokers[&leader].services().image();
-    let (follower, life) =
+    let (follower, broker_epoch) =
         image.brokers.iter().find(|(id, _)| **id != leader).map(|(id, broker)| (id.0, broker.epoch.0)).unwrap();
     let asked = |name: &str, fetch_offset, has_parted: bool| {
         let topic = image.topic(name).unwrap();
@@ -448,19 +448,19 @@ async fn a_full_answer_still_tells_where_logs_part() {
         FetchTopic { topic_id: topic.id, partitions: vec![partition], ..Default::default() }
     };
     let request = FetchRequest {
-        replica_state: ReplicaState { replica_id: follower, replica_epoch: life },
+        replica_state: ReplicaState { replica_id: follower, replica_epoch: broker_epoch },
         max_bytes: 1,
         session_epoch: 0,
         topics: vec![asked(topics[0], 0, false), asked(topics[1], 1, true)],
         ..Default::default()
     };
     let answer = Client::connect(&three.brokers[&leader]).await.call(18, &request).await;
-    let told = |name: &str| {
+    let answered = |name: &str| {
         let id = image.topic(name).unwrap().id;
         answer.responses.iter().find(|topic| topic.topic_id == id).map(|topic| &topic.partitions[0])
     };
-    assert!(told(topics[0]).unwrap().records.as_ref().is_some_and(|records| !records.is_empty()));
-    let parted = told(topics[1]).expect("an answer for the log that has parted");
+    assert!(answered(topics[0]).unwrap().records.as_ref().is_some_and(|records| !records.is_empty()));
+    let parted = answered(topics[1]).expect("an answer for the log that has parted");
     assert_eq!((parted.diverging_epoch.end_offset, parted.records.as_ref().map_or(0, |records| records.len())), (1, 0));
 }
 
@@ -535,7 +535,7 @@ async fn follower_reads_and_controlled_shutdowns_can_be_turned_off() {
 
 /// Goal: a consumer reads from the in-sync replica in its own rack, and never more there than is committed (KIP-392, F6).
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_reads_in_its_own_rack_what_is_committed() {
+async fn a_consumer_reads_committed_records_in_its_own_rack() {
     let mut three = Three::start().await;
     three.topic("t", &[("min.insync.replicas", "2")]).await;
     three.until_in_sync("t", 3).await;
@@ -548,9 +548,9 @@ async fn a_consumer_reads_in_its_own_rack_what_is_committed() {
     let mut at_leader = three.client_of_leader("t").await;
     let mut at_follower = Client::connect(&three.brokers[&follower]).await;
 
-    let told = fetch_in_rack(&mut at_leader, &rack_of(&follower), 0, epoch).await;
-    assert_eq!((told.error_code, told.preferred_read_replica), (0, follower.0));
-    assert!(told.records.unwrap_or_default().is_empty());
+    let answered = fetch_in_rack(&mut at_leader, &rack_of(&follower), 0, epoch).await;
+    assert_eq!((answered.error_code, answered.preferred_read_replica), (0, follower.0));
+    assert!(answered.records.unwrap_or_default().is_empty());
     for rack in [rack_of(&leader), "rack-of-nobody".to_owned(), String::new()] {
         let read = fetch_in_rack(&mut at_leader, &rack, 0, epoch).await;
         assert_eq!((read.preferred_read_replica, read.records.unwrap().is_empty()), (-1, false), "{rack}");
@@ -583,7 +583,7 @@ async fn a_consumer_reads_in_its_own_rack_what_is_committed() {
 /// (REPLICATION G4). Method: a byte of the first of several batches changes while the broker is down; once with the ISR
 /// at its minimum or above, once with it below, where the damaged replica is one that might have been elected.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_replica_is_set_aside_and_copied_anew() {
+async fn a_damaged_replica_is_set_aside_and_copied_again() {
     for dead in [1, 2] {
         let mut three = Three::start().await;
         three.topic("t", &[("min.insync.replicas", "2")]).await;

@@ -7,7 +7,7 @@ use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::messages::describe_cluster::DescribeClusterBroker;
 use thalweg_wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
-use crate::api::authorized_operations::{CLUSTER_OPERATIONS, told};
+use crate::api::authorized_operations::{CLUSTER_OPERATIONS, if_requested};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
@@ -43,7 +43,7 @@ pub async fn handle(
         cluster_id: image.cluster_id.to_string(),
         controller_id: controller(services.node_id(), &brokers),
         brokers,
-        cluster_authorized_operations: told(CLUSTER_OPERATIONS, request.include_cluster_authorized_operations),
+        cluster_authorized_operations: if_requested(CLUSTER_OPERATIONS, request.include_cluster_authorized_operations),
         ..Default::default()
     }
 }

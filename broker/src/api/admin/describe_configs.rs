@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_shows_what_it_was_told_and_what_can_be_changed() {
+    fn a_broker_shows_its_configured_values_and_which_keys_are_dynamic() {
         let properties = Properties::parse([("num.partitions", "6")]).unwrap();
         let image = image(&[(Resource::Broker, "3", "log.flush.interval.messages", "1234")]);
         let result = describe(&image, &properties, 4, "3", None);
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_without_a_name_shows_what_is_set_for_all() {
+    fn an_empty_broker_name_shows_the_defaults_of_all_brokers() {
         let image =
             image(&[(Resource::Broker, "", "log.retention.ms", "3"), (Resource::Broker, "3", "log.roll.ms", "9")]);
         let result = describe(&image, &Properties::default(), 4, "", None);
@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_described_says_why() {
+    fn a_resource_that_cannot_be_described_gets_a_reason() {
         let image = image(&[]);
         for (kind, name, code) in [(2, "b", 3), (2, "../x", 17), (4, "4", 42), (4, "x", 42), (8, "4", 42), (0, "a", 42)]
         {

@@ -82,8 +82,8 @@ async fn space(services: &Services, path: &Path) -> (i64, i64) {
     let Some(dirs) = services.dirs().map(Arc::clone) else { return (-1, -1) };
     let path = path.to_owned();
     let asked = tokio::task::spawn_blocking(move || (dirs.total_bytes(&path), dirs.free_bytes(&path))).await;
-    let told = |bytes: Option<u64>| bytes.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
-    asked.map_or((-1, -1), |(total, free)| (told(total), told(free)))
+    let or_unknown = |bytes: Option<u64>| bytes.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
+    asked.map_or((-1, -1), |(total, free)| (or_unknown(total), or_unknown(free)))
 }
 
 /// The partitions that a request names.

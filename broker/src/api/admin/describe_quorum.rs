@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_learners_and_positions_are_told_for_the_metadata_alone() {
+    fn voters_learners_and_positions_are_described_only_for_the_metadata_topic() {
         let known = v1::DescribeCoordinatorsResponse {
             nodes: vec![
                 coordinator(1, true, false, Some(8)),

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silly_limit_counts_as_one_and_a_topic_that_went_away_is_passed_over() {
+    fn an_invalid_limit_counts_as_one_and_a_deleted_topic_is_skipped() {
         let image = testing::image(&[("a", 2), ("c", 1)]);
         assert_eq!(seen(&page(&image, None, request(&[], -5, None))).len(), 1);
         assert_eq!(seen(&page(&image, None, request(&[], 10, Some(("b", 7))))), [("c".to_owned(), 0)]);

@@ -50,7 +50,7 @@ mod tests {
     use crate::api::testing;
 
     #[test]
-    fn kinds_choose_what_is_listed() {
+    fn resource_types_filter_the_list() {
         let image = testing::image(&[("a", 1), ("b", 1)]);
         let names = |kinds: &[i8]| -> Vec<(i8, String)> {
             let resources = answer(&image, kinds).config_resources.into_iter();

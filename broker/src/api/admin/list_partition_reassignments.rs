@@ -66,7 +66,7 @@ mod tests {
     use crate::api::testing;
 
     #[test]
-    fn only_what_moves_and_was_asked_for_is_listed() {
+    fn only_requested_partitions_that_move_are_listed() {
         let mut image = testing::image(&[("a", 2), ("b", 1)]);
         let topic = image.topics.get_mut(&TopicName::new("a").unwrap()).unwrap();
         let partition = Arc::make_mut(topic).partitions.get_mut(&PartitionIndex(1)).unwrap();

@@ -243,7 +243,7 @@ async fn wait(reader: &Reader<'_>, reads: &[PartitionRead], min_bytes: i32, dead
         }
         tokio::select! {
             biased;
-            told = parked.told() => look = told,
+            signalled = parked.told() => look = signalled,
             () = &mut time => return,
         }
     }

@@ -25,7 +25,7 @@ use thalweg_wire::obstacles::RefusalCause;
 
 use crate::api::access::{Access, audit};
 use crate::api::admin_calls::ANSWER_BYTES_MAX;
-use crate::api::authorized_operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told};
+use crate::api::authorized_operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, if_requested};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::coordinator_client::Lane;
@@ -81,12 +81,13 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataR
         },
     );
     for topic in topics.iter_mut().filter(|topic| topic.error_code == ErrorCode::None.code()) {
-        topic.topic_authorized_operations = told(TOPIC_OPERATIONS, request.include_topic_authorized_operations);
+        topic.topic_authorized_operations = if_requested(TOPIC_OPERATIONS, request.include_topic_authorized_operations);
         if let (Some(access), Some(name)) = (access, &topic.name) {
             access.restrict(&mut topic.topic_authorized_operations, ResourceType::Topic, name);
         }
     }
-    let mut cluster_authorized_operations = told(CLUSTER_OPERATIONS, request.include_cluster_authorized_operations);
+    let mut cluster_authorized_operations =
+        if_requested(CLUSTER_OPERATIONS, request.include_cluster_authorized_operations);
     if let Some(access) = access {
         access.restrict(&mut cluster_authorized_operations, ResourceType::Cluster, CLUSTER_NAME);
     }
@@ -336,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_has_just_gone_is_not_named_and_the_others_are() {
+    fn only_a_suspected_leader_is_withheld() {
         let partition = |partition_index, leader_id| MetadataResponsePartition {
             partition_index,
             leader_id,
@@ -349,7 +350,8 @@ mod tests {
         withhold(&mut topics, |_| true, |_, _| true);
         assert_eq!(topics, std::slice::from_ref(&topic));
         withhold(&mut topics, |leader| leader == NodeId(1), |_, _| false);
-        let told: Vec<_> = topics[0].partitions.iter().map(|p| (p.leader_id, p.error_code, p.leader_epoch)).collect();
-        assert_eq!(told, [(-1, ErrorCode::LeaderNotAvailable.code(), 3), (2, ErrorCode::None.code(), 3)]);
+        let leaders_shown: Vec<_> =
+            topics[0].partitions.iter().map(|p| (p.leader_id, p.error_code, p.leader_epoch)).collect();
+        assert_eq!(leaders_shown, [(-1, ErrorCode::LeaderNotAvailable.code(), 3), (2, ErrorCode::None.code(), 3)]);
     }
 }

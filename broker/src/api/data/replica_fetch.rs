@@ -157,7 +157,7 @@ pub async fn handle(
     let mut until = connection.pause_end().map_or(deadline, |end| end.min(deadline));
     let found = loop {
         // A fetch with a backlog never waits, so signals are also collected here.
-        connection.parked.take_told().into_iter().for_each(|slot| connection.session.told(Slot(slot)));
+        connection.parked.take_signalled().into_iter().for_each(|slot| connection.session.told(Slot(slot)));
         let mut found = disk::without_waiting(|| connection.look(&verdicts, bytes_max));
         if !found.cold.is_empty() {
             let cold = found.cold;
@@ -173,8 +173,8 @@ pub async fn handle(
         }
         tokio::select! {
             biased;
-            told = connection.parked.told() => {
-                told.into_iter().for_each(|slot| connection.session.told(Slot(slot)));
+            signalled = connection.parked.told() => {
+                signalled.into_iter().for_each(|slot| connection.session.told(Slot(slot)));
             }
             () = arrived.notified() => until = Instant::now(),
             () = tokio::time::sleep_until(until) => {}

@@ -10,7 +10,7 @@ use thalweg_wire::messages::consumer_group_describe::{Assignment, DescribedGroup
 use thalweg_wire::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
 
 use super::consumer_group_heartbeat::check_level;
-use crate::api::authorized_operations::{GROUP_OPERATIONS, told};
+use crate::api::authorized_operations::{GROUP_OPERATIONS, if_requested};
 use crate::api::group_gateway::code_and_message;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -21,7 +21,7 @@ pub async fn handle(
     _: &RequestContext,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
-    let operations = told(GROUP_OPERATIONS, request.include_authorized_operations);
+    let operations = if_requested(GROUP_OPERATIONS, request.include_authorized_operations);
     // Once each, so that a small request cannot ask for many copies of a large group.
     let (mut ids, mut seen) = (request.group_ids, BTreeSet::new());
     ids.retain(|id| seen.insert(id.clone()));

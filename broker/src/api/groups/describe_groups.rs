@@ -10,7 +10,7 @@ use thalweg_wire::messages::describe_groups::{DescribedGroup, DescribedGroupMemb
 use thalweg_wire::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
 use super::mentions::Mentions;
-use crate::api::authorized_operations::{GROUP_OPERATIONS, told};
+use crate::api::authorized_operations::{GROUP_OPERATIONS, if_requested};
 use crate::api::group_gateway::code_and_message;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -22,7 +22,7 @@ pub async fn handle(
 ) -> DescribeGroupsResponse {
     let mut mentions = Mentions::default();
     request.groups.retain(|id| mentions.admit(id.clone()));
-    let operations = told(GROUP_OPERATIONS, request.include_authorized_operations);
+    let operations = if_requested(GROUP_OPERATIONS, request.include_authorized_operations);
     if request.groups.is_empty() {
         return DescribeGroupsResponse::default();
     }

@@ -82,7 +82,7 @@ mod tests {
     use thalweg_wire::messages::offset_delete::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 
     #[test]
-    fn only_what_exists_goes_to_the_coordinator() {
+    fn only_existing_partitions_go_to_the_coordinator() {
         let topic = |name: &str, indexes: &[i32]| OffsetDeleteRequestTopic {
             name: name.into(),
             partitions: indexes.iter().map(|index| OffsetDeleteRequestPartition { partition_index: *index }).collect(),

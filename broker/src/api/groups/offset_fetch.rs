@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn asking_for_all_gives_what_there_is() {
+    fn a_request_for_all_topics_returns_every_stored_offset() {
         assert!(forwarded(&asked(None)).all && !forwarded(&asked(Some(&[]))).all);
         let answer = answer((asked(None), group(vec![fetched(0, 7), fetched(3, 9)], 0)));
         assert_eq!(answer.topics.len(), 1);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_groups_error_stands_where_its_version_has_room() {
+    fn a_groups_error_is_in_the_field_that_its_version_has() {
         let failed = || answer((asked(Some(&[0, 1])), group(vec![], 15)));
         let one = single(1, failed());
         assert_eq!(

@@ -12,7 +12,7 @@ use thalweg_wire::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeRe
 
 use super::streams_group_heartbeat::{check_level, endpoint, task_ids};
 use super::streams_topology;
-use crate::api::authorized_operations::{GROUP_OPERATIONS, told};
+use crate::api::authorized_operations::{GROUP_OPERATIONS, if_requested};
 use crate::api::group_gateway::code_and_message;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -23,7 +23,7 @@ pub async fn handle(
     request: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
     let template = DescribedGroup {
-        authorized_operations: told(GROUP_OPERATIONS, request.include_authorized_operations),
+        authorized_operations: if_requested(GROUP_OPERATIONS, request.include_authorized_operations),
         topology_description_status: if request.include_topology_description { NOT_STORED } else { 0 },
         assignor_name: Some("sticky".to_owned()),
         ..Default::default()

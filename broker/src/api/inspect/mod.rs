@@ -157,13 +157,13 @@ fn explained((code, message): (ErrorCode, String)) -> Refused {
 /// Idle partitions are left out, so an entry of two zeros says that the traffic is not known yet.
 fn traffic(services: &Services) -> TrafficReport {
     let leading = services.partitions.all().into_iter().filter(|partition| partition.leader_epoch().is_some());
-    let told = leading.filter_map(|partition| {
+    let rates = leading.filter_map(|partition| {
         let measured = partition.leader_traffic(Counted::LastingOrPresent, std::time::Duration::ZERO);
         let [bytes_in, bytes_out] = measured.unwrap_or_default();
         let (topic, partition) = (partition.topic.to_string(), partition.index.0);
         (measured != Some([0, 0])).then_some(PartitionTraffic { topic, partition, bytes_in, bytes_out })
     });
-    TrafficReport { partitions: told.collect() }
+    TrafficReport { partitions: rates.collect() }
 }
 
 fn usage(services: &Services, cx: &RequestContext) -> BTreeMap<String, TopicUsage> {

@@ -69,7 +69,7 @@ fn broker(id: NodeId, known: &BrokerImage) -> BrokerReport {
 }
 
 fn arrived(services: &Services, image: &Image, arrival: &ConnectionInfo, connection_count: u64) -> ArrivalReport {
-    let told = image.live_brokers().map(|(id, broker)| ToldReport {
+    let advertised_brokers = image.live_brokers().map(|(id, broker)| ToldReport {
         node_id: id.0,
         address: arrival.told(services, id, broker).map(|address| address.to_string()),
     });
@@ -79,7 +79,7 @@ fn arrived(services: &Services, image: &Image, arrival: &ConnectionInfo, connect
         from: arrival.peer.ip().to_canonical().to_string(),
         to: to.to_string(),
         connection_count,
-        told: told.collect(),
+        told: advertised_brokers.collect(),
     }
 }
 

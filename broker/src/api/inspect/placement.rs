@@ -43,7 +43,7 @@ fn report(services: &Services) -> PlacementReport {
     let plan = image.plan.as_ref().map(|plan| PlanReport {
         id: plan.id,
         age_ms: now.saturating_sub(plan.started_at_ms).max(0),
-        steps: plan.steps.iter().map(|step| told(&image, step)).collect(),
+        steps: plan.steps.iter().map(|step| step_report(&image, step)).collect(),
     });
     let move_rate = services.running_value(services.node_id(), keys::FOLLOWER_REPLICATION_THROTTLED_RATE);
     PlacementReport {
@@ -56,13 +56,13 @@ fn report(services: &Services) -> PlacementReport {
 }
 
 pub(super) fn automatic_plans(services: &Services) -> Vec<AutomaticPlan> {
-    let told = |plan: &v1::AutomaticPlan| {
-        let mut told = AutomaticPlan::default();
-        (told.id, told.started_at_ms, told.cause) = (plan.id, plan.started_at_ms, plan.cause.clone());
-        (told.moves, told.bytes) = (plan.move_count, plan.bytes);
-        told
+    let plan_report = |plan: &v1::AutomaticPlan| {
+        let mut shown = AutomaticPlan::default();
+        (shown.id, shown.started_at_ms, shown.cause) = (plan.id, plan.started_at_ms, plan.cause.clone());
+        (shown.moves, shown.bytes) = (plan.move_count, plan.bytes);
+        shown
     };
-    services.image().automatic_plans.plans.iter().map(told).collect()
+    services.image().automatic_plans.plans.iter().map(plan_report).collect()
 }
 
 /// Sends an order to the coordinators; returns when this broker has applied its outcome.
@@ -98,7 +98,7 @@ fn step(step: PlanStep) -> Result<v1::PlanStep, Refusal> {
     })
 }
 
-fn told(image: &Image, step: &v1::PlanStep) -> PlanStep {
+fn step_report(image: &Image, step: &v1::PlanStep) -> PlanStep {
     let id = <[u8; 16]>::try_from(&step.topic_id[..]).map_or(TopicId::ZERO, TopicId);
     let topic = image.topic_by_id(id);
     let partition = topic.and_then(|topic| topic.partitions.get(&PartitionIndex(step.partition)));

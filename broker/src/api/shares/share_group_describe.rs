@@ -7,7 +7,7 @@ use thalweg_wire::messages::share_group_describe::{Assignment, DescribedGroup, M
 use thalweg_wire::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 
 use super::topic_id;
-use crate::api::authorized_operations::{GROUP_OPERATIONS, told};
+use crate::api::authorized_operations::{GROUP_OPERATIONS, if_requested};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{self, Failure};
@@ -34,7 +34,7 @@ pub async fn handle(
                 assignment_epoch: group.epoch,
                 assignor_name: "simple".to_owned(),
                 members: group.members.into_iter().map(member).collect(),
-                authorized_operations: told(GROUP_OPERATIONS, request.include_authorized_operations),
+                authorized_operations: if_requested(GROUP_OPERATIONS, request.include_authorized_operations),
                 ..Default::default()
             },
             Err((code, message)) => {

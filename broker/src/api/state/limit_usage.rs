@@ -22,11 +22,11 @@ pub(crate) struct SharedUsage {
 impl SharedUsage {
     pub fn report(&self, cluster: &ClusterContext) -> LimitReport {
         let (image, now) = (cluster.next_image(), cluster.clock.mono());
-        let (bytes, told_at) = self.bytes.lock().clone();
+        let (bytes, reported_at) = self.bytes.lock().clone();
         let limits = image.limits.values().map(|record| LimitUsage {
             limit: from_record(record),
             used_partitions: image.limited_topics(record).map(|topic| topic.partitions.len() as u64).sum(),
-            used_bytes: bytes.get(&record.name).copied().filter(|_| now.since(told_at) < BYTES_AGE_MAX),
+            used_bytes: bytes.get(&record.name).copied().filter(|_| now.since(reported_at) < BYTES_AGE_MAX),
             is_full: record.is_full,
         });
         let (limits, throttled) = (limits.collect(), self.throttled.lock().recent(now));

@@ -63,7 +63,7 @@ impl SessionWatch {
     }
 
     pub fn refresh(&mut self, cluster: &ClusterContext) {
-        self.signalled(self.parked.take_told());
+        self.signalled(self.parked.take_signalled());
         let image = cluster.image();
         if self.image.as_ptr() != Arc::as_ptr(&image) || !cluster.may_lead() {
             self.image = Arc::downgrade(&image);

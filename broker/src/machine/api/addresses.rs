@@ -57,7 +57,7 @@ mod tests {
         }
     }
 
-    fn told(endpoints: &[Endpoint], listener: &str, from: &str, to: &str) -> Option<String> {
+    fn advertised(endpoints: &[Endpoint], listener: &str, from: &str, to: &str) -> Option<String> {
         let broker = BrokerImage {
             epoch: BrokerEpoch(1),
             endpoints: endpoints.to_vec(),
@@ -72,42 +72,46 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_told_the_address_in_the_network_that_it_came_in_on() {
+    fn a_client_gets_the_address_in_the_network_of_its_connection() {
         let broker = [
             endpoint("internal", "10.0.0.2", None, Some("10.0.0.0/24")),
             endpoint("internal", "172.18.0.2", None, Some("172.18.0.0/16")),
             endpoint("internal", "172.18.9.2", None, Some("172.18.9.0/24")),
             endpoint("host", "localhost", None, None),
         ];
-        let told = |listener, to| told(&broker, listener, "203.0.113.9", to);
-        assert_eq!(told("internal", "172.18.0.3").as_deref(), Some("172.18.0.2"));
-        assert_eq!(told("internal", "172.18.9.3").as_deref(), Some("172.18.9.2"), "the narrower network");
+        let advertised = |listener, to| advertised(&broker, listener, "203.0.113.9", to);
+        assert_eq!(advertised("internal", "172.18.0.3").as_deref(), Some("172.18.0.2"));
+        assert_eq!(advertised("internal", "172.18.9.3").as_deref(), Some("172.18.9.2"), "the narrower network");
         assert_eq!(
-            told("internal", "::ffff:10.0.0.3").as_deref(),
+            advertised("internal", "::ffff:10.0.0.3").as_deref(),
             Some("10.0.0.2"),
             "through a socket of both families"
         );
-        assert_eq!(told("internal", "192.0.2.1").as_deref(), Some("10.0.0.2"), "in none of its networks: the first");
-        assert_eq!(told("host", "172.18.0.3").as_deref(), Some("localhost"));
-        assert_eq!(told("other", "172.18.0.3"), None);
+        assert_eq!(
+            advertised("internal", "192.0.2.1").as_deref(),
+            Some("10.0.0.2"),
+            "in none of its networks: the first"
+        );
+        assert_eq!(advertised("host", "172.18.0.3").as_deref(), Some("localhost"));
+        assert_eq!(advertised("other", "172.18.0.3"), None);
     }
 
     #[test]
-    fn a_rule_for_where_clients_come_from_goes_before_everything() {
+    fn a_rule_for_the_clients_network_takes_precedence() {
         let broker = [
             endpoint("a", "public.example", None, None),
             endpoint("a", "near.example", Some("10.0.0.0/8"), None),
             endpoint("a", "nearest.example", Some("10.1.0.0/16"), None),
         ];
-        let told = |from| told(&broker, "a", from, "10.0.0.1").unwrap();
-        assert_eq!(told("10.1.2.3"), "nearest.example");
-        assert_eq!(told("10.2.2.3"), "near.example");
-        assert_eq!(told("203.0.113.9"), "public.example");
+        let advertised = |from| advertised(&broker, "a", from, "10.0.0.1").unwrap();
+        assert_eq!(advertised("10.1.2.3"), "nearest.example");
+        assert_eq!(advertised("10.2.2.3"), "near.example");
+        assert_eq!(advertised("203.0.113.9"), "public.example");
     }
 
     #[test]
-    fn a_rule_for_others_is_never_what_everybody_is_told() {
+    fn a_rule_for_another_network_is_never_the_default_address() {
         let only_ruled = [endpoint("a", "near.example", Some("10.0.0.0/8"), None)];
-        assert_eq!(told(&only_ruled, "a", "203.0.113.9", "10.0.0.1"), None);
+        assert_eq!(advertised(&only_ruled, "a", "203.0.113.9", "10.0.0.1"), None);
     }
 }

@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_client_must_hear_is_named_though_no_mark_moved() {
+    fn a_redirect_or_divergence_is_listed_although_no_offset_moved() {
         let mut sessions = FetchSessions::new(10);
         let plan = opened(&mut sessions, 1);
         sessions.finish(&plan, &[answer(5, 0)]);

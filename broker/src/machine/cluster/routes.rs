@@ -103,10 +103,10 @@ mod tests {
     #[test]
     fn a_route_speaks_only_for_clients_that_arrive_where_it_starts() {
         let route = Route { broker_epoch: BrokerEpoch(1), endpoint: interface(ROUTED), local: ip("10.9.1.10") };
-        let told = |arrival| route.correct(&broker(), &interface(DEAD_END), ip(arrival)).cloned();
-        assert_eq!(told("10.9.1.10"), Some(interface(ROUTED)));
-        assert_eq!(told("127.0.0.1"), Some(interface(ROUTED)));
-        assert_eq!(told("203.0.113.1"), None);
+        let corrected = |arrival| route.correct(&broker(), &interface(DEAD_END), ip(arrival)).cloned();
+        assert_eq!(corrected("10.9.1.10"), Some(interface(ROUTED)));
+        assert_eq!(corrected("127.0.0.1"), Some(interface(ROUTED)));
+        assert_eq!(corrected("203.0.113.1"), None);
     }
 
     const BRIDGE: &str = "172.17.0.1";

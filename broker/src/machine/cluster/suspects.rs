@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_registered_anew_starts_without_suspicion() {
+    fn a_new_broker_epoch_starts_without_suspicion() {
         let mut suspects = Suspects::default();
         let now = MonoTime::ZERO;
         suspects.refused(now, LEADER, FIRST);

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_that_has_missed_an_edit_is_told_so() {
+    fn a_reader_that_has_missed_an_edit_gets_no_list() {
         let mut edits = Edits::default();
         edits.push(Edit::Topic(TopicId::ZERO));
         (0..COUNT_MAX).for_each(|_| edits.push(Edit::Cluster));

@@ -41,7 +41,7 @@ fn name(name: &str) -> TopicName {
 }
 
 #[test]
-fn a_re_created_topic_is_another_life_and_the_old_one_is_reported_gone() {
+fn a_recreated_topic_has_another_id_and_the_old_one_is_reported_removed() {
     let mut builder = ImageBuilder::default();
     builder.apply(&item(1, vec![topic("a", 1), partition(1, 0)])).unwrap();
     let changes = builder.apply(&item(2, vec![topic("a", 2), partition(2, 0)])).unwrap();

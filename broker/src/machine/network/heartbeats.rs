@@ -133,9 +133,9 @@ mod tests {
 
     #[test]
     fn the_grace_outlasts_the_next_heartbeat() {
-        let told = Beat::Consumer { interval: Duration::from_secs(5) };
-        assert_eq!(graces(after(&[(0, told)]), 0, 12_000), [12_000]);
-        assert_eq!(graces(after(&[(0, told)]), 1_000, 3_000), [5_000]);
+        let with_interval = Beat::Consumer { interval: Duration::from_secs(5) };
+        assert_eq!(graces(after(&[(0, with_interval)]), 0, 12_000), [12_000]);
+        assert_eq!(graces(after(&[(0, with_interval)]), 1_000, 3_000), [5_000]);
 
         let rare = Beat::Consumer { interval: Duration::from_secs(15) };
         assert_eq!(graces(after(&[(0, rare)]), 1_000, 12_000), [16_000]);

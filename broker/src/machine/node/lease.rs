@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_to_an_earlier_life_or_out_of_order_never_shorten_or_revive_it() {
+    fn stale_or_reordered_responses_never_shorten_or_revive_the_lease() {
         let mut lease = active();
         lease.answered(at(500), EPOCH, GRANT);
         assert!(lease.may_lead(at(9_099)));

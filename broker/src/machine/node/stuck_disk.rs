@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_stays_only_where_nobody_gains_by_its_withdrawal() {
+    fn a_broker_stays_only_if_its_withdrawal_would_not_help() {
         let needed = Standing { has_peers: true, leads: true, can_be_replaced: false };
         assert!(!withdraws(needed, false));
         assert!(withdraws(needed, true));

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_knows_a_steady_flow_from_its_second_look() {
+    fn a_new_leader_knows_a_steady_rate_from_its_second_sample() {
         let mut rates = LeaderRates::default();
         for seconds in (0..300).step_by(5) {
             rates.look(at(100 + seconds), [9_000 + seconds * 1_000, seconds * 30]);
@@ -205,7 +205,7 @@ mod tests {
 
     /// Goal: the result does not depend on how often it is read, even twice at the same instant.
     #[test]
-    fn looks_may_come_at_any_distance() {
+    fn a_rate_does_not_depend_on_the_sampling_interval() {
         let (mut seldom, mut often) = (Rate::default(), Rate::default());
         for seconds in 0..=120 {
             often.look(at(seconds), seconds * 500);

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_named_or_has_news_is_looked_at() {
+    fn only_named_or_changed_partitions_are_examined() {
         let mut session = FollowerSession::default();
         let begun = session.begin(request(0, &[(0, 5), (1, 5), (2, 5)], &[])).unwrap();
         for slot in &begun.named {
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn another_life_or_a_wrong_epoch_starts_over() {
+    fn another_broker_epoch_or_a_wrong_session_epoch_starts_over() {
         let mut session = FollowerSession::default();
         assert_eq!(session.begin(request(1, &[(0, 5)], &[])), Err(ErrorCode::FetchSessionIdNotFound));
         let first = session.begin(request(0, &[(0, 5)], &[])).unwrap();

@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_answers_are_told_from_a_long_way() {
+    fn slow_responses_are_distinguished_from_a_long_round_trip() {
         let ms = Duration::from_millis;
         let mut near = AnswerTimes::default();
         assert_eq!([2, 40, 60, 3].map(|took| near.is_slow(ms(took))), [false, false, true, false]);
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_limit_a_move_takes_what_is_spare() {
+    fn without_a_limit_a_move_uses_the_spare_capacity() {
         let mut now = MonoTime(0);
         let mut pace = MovePace::new(now, 1);
         // MiB copied in one second, from a leader that needs 2 ms for each.

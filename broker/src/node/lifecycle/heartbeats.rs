@@ -62,8 +62,8 @@ impl BrokerLifecycle {
             liveness::progress(&network, || self.services.metrics.response_bytes.get()).await;
             let Some(epoch) = self.broker_epoch() else {
                 // On the network threads, because the feed shares the connection that this may open.
-                let life = Arc::clone(&self);
-                let registering = async move { life.register(&mut registrar).await.map(|_| registrar) };
+                let lifecycle = Arc::clone(&self);
+                let registering = async move { lifecycle.register(&mut registrar).await.map(|_| registrar) };
                 let registering = self.stop.clone().run_until_cancelled_owned(registering);
                 registrar = match self.tasks.spawn_on(registering, &network).await {
                     Ok(Some(Ok(registrar))) => registrar,
@@ -102,7 +102,7 @@ impl BrokerLifecycle {
                 info!(unfenced, "this broker {}", if unfenced { "serves" } else { "is fenced" });
                 was_unfenced = unfenced;
             }
-            if unfenced && !self.ready.borrow().is_ready() && self.is_let_in() {
+            if unfenced && !self.ready.borrow().is_ready() && self.is_unfenced_in_image() {
                 // The feed may have failed the broker while its lease is still valid.
                 self.ready.send_modify(|readiness| {
                     if !matches!(readiness, Readiness::Failed(_)) {
@@ -169,7 +169,7 @@ impl BrokerLifecycle {
 
     /// Whether this broker's metadata shows it as unfenced. The same change gives it its partitions, so from then on it
     /// does not send their clients elsewhere.
-    fn is_let_in(&self) -> bool {
+    fn is_unfenced_in_image(&self) -> bool {
         self.services.image().brokers.get(&self.services.node_id()).is_some_and(|broker| !broker.fenced)
     }
 

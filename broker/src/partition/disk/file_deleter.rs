@@ -74,13 +74,13 @@ fn run(disk: &dyn Disk, deletions: &Receiver<Request>) {
     let mut waiting: BTreeSet<Deletion> = BTreeSet::new();
     let (mut rested, mut lag_max) = (Instant::now(), Duration::MAX);
     loop {
-        let told = match waiting.first() {
+        let received = match waiting.first() {
             None => deletions.recv().map_err(|_| RecvTimeoutError::Disconnected),
             Some((at, _)) => {
                 deletions.recv_timeout(next_step(*at, rested, lag_max).saturating_duration_since(Instant::now()))
             }
         };
-        match told {
+        match received {
             Ok(Request::Hurry(dir)) => waiting = hurried(waiting, &dir, Instant::now()),
             Ok(Request::Drain(dir, done)) => {
                 let (mut below, others): (BTreeSet<Deletion>, BTreeSet<Deletion>) =
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_removed_is_given_up_with_its_directory() {
+    fn a_file_that_cannot_be_removed_is_given_up_with_its_directory() {
         let (disk, dir) = (SimDisk::new(), Path::new("/d/t-0.1-delete"));
         disk.create_dir_all(dir).unwrap();
         disk.open(&dir.join("1.log"), OpenMode::CreateNew).unwrap().set_len(2 * SMALL_BYTES).unwrap();

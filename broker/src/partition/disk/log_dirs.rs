@@ -177,9 +177,9 @@ impl LogDirs {
         if let (true, Some(error)) = (dirs.is_empty(), failed) {
             return Err(error);
         }
-        let told: Vec<TopicId> = dirs.iter().flat_map(|dir| dir.failed_others().iter().copied()).collect();
+        let reported_failed: Vec<TopicId> = dirs.iter().flat_map(|dir| dir.failed_others().iter().copied()).collect();
         for dir in &dirs {
-            if told.contains(&dir.directory_id()) {
+            if reported_failed.contains(&dir.directory_id()) {
                 dir.doubt();
             }
             if dir.is_doubtful() {

@@ -11,7 +11,7 @@ use crate::partition::wakeups;
 /// The signals for one parked fetch. Each partition signals with its index in that fetch.
 #[derive(Debug, Default)]
 pub struct FetchWait {
-    told: Mutex<Vec<usize>>,
+    signalled: Mutex<Vec<usize>>,
     over: AtomicBool,
     waker: AtomicWaker,
 }
@@ -51,7 +51,7 @@ impl FetchWaiters {
             return;
         }
 
-        let told: SmallVec<[_; PARKED_USUAL]> = {
+        let signalled: SmallVec<[_; PARKED_USUAL]> = {
             let mut parked = self.parked.lock().expect("no code panics while it holds this lock");
             self.count.store(0, Ordering::SeqCst);
             match parked.capacity() <= PARKED_USUAL {
@@ -61,7 +61,7 @@ impl FetchWaiters {
             }
         };
 
-        for (index, wait) in told {
+        for (index, wait) in signalled {
             wait.tell(index);
         }
     }
@@ -69,7 +69,7 @@ impl FetchWaiters {
 
 impl FetchWait {
     pub(crate) fn tell(&self, index: usize) {
-        self.told.lock().expect("no code panics while it holds this lock").push(index);
+        self.signalled.lock().expect("no code panics while it holds this lock").push(index);
         wakeups::wake(&self.waker);
     }
 }
@@ -84,13 +84,13 @@ impl DelayedFetch {
     }
 
     /// As [`DelayedFetch::told`], without waiting.
-    pub(crate) fn take_told(&self) -> Vec<usize> {
-        std::mem::take(&mut *self.0.told.lock().expect("no code panics while it holds this lock"))
+    pub(crate) fn take_signalled(&self) -> Vec<usize> {
+        std::mem::take(&mut *self.0.signalled.lock().expect("no code panics while it holds this lock"))
     }
 
     /// Waits for a signal, and returns the indexes of the partitions that have signalled since the last call.
     pub async fn told(&self) -> Vec<usize> {
-        wakeups::until(&self.0.waker, || Some(self.take_told()).filter(|told| !told.is_empty())).await
+        wakeups::until(&self.0.waker, || Some(self.take_signalled()).filter(|signalled| !signalled.is_empty())).await
     }
 }
 
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_parked_fetch_is_told_once_per_registration() {
+    fn a_parked_fetch_is_signalled_once_per_registration() {
         let (waiters, parked) = (FetchWaiters::default(), DelayedFetch::new());
         waiters.park(7, parked.wait());
         assert_eq!(parked.told().now_or_never(), None);

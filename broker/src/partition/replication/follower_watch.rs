@@ -25,7 +25,7 @@ pub struct FollowerWatches {
 struct Shared {
     slot: Slot,
     wait: Arc<FetchWait>,
-    is_told: AtomicBool,
+    is_signalled: AtomicBool,
     is_over: AtomicBool,
 }
 
@@ -33,8 +33,8 @@ impl FollowerWatches {
     /// From now on the partition signals `wait` as `slot`. The caller must examine the partition afterwards, because it
     /// may have changed just before.
     pub fn add(&self, slot: Slot, wait: &Arc<FetchWait>) -> FollowerWatch {
-        let (is_told, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
-        let shared = Arc::new(Shared { slot, wait: Arc::clone(wait), is_told, is_over });
+        let (is_signalled, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
+        let shared = Arc::new(Shared { slot, wait: Arc::clone(wait), is_signalled, is_over });
         let mut all = self.all.lock().expect("no code panics while it holds this lock");
         all.retain(|shared| !shared.is_over.load(Ordering::Acquire));
         all.push(Arc::clone(&shared));
@@ -51,7 +51,7 @@ impl FollowerWatches {
         let mut all = self.all.lock().expect("no code panics while it holds this lock");
         all.retain(|shared| !shared.is_over.load(Ordering::Acquire));
         self.count.store(all.len(), Ordering::SeqCst);
-        for shared in all.iter().filter(|shared| !shared.is_told.swap(true, Ordering::SeqCst)) {
+        for shared in all.iter().filter(|shared| !shared.is_signalled.swap(true, Ordering::SeqCst)) {
             shared.wait.tell(shared.slot.0);
         }
     }
@@ -60,7 +60,7 @@ impl FollowerWatches {
 impl FollowerWatch {
     /// Call it before the session examines the partition. The next change then signals again.
     pub fn looking(&self) {
-        self.0.is_told.store(false, Ordering::SeqCst);
+        self.0.is_signalled.store(false, Ordering::SeqCst);
         fence(Ordering::SeqCst);
     }
 }
@@ -79,7 +79,7 @@ mod tests {
     use crate::partition::fetch::delayed::DelayedFetch;
 
     #[test]
-    fn an_interest_is_told_once_until_it_looks() {
+    fn a_watch_is_signalled_once_until_its_partition_is_examined() {
         let (interests, parked) = (FollowerWatches::default(), DelayedFetch::new());
         let watch = interests.add(Slot(7), parked.wait());
         interests.tell();
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ended_interest_is_not_told_and_not_kept() {
+    fn a_dropped_watch_is_neither_signalled_nor_kept() {
         let (interests, parked) = (FollowerWatches::default(), DelayedFetch::new());
         drop(interests.add(Slot(1), parked.wait()));
         interests.tell();

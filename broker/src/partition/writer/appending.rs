@@ -195,7 +195,7 @@ mod tests {
 
     impl Wake for FetchAfterAck {
         fn wake(self: Arc<Self>) {
-            self.signalled.set(self.session.take_told()).unwrap();
+            self.signalled.set(self.session.take_signalled()).unwrap();
         }
     }
 

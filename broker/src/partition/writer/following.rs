@@ -348,7 +348,7 @@ mod tests {
 
     /// Goal: truncated records cause no repeated flush requests.
     #[test]
-    fn records_that_were_cut_want_no_flush() {
+    fn truncated_records_need_no_flush() {
         let (_dir, mut writer) = writer();
         let mut builder = RecordBatchBuilder::new(Compression::None);
         builder.append(Timestamp(1), None, Some(b"v"), &[]);

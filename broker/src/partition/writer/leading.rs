@@ -151,7 +151,7 @@ mod tests {
 
     /// Goal: a producer does not wait for a leader that is cut off until its connection returns (REPLICATION B4).
     #[tokio::test]
-    async fn who_waits_for_followers_is_sent_away_when_the_lease_has_run_out() {
+    async fn writes_that_wait_for_followers_fail_when_the_lease_ends() {
         let (_dir, mut writer) = writer();
         writer.registered(&led_by_us(&[NodeId(2), NodeId(3)]), None);
         let acks = enqueue_one(&mut writer, RequiredAcks::All).await;

@@ -43,7 +43,9 @@ pub(super) async fn read(
         if plan.incremental && (reads.is_empty() || !super::is_enough(&reads, 1)) && Instant::now() < deadline {
             tokio::select! {
                 biased;
-                told = tokio::time::timeout_at(deadline, watch.parked.told()) => watch.signalled(told.unwrap_or_default()),
+                slots = tokio::time::timeout_at(deadline, watch.parked.told()) => {
+                    watch.signalled(slots.unwrap_or_default());
+                }
                 () = services.until_turn(prompter.prompts) => watch.set_all_ready(),
             }
             continue;

@@ -110,9 +110,13 @@ impl SourceSession {
                 is_intact = false;
             }
             let records = data.and_then(|data| data.records.clone()).unwrap_or_default();
-            let is_told = if data.is_some() { !is_throttled || !records.is_empty() } else { omits_unchanged };
+            let has_current_ends = if data.is_some() { !is_throttled || !records.is_empty() } else { omits_unchanged };
             replies.push(match data.map_or(0, |data| data.error_code) {
-                0 => Ok(known.ends.filter(|_| is_told).map(|(start, end)| Answer::Records { start, end, records })),
+                0 => Ok(known.ends.filter(|_| has_current_ends).map(|(start, end)| Answer::Records {
+                    start,
+                    end,
+                    records,
+                })),
                 code => Err(code),
             });
         }

@@ -57,12 +57,12 @@ fn brokers() -> BTreeMap<NodeId, BrokerImage> {
     (1..=3).map(|id| (NodeId(id), broker(i64::from(id) + 10))).collect()
 }
 
-fn life(id: i32) -> FollowerId {
+fn follower_id(id: i32) -> FollowerId {
     FollowerId { id: NodeId(id), broker_epoch: BrokerEpoch(i64::from(id) + 10) }
 }
 
 fn members(ids: &[i32]) -> Vec<IsrMember> {
-    ids.iter().map(|id| IsrMember { id: NodeId(*id), broker_epoch: life(*id).broker_epoch }).collect()
+    ids.iter().map(|id| IsrMember { id: NodeId(*id), broker_epoch: follower_id(*id).broker_epoch }).collect()
 }
 
 /// A replica with a log of epochs, one per record.
@@ -118,7 +118,7 @@ impl Node {
     fn fetch_from(&mut self, ms: u64, leader: &mut Node) -> FollowerAction {
         let last = self.records.last().copied();
         let (id, position) = self.replica.next_fetch(Offset::ZERO, last).unwrap();
-        let who = life(self.replica.node.0);
+        let who = follower_id(self.replica.node.0);
         let answer = leader.answer(ms, who, &position);
         let own_end = self.end();
         let epochs = self.epochs.clone();
@@ -202,11 +202,11 @@ fn error_of(answer: FetchAnswer) -> Option<ErrorCode> {
 // Watermark.
 
 #[test]
-fn flushed_topics_commit_what_every_member_has_on_disk_and_no_more() {
+fn flushed_topics_commit_only_records_that_every_member_has_synced() {
     let mut node = Node::with(1, settings(Durability::Flushed, 1), &[]);
     node.registered(&registration(1, 1, 1, &[1, 2]));
     node.append(0, 5);
-    node.fetched(0, life(2), 5, 4);
+    node.fetched(0, follower_id(2), 5, 4);
     assert_eq!(node.high_watermark(), 0, "our own disk has nothing yet");
     node.replica.flushed(Offset(5));
     assert_eq!(node.replica.advance_high_watermark(), Some(Offset(4)));
@@ -214,11 +214,11 @@ fn flushed_topics_commit_what_every_member_has_on_disk_and_no_more() {
 }
 
 #[test]
-fn a_member_that_was_not_heard_of_in_this_epoch_holds_the_watermark() {
+fn a_member_without_a_fetch_in_this_epoch_holds_the_watermark() {
     let mut node = leading(&[1, 2, 3], 2, 5);
-    node.fetched(0, life(2), 5, 5);
+    node.fetched(0, follower_id(2), 5, 5);
     assert_eq!(node.high_watermark(), 0);
-    node.fetched(0, life(3), 3, 3);
+    node.fetched(0, follower_id(3), 3, 3);
     assert_eq!(node.high_watermark(), 3);
 }
 
@@ -229,7 +229,7 @@ fn below_min_isr_the_watermark_stands_and_only_acks_all_is_refused() {
     assert_eq!(node.replica.admit(true, true), Err(ErrorCode::NotEnoughReplicas));
     assert_eq!(node.replica.admit(true, false), Ok(LeaderEpoch(1)));
     node.registered(&registration(1, 1, 2, &[1, 2]));
-    node.fetched(0, life(2), 5, 5);
+    node.fetched(0, follower_id(2), 5, 5);
     assert_eq!(node.high_watermark(), 5);
     assert_eq!(node.replica.admit(true, true), Ok(LeaderEpoch(1)));
 }
@@ -246,26 +246,26 @@ fn min_insync_replicas_beyond_the_replicas_counts_as_their_number() {
 #[test]
 fn the_watermark_waits_for_the_maximal_isr() {
     let mut node = leading(&[1], 1, 5);
-    node.fetched(0, life(2), 5, 5);
+    node.fetched(0, follower_id(2), 5, 5);
     assert_eq!(node.high_watermark(), 5);
     assert_eq!(node.proposal(1).unwrap().isr, members(&[1, 2]));
     node.append(2, 4);
     assert_eq!(node.high_watermark(), 5, "broker 2 may be in the ISR already");
-    node.fetched(3, life(2), 9, 9);
+    node.fetched(3, follower_id(2), 9, 9);
     assert_eq!(node.high_watermark(), 9);
 }
 
 #[test]
-fn a_follower_counts_no_more_than_it_says_it_has() {
+fn a_followers_counted_offset_is_capped_at_its_fetch_offset() {
     let mut node = leading(&[1, 2], 1, 5);
-    node.fetched(0, life(2), 3, 99);
+    node.fetched(0, follower_id(2), 3, 99);
     assert_eq!(node.high_watermark(), 3);
 }
 
 /// Goal: a replica knows when it has synced the records that it counted before its topic became `flushed`. Method:
 /// change the topic back and forth, flush, and truncate the log.
 #[test]
-fn what_counted_before_the_topic_became_flushed_is_owed_to_the_disk() {
+fn records_counted_before_the_topic_became_flushed_must_be_synced() {
     let ends = |log_end_offset, flushed_offset| LogEnds {
         log_start_offset: Offset(0),
         log_end_offset: Offset(log_end_offset),
@@ -337,12 +337,12 @@ fn without_a_lease_a_leader_admits_nothing() {
 }
 
 #[test]
-fn an_offline_replica_stays_so_whatever_it_is_told() {
+fn an_offline_replica_stays_offline_after_any_input() {
     let mut node = leading(&[1], 1, 1);
     node.replica.failed();
     assert_eq!(node.registered(&registration(1, 2, 2, &[1])), Change::Nothing);
     assert_eq!(node.replica.admit(true, false), Err(ErrorCode::KafkaStorageError));
-    assert_eq!(error_of(node.fetched(0, life(2), 1, 1)), Some(ErrorCode::KafkaStorageError));
+    assert_eq!(error_of(node.fetched(0, follower_id(2), 1, 1)), Some(ErrorCode::KafkaStorageError));
     assert_eq!(node.replica.next_fetch(Offset::ZERO, None), None);
 }
 
@@ -352,22 +352,22 @@ fn a_new_leader_does_not_know_the_latest_offset_before_its_watermark_reaches_the
     let mut node = Node::with(1, settings(Durability::Replicated, 1), &[0, 0, 0]);
     node.registered(&registration(1, 1, 1, &[1, 2]));
     assert!(!node.replica.knows_latest());
-    node.fetched(0, life(2), 2, 2);
+    node.fetched(0, follower_id(2), 2, 2);
     assert!(!node.replica.knows_latest());
-    node.fetched(0, life(2), 3, 3);
+    node.fetched(0, follower_id(2), 3, 3);
     assert!(node.replica.knows_latest());
 }
 
 #[test]
-fn a_new_epoch_of_the_same_leader_forgets_what_followers_had() {
+fn a_new_epoch_of_the_same_leader_forgets_the_followers_progress() {
     let mut node = leading(&[1, 2], 1, 5);
-    node.fetched(0, life(2), 5, 5);
+    node.fetched(0, follower_id(2), 5, 5);
     node.registered(&registration(1, 2, 2, &[1, 2]));
     node.append(0, 1);
     assert_eq!(node.high_watermark(), 5);
-    node.fetched(0, life(2), 4, 4);
+    node.fetched(0, follower_id(2), 4, 4);
     assert_eq!(node.high_watermark(), 5, "never falls, and broker 2 has to catch up first");
-    node.fetched(0, life(2), 6, 6);
+    node.fetched(0, follower_id(2), 6, 6);
     assert_eq!(node.high_watermark(), 6);
 }
 
@@ -375,7 +375,7 @@ fn a_new_epoch_of_the_same_leader_forgets_what_followers_had() {
 
 /// A fetch with another leader epoch, or with an earlier broker epoch of the follower, records no progress.
 #[test]
-fn a_fetch_of_another_epoch_or_an_ended_life_is_refused_and_counts_nothing() {
+fn a_fetch_with_another_leader_epoch_or_a_stale_broker_epoch_is_refused() {
     let mut node = leading(&[1, 2], 1, 5);
     let position = |epoch: i32| FetchPosition {
         leader_epoch: LeaderEpoch(epoch),
@@ -385,13 +385,13 @@ fn a_fetch_of_another_epoch_or_an_ended_life_is_refused_and_counts_nothing() {
         log_start_offset: Offset::ZERO,
         high_watermark: Offset::ZERO,
     };
-    assert_eq!(error_of(node.answer(0, life(2), &position(0))), Some(ErrorCode::FencedLeaderEpoch));
-    assert_eq!(error_of(node.answer(0, life(2), &position(2))), Some(ErrorCode::UnknownLeaderEpoch));
-    assert_eq!(error_of(node.answer(0, life(4), &position(1))), Some(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(error_of(node.answer(0, follower_id(2), &position(0))), Some(ErrorCode::FencedLeaderEpoch));
+    assert_eq!(error_of(node.answer(0, follower_id(2), &position(2))), Some(ErrorCode::UnknownLeaderEpoch));
+    assert_eq!(error_of(node.answer(0, follower_id(4), &position(1))), Some(ErrorCode::NotLeaderOrFollower));
     assert_eq!(node.high_watermark(), 0);
-    let next = FollowerId { broker_epoch: BrokerEpoch(40), ..life(2) };
+    let next = FollowerId { broker_epoch: BrokerEpoch(40), ..follower_id(2) };
     assert_eq!(error_of(node.answer(0, next, &FetchPosition { fetch_offset: Offset(2), ..position(1) })), None);
-    assert_eq!(error_of(node.answer(0, life(2), &position(1))), Some(ErrorCode::StaleBrokerEpoch));
+    assert_eq!(error_of(node.answer(0, follower_id(2), &position(1))), Some(ErrorCode::StaleBrokerEpoch));
     assert_eq!(node.high_watermark(), 2);
 }
 
@@ -416,11 +416,11 @@ fn a_diverging_fetch_is_answered_with_the_epochs_end_and_counts_nothing() {
     ];
     for (position, (epoch, end), why) in cases {
         let end = EpochEnd { epoch: LeaderEpoch(epoch), end_offset: Offset(end) };
-        let answer = node.answer(0, life(2), &position);
+        let answer = node.answer(0, follower_id(2), &position);
         assert_eq!(answer, FetchAnswer::Diverging { end, log_start_offset: Offset::ZERO }, "{why}");
     }
     assert_eq!(node.high_watermark(), 0);
-    assert!(matches!(node.answer(0, life(2), &fetch(3, 0)), FetchAnswer::Records { .. }));
+    assert!(matches!(node.answer(0, follower_id(2), &fetch(3, 0)), FetchAnswer::Records { .. }));
     assert_eq!(node.high_watermark(), 3);
 }
 
@@ -430,19 +430,19 @@ fn a_diverging_fetch_is_answered_with_the_epochs_end_and_counts_nothing() {
 fn a_follower_joins_once_it_has_all_that_is_committed_and_all_from_before_this_epoch() {
     let mut node = Node::with(1, settings(Durability::Replicated, 1), &[0, 0, 0, 0]);
     node.registered(&registration(1, 1, 1, &[1, 3]));
-    node.fetched(0, life(3), 2, 2);
-    node.fetched(0, life(2), 3, 3);
+    node.fetched(0, follower_id(3), 2, 2);
+    node.fetched(0, follower_id(2), 3, 3);
     assert_eq!(node.high_watermark(), 2);
     // Above the watermark, but below where this epoch began.
     assert_eq!(node.proposal(0), None);
-    node.fetched(0, life(2), 4, 4);
+    node.fetched(0, follower_id(2), 4, 4);
     assert_eq!(node.proposal(0).unwrap().isr, members(&[1, 2, 3]));
 }
 
 #[test]
-fn who_is_fenced_leaving_or_in_another_life_does_not_join() {
+fn a_fenced_stopping_or_restarted_follower_does_not_join() {
     let mut node = leading(&[1], 1, 1);
-    node.fetched(0, life(2), 1, 1);
+    node.fetched(0, follower_id(2), 1, 1);
     let mut changed = |change: fn(&mut BrokerImage)| {
         let mut brokers = brokers();
         change(brokers.get_mut(&NodeId(2)).unwrap());
@@ -458,21 +458,21 @@ fn who_is_fenced_leaving_or_in_another_life_does_not_join() {
 fn a_member_that_falls_behind_for_too_long_leaves_and_one_that_keeps_up_under_load_stays() {
     let mut node = leading(&[1, 2, 3], 1, 1);
     // Broker 2 always lacks the newest record, but is only a second behind. Broker 3 makes no progress.
-    node.fetched(0, life(3), 1, 1);
+    node.fetched(0, follower_id(3), 1, 1);
     for second in 1..=10 {
         node.append(second * 1_000, 1);
-        node.fetched(second * 1_000 + 500, life(2), second as i64, second as i64);
+        node.fetched(second * 1_000 + 500, follower_id(2), second as i64, second as i64);
         assert_eq!(node.proposal(second * 1_000 + 500), None, "{second}");
     }
     node.append(11_000, 1);
-    node.fetched(11_001, life(2), 11, 11);
+    node.fetched(11_001, follower_id(2), 11, 11);
     assert_eq!(node.proposal(11_001).unwrap().isr, members(&[1, 2]));
 }
 
 #[test]
 fn a_member_with_everything_stays_however_long_nothing_is_written_and_then_gets_its_time() {
     let mut node = leading(&[1, 2], 1, 1);
-    node.fetched(0, life(2), 1, 1);
+    node.fetched(0, follower_id(2), 1, 1);
     assert_eq!(node.proposal(3_600_000), None);
     node.append(3_600_000, 1);
     assert_eq!(node.proposal(3_600_000 + LAG_MAX_MS), None);
@@ -492,15 +492,15 @@ fn a_fenced_member_leaves_at_once_and_a_silent_one_after_its_time() {
 #[test]
 fn a_removed_follower_stays_out_until_it_catches_up_though_it_has_all_that_is_committed() {
     let mut node = leading(&[1, 2], 2, 1);
-    node.fetched(0, life(2), 1, 1);
+    node.fetched(0, follower_id(2), 1, 1);
     node.append(0, 1);
     let late = LAG_MAX_MS + 1;
     assert_eq!(node.proposal(late).unwrap().isr, members(&[1]));
     node.registered_at(late, &registration(1, 1, 2, &[1]));
     assert_eq!(node.proposal(late), None, "it has not fetched");
-    node.fetched(late, life(2), 2, 1);
+    node.fetched(late, follower_id(2), 2, 1);
     assert_eq!(node.proposal(late), None, "it fetches, but its disk syncs nothing");
-    node.fetched(late, life(2), 2, 2);
+    node.fetched(late, follower_id(2), 2, 2);
     assert_eq!(node.proposal(late).unwrap().isr, members(&[1, 2]));
 }
 
@@ -509,7 +509,7 @@ fn a_follower_of_an_idle_partition_is_in_sync_only_while_its_broker_sends_fetche
     let mut node = leading(&[1, 2], 2, 1);
     node.replica.set_silent(|_| true);
     assert_eq!(node.proposal(0), None, "it had no reason to fetch here before this epoch");
-    node.fetched(0, life(2), 1, 1);
+    node.fetched(0, follower_id(2), 1, 1);
     node.replica.set_silent(|_| true);
     assert_eq!(node.proposal(1).unwrap().isr, members(&[1]));
     node.registered(&registration(1, 1, 2, &[1]));
@@ -522,10 +522,10 @@ fn a_follower_of_an_idle_partition_is_in_sync_only_while_its_broker_sends_fetche
 #[test]
 fn a_lost_proposal_is_repeated_unchanged_though_the_follower_has_been_replaced() {
     let mut node = leading(&[1], 1, 1);
-    node.fetched(0, life(2), 1, 1);
+    node.fetched(0, follower_id(2), 1, 1);
     let proposal = node.proposal(0).unwrap();
     assert_eq!(node.proposal(1), None, "it is under way");
-    let next = FollowerId { broker_epoch: BrokerEpoch(40), ..life(2) };
+    let next = FollowerId { broker_epoch: BrokerEpoch(40), ..follower_id(2) };
     node.fetched(2, next, 0, 0);
     node.replica.proposal_answered(&proposal, ProposalAnswer::Retry);
     assert_eq!(node.proposal(3), Some(proposal.clone()));
@@ -561,7 +561,7 @@ fn a_recovering_leader_puts_all_that_it_has_on_disk_first() {
 fn a_recovering_leader_first_claims_the_partition_alone() {
     let mut node = Node::new(1, 1);
     node.registered(&PartitionImage { recovering: true, ..registration(1, 1, 1, &[1]) });
-    node.fetched(0, life(2), 0, 0);
+    node.fetched(0, follower_id(2), 0, 0);
     let proposal = node.proposal(0).unwrap();
     assert_eq!((proposal.isr, proposal.recovered), (members(&[1]), true));
     node.registered(&registration(1, 1, 2, &[1]));
@@ -590,7 +590,7 @@ fn only_the_answer_to_the_standing_fetch_is_acted_upon() {
 }
 
 #[test]
-fn a_flushed_follower_reports_what_its_disk_has_also_for_a_fetch_that_stands() {
+fn a_flushed_follower_reports_its_synced_offset_also_in_an_outstanding_fetch() {
     let mut node = Node::with(2, settings(Durability::Flushed, 1), &[]);
     let mut leader = leading(&[1, 2], 1, 3);
     node.registered(&registration(1, 1, 1, &[1, 2]));
@@ -612,7 +612,7 @@ fn a_followers_watermark_is_the_leaders_within_its_own_log_and_never_falls() {
 }
 
 #[test]
-fn a_follower_below_the_leaders_start_begins_anew_there() {
+fn a_follower_below_the_leaders_log_start_restarts_there() {
     let mut node = Node::with(2, settings(Durability::Replicated, 1), &[0, 0]);
     node.registered(&registration(1, 1, 1, &[1, 2]));
     let (id, _) = node.replica.next_fetch(Offset::ZERO, Some(LeaderEpoch(0))).unwrap();
@@ -680,7 +680,7 @@ fn an_empty_log_beyond_the_leaders_end_begins_at_the_leaders_start() {
         high_watermark: Offset(9),
     };
     let end = EpochEnd { epoch: LeaderEpoch::NONE, end_offset: Offset::ZERO };
-    let answer = leader.answer(0, life(2), &position);
+    let answer = leader.answer(0, follower_id(2), &position);
     assert_eq!(answer, FetchAnswer::Diverging { end, log_start_offset: Offset::ZERO });
     let ends = LogEnds { log_start_offset: Offset(9), log_end_offset: Offset(9), flushed_offset: Offset(9) };
     let mut replica = Replica::new(NodeId(2), settings(Durability::Replicated, 1), ends, Offset(9));
@@ -710,7 +710,7 @@ fn an_emptied_log_keeps_its_place_only_if_it_may_be_elected() {
         let mut leader = Node::new(1, 2);
         leader.registered(&registration);
         leader.append(0, 3);
-        let answer = leader.answer(0, life(2), &position);
+        let answer = leader.answer(0, follower_id(2), &position);
         let mut replica = Replica::new(NodeId(2), settings(Durability::Replicated, 1), ends, Offset(2));
         replica.registered(at(0), &registration);
         let (id, asked) = replica.next_fetch(Offset(2), None).unwrap();
@@ -737,7 +737,7 @@ fn catch_up(follower: &mut Node, leader: &mut Node) {
 
 /// Two elections without writes in between, and logs that diverge more than once.
 #[test]
-fn logs_that_parted_more_than_once_become_one_by_epochs() {
+fn logs_that_diverged_more_than_once_converge_by_epochs() {
     for (ours, theirs) in [
         (&[0, 0, 1, 1][..], &[0, 0, 2, 2, 2][..]),
         (&[0, 1, 1, 3, 3, 3], &[0, 1, 2, 2, 4]),

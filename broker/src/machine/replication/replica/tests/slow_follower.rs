@@ -12,8 +12,8 @@ fn slow(is_excluded: bool) -> SlowBroker {
 fn leader_with(isr: &[i32], min_isr: usize, counted: i64, is_excluded: bool) -> Node {
     let mut leader = leading(isr, min_isr, 5);
     leader.replica.set_slow_brokers(at(0), [slow(is_excluded)].into_iter());
-    leader.fetched(1, life(2), 5, 5);
-    leader.fetched(1, life(3), 5, counted);
+    leader.fetched(1, follower_id(2), 5, 5);
+    leader.fetched(1, follower_id(3), 5, counted);
     leader
 }
 
@@ -135,8 +135,8 @@ fn a_recalled_follower_is_awaited_at_once_but_not_after_it_has_stalled() {
 fn a_recalled_follower_that_copies_the_whole_log_again_is_not_awaited() {
     let mut leader = leading(&[1, 2], 2, 5);
     leader.replica.set_slow_brokers(at(100_000), [slow(false)].into_iter());
-    leader.fetched(100_000, life(2), 5, 5);
-    leader.fetched(100_000, life(3), 1, 1);
+    leader.fetched(100_000, follower_id(2), 5, 5);
+    leader.fetched(100_000, follower_id(3), 1, 1);
 
     assert_eq!((leader.proposal(100_000), leader.replica.awaits_rejoin()), (None, false));
 }
@@ -166,10 +166,10 @@ impl Run {
             let (now, was_awaited) = (ms as u64, leader.replica.awaits_rejoin());
             leader.append(now, 1);
             let end = leader.end().0;
-            leader.fetched(now, life(2), end, end);
+            leader.fetched(now, follower_id(2), end, end);
             if let Some(copied_ms) = copied_ms(ms, was_awaited) {
                 let counted = (BACKLOG + copied_ms.div_euclid(STEP_MS)).min(end);
-                leader.fetched(now, life(3), counted, counted);
+                leader.fetched(now, follower_id(3), counted, counted);
             }
             if leader.high_watermark() < end {
                 run.waits.last_mut().expect("only a wait holds the high watermark").end = ms;
