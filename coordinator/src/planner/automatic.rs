@@ -17,8 +17,8 @@ use thalweg_proto::v1::{DiskReport, PlanRecord, StartAutomaticPlan};
 use self::moves::Planning;
 use self::traffic::Traffic;
 use super::inventory;
+use crate::registry::marks::takes_moves;
 use crate::registry::plans::{Progress, is_automatic_on, progress};
-use crate::registry::resources::has_shortage;
 use crate::registry::slow::is_excluded;
 use crate::registry::state::State;
 
@@ -101,9 +101,7 @@ impl Automatic {
                 Some(_) | None => away.insert(*id),
             };
         }
-        let is_open = |id: &NodeId| {
-            state.takes_replicas(*id) && !has_shortage(state, *id) && !is_excluded(state, *id) && disks.contains_key(id)
-        };
+        let is_open = |id: &NodeId| takes_moves(state, *id) && !is_excluded(state, *id) && disks.contains_key(id);
         let open: BTreeSet<NodeId> = settled.iter().copied().filter(is_open).collect_tree();
         if settings.balances_traffic && settings.threshold_percent < 100 && state.plan().is_none() {
             self.traffic.judge(now, state, &open, settings.threshold_percent);

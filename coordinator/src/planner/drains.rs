@@ -15,6 +15,7 @@ use thalweg_proto::v1::{AlterReassignmentsRequest, DiskReport, Reassignment, Sta
 use self::moves::Round;
 use super::retirement::successor;
 use crate::registry::election::Partition;
+use crate::registry::marks;
 use crate::registry::plans::wanted;
 use crate::registry::state::State;
 
@@ -65,7 +66,7 @@ impl Drains {
 
     fn awaited(&mut self, now: MonoTime, state: &State, disks: &BTreeMap<NodeId, DiskReport>) -> Vec<NodeId> {
         let before = std::mem::take(&mut self.away);
-        for (id, _) in state.brokers().filter(|(_, broker)| !broker.cordoned && !broker.draining) {
+        for (id, _) in state.brokers().filter(|(_, broker)| !marks::is_closed(broker)) {
             if !state.is_eligible(id) || !disks.contains_key(&id) {
                 self.away.insert(id, before.get(&id).copied().unwrap_or(now.plus_ms(RESTART_MS)));
             }
@@ -153,7 +154,7 @@ fn held(state: &State, is_chosen: impl Fn(NodeId, &Partition) -> bool) -> BTreeM
 /// Takes back the copies to draining brokers. The replicas that they were to replace stay, and the rest of each move goes on.
 fn withdrawals(state: &State) -> Vec<Reassignment> {
     // A target may not name a cordoned newcomer either.
-    let is_closed = |id: NodeId| state.broker(id).is_some_and(|broker| broker.draining || broker.cordoned);
+    let is_closed = |id: NodeId| state.broker(id).is_some_and(marks::is_closed);
     let withdraw = |((topic, index), partition): ((TopicId, i32), &Partition)| {
         let mut replaced = partition.removing.clone();
         replaced.retain(|id| !partition.adding.contains(id));

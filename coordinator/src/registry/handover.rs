@@ -14,7 +14,7 @@ use super::brokers::rules;
 use super::context::Context;
 use super::election::{Partition, Rules, Succession};
 use super::state::{State, topic_id};
-use super::{features, resources, slow};
+use super::{features, marks, slow};
 
 /// Below the level of handovers, a leader may run a release that would never ask for the election.
 pub(super) fn succession(state: &State) -> Succession {
@@ -101,6 +101,6 @@ pub(super) fn elect(
 
 /// The `requested` successor, while a preferred election would still choose it.
 fn preferred(state: &State, partition: &Partition, requested: Option<NodeId>, rules: Rules<'_>) -> Option<NodeId> {
-    let requested = requested.filter(|id| !resources::has_shortage(state, *id) && !slow::is_excluded(state, *id))?;
+    let requested = requested.filter(|id| !marks::is_impaired(state, *id))?;
     partition.prefer(rules)?.leader.filter(|leader| *leader == requested)
 }

@@ -1,4 +1,4 @@
-//! Cordons, drains and unregisters brokers.
+//! Cordons, drains and unregisters brokers, and names the combinations of marks that several decisions use.
 
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::metadata::Record;
@@ -8,7 +8,22 @@ use thalweg_proto::v1::{BrokerRecord, BrokerRemoved, MarkBroker, UnregisterBroke
 pub use super::compat::marks::{mark, unregister};
 use super::outcome::Outcome;
 use super::state::State;
-use super::{error, features, tokens};
+use super::{error, features, resources, slow, tokens};
+
+/// Whether an operator has closed the broker to new replicas: it is cordoned or draining.
+pub(crate) fn is_closed(broker: &BrokerRecord) -> bool {
+    broker.cordoned || broker.draining
+}
+
+/// Whether the broker has a shortage or is excluded as slow. A preferred election does not choose it.
+pub(crate) fn is_impaired(state: &State, id: NodeId) -> bool {
+    resources::has_shortage(state, id) || slow::is_excluded(state, id)
+}
+
+/// Whether the planner may move replicas to the broker: [`State::takes_replicas`] holds, and it has no shortage.
+pub(crate) fn takes_moves(state: &State, id: NodeId) -> bool {
+    state.takes_replicas(id) && !resources::has_shortage(state, id)
+}
 
 /// Says that a broker is given no replicas, or is to hold nothing, or may again.
 pub(crate) fn mark_broker(state: &State, command: &MarkBroker) -> (Outcome, Vec<Record>) {

@@ -18,7 +18,7 @@ use super::context::Context;
 use super::election::{Partition, Rules, Succession, apart};
 use super::outcome::Outcome;
 use super::state::{State, record_of_partition};
-use super::{error, handover, min_isr, ok, prefix_limits};
+use super::{error, handover, marks, min_isr, ok, prefix_limits};
 
 /// Decides on each partition by itself; the order of the answers is that of the request.
 pub(crate) fn alter_reassignments(
@@ -153,7 +153,7 @@ fn check_target(
         return invalid(format!("broker {unknown} is not registered; name brokers of this cluster"));
     }
     let origin = partition.origin();
-    let marked = |id: &&NodeId| !origin.contains(id) && state.broker(**id).is_some_and(|b| b.cordoned || b.draining);
+    let marked = |id: &&NodeId| !origin.contains(id) && state.broker(**id).is_some_and(marks::is_closed);
     if let Some(marked) = target.iter().find(marked) {
         return invalid(format!(
             "broker {marked} is cordoned or draining and is given no replicas; run `thalweg broker uncordon {marked}` \

@@ -144,7 +144,7 @@ impl State {
     /// Whether new replicas may be placed there: eligible, with valid certificates, and no operator has said otherwise.
     pub fn takes_replicas(&self, id: NodeId) -> bool {
         self.is_eligible(id)
-            && self.brokers.get(&id).is_some_and(|broker| !broker.cordoned && !broker.draining)
+            && self.brokers.get(&id).is_some_and(|broker| !super::marks::is_closed(broker))
             && !super::resources::has_expired_certificate(self, id)
     }
 

@@ -10,7 +10,7 @@ use super::{STEPS_MAX, held};
 use crate::planner::inventory::{Inventory, replica_sizes, traffic};
 use crate::planner::{self, Goals, Move};
 use crate::registry::election::Partition;
-use crate::registry::resources::has_shortage;
+use crate::registry::marks::takes_moves;
 use crate::registry::state::State;
 
 pub(super) struct Round<'a> {
@@ -36,7 +36,7 @@ impl Round<'_> {
             state,
             |broker, record| {
                 let id = broker.id;
-                broker.is_open = state.takes_replicas(id) && !has_shortage(state, id) && self.disks.contains_key(&id);
+                broker.is_open = takes_moves(state, id) && self.disks.contains_key(&id);
                 broker.is_leaving = record.draining;
             },
             |partition, key, stored| {

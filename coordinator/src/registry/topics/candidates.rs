@@ -6,7 +6,7 @@ use thalweg_proto::v1::KafkaError;
 use crate::registry::context::Seed;
 use crate::registry::placement::{Candidate, even_out_racks, place, place_spread};
 use crate::registry::state::State;
-use crate::registry::{error, features, min_isr, resources};
+use crate::registry::{error, features, marks, min_isr, resources};
 
 /// Brokers that can take replicas.
 pub(super) struct Candidates {
@@ -20,7 +20,7 @@ pub(super) struct Candidates {
 
 impl Candidates {
     pub fn of(state: &State) -> Candidates {
-        let usable = state.brokers().filter(|(_, broker)| !broker.cordoned && !broker.draining);
+        let usable = state.brokers().filter(|(_, broker)| !marks::is_closed(broker));
         let expired = resources::expired_certificate_refusal(state, state.brokers().map(|(id, _)| id));
         let usable = usable.filter(|(id, _)| !resources::has_expired_certificate(state, *id));
         let usable = usable.map(|(id, broker)| Candidate { id, rack: broker.rack.clone() });
