@@ -19,13 +19,13 @@ pub enum CoordinatorError {
     Raft(String),
 }
 
-/// Why a command came to no outcome here.
+/// Why a command has no outcome on this node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Another node may lead. What was asked has had no effect, or has no other when it is asked again.
+    /// Another node may lead. The request had no effect, or can safely be repeated.
     #[error("this node does not lead the coordinators")]
     NotLeader { leader: Option<(u64, String)> },
-    /// Whether the command comes to pass is not known.
+    /// Whether the command will be applied is unknown.
     #[error("this node ceased to lead the coordinators, or reaches too few of them; the outcome is not known")]
     Unknown,
     #[error("the coordinator is stopping")]
@@ -33,7 +33,7 @@ pub enum ProposeError {
 }
 
 impl ProposeError {
-    /// Where openraft says that another node leads.
+    /// The error for openraft's report that another node leads.
     pub(crate) fn not_leader(forward: ForwardToLeader<TypeConfig>) -> ProposeError {
         let address = forward.leader_node.map(|node| node.address).unwrap_or_default();
         ProposeError::NotLeader { leader: forward.leader_id.map(|id| (id, address)) }

@@ -1,4 +1,4 @@
-//! Numbers about a coordinator, cheap to count and to read.
+//! A coordinator's metrics, which are cheap to update and to read.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

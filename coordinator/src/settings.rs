@@ -1,4 +1,4 @@
-//! What an operator decides about coordinators.
+//! The settings of the coordinators.
 
 use thalweg_model::Durability;
 
@@ -20,7 +20,7 @@ pub struct CoordinatorSettings {
     pub partitions_per_topic_max: i32,
     /// How long a broker may lead after its last heartbeat (REPLICATION B4).
     pub broker_lease_ms: u32,
-    /// `broker.heartbeat.interval.ms`: how often a broker should be heard from.
+    /// `broker.heartbeat.interval.ms`: how often a broker should send a heartbeat.
     pub broker_heartbeat_interval_ms: u32,
     /// How often partitions get their preferred leader back; `u32::MAX`: never.
     pub preferred_leader_interval_ms: u32,

@@ -1,4 +1,4 @@
-//! What a new node shows to be let in: `thalweg1.CLUSTER.ID.SECRET.CHECK`.
+//! The token that a new node presents to join: `thalweg1.CLUSTER.ID.SECRET.CHECK`.
 //!
 //! It names its cluster, so that a node does not ask the wrong one, and carries a checksum, so that one that was cut off or
 //! mistyped is told apart from one that was never made. The coordinators keep a hash of the secret, not the secret.
@@ -71,7 +71,7 @@ impl fmt::Display for JoinToken {
     }
 }
 
-/// Without the secret: what is logged may be kept.
+/// Omits the secret, because logs may be kept.
 impl fmt::Debug for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{PREFIX}.{}.{}.…", self.cluster_id, self.id)
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_garbled_token_is_told_apart_from_other_text() {
+    fn a_garbled_token_is_distinguished_from_other_text() {
         let text = token().to_string();
         for (at, byte) in text.bytes().enumerate().skip(PREFIX.len() + 1).filter(|(_, byte)| *byte != b'.') {
             let other = if byte == b'0' { "1" } else { "0" };

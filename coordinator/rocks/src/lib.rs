@@ -56,8 +56,8 @@ impl RocksStore {
     /// As [`RocksStore::open`].
     pub fn open_with_memory(path: &Path, mark_path: &Path, memory_bytes: usize) -> io::Result<RocksStore> {
         let at = |cause: io::Error| io::Error::new(cause.kind(), format!("{}: {cause}", path.display()));
-        // RocksDB syncs what is in its directory, not that the directory is there. A coordinator whose directory a loss of
-        // power takes back would come up empty, and found another cluster with others like it.
+        // RocksDB syncs the files in its directory, but not the directory's own name. A coordinator that lost the
+        // directory in a power cut would start empty, and could found a second cluster with others like it.
         create_dir_durable(&path.join("db")).map_err(at)?;
         let store_dir = PinnedDir::open(path).map_err(at)?;
         let db_dir = PinnedDir::open(&path.join("db")).map_err(at)?;

@@ -21,7 +21,7 @@ use tracing::warn;
 
 use crate::manifest::ManifestPrefix;
 
-/// How far a database has come. No field ever decreases.
+/// A database's position. No field ever decreases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
     /// RocksDB's sequence number of the last write.

@@ -72,11 +72,11 @@ impl Settings {
 pub(crate) struct Automatic {
     /// Whether each broker is eligible, its epoch while it is, and since when both hold.
     presence: BTreeMap<NodeId, (Option<i64>, MonoTime)>,
-    /// The last look that saw a plan or started one.
+    /// When a check last saw a plan or started one.
     busy_at: Option<MonoTime>,
-    /// The last look that read all partitions.
+    /// When a check last read all partitions.
     planned_at: Option<MonoTime>,
-    /// The last look for replicas that share a rack.
+    /// The last check for replicas that share a rack.
     racks_checked_at: Option<MonoTime>,
     traffic: Traffic,
 }

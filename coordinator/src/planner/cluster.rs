@@ -20,7 +20,7 @@ pub struct Broker {
     pub rack: Option<String>,
     /// May be given replicas and leaders.
     pub is_open: bool,
-    /// Is to hold nothing.
+    /// All its replicas must move away.
     pub is_leaving: bool,
     /// The bytes that may arrive. Replicas that leave add nothing, because they may leave last.
     pub room_bytes: u64,
@@ -38,7 +38,7 @@ pub struct Partition {
     pub topic: usize,
     /// Ordered, the first preferred as leader; each broker once.
     pub replicas: Vec<NodeId>,
-    /// How many replicas it should have; more than now only makes it grow.
+    /// The wanted number of replicas. A value above the current number only adds replicas.
     pub factor: usize,
     /// Of one replica.
     pub bytes: u64,

@@ -16,9 +16,9 @@ pub struct Picture {
 pub struct BrokerPicture {
     pub id: NodeId,
     pub rack: Option<String>,
-    /// May be given replicas: alive, not cordoned, not on its way out.
+    /// May be given replicas: alive, not cordoned, not draining.
     pub is_open: bool,
-    /// Is to hold nothing.
+    /// All its replicas must move away.
     pub is_leaving: bool,
 }
 
@@ -26,7 +26,7 @@ pub struct BrokerPicture {
 pub struct PartitionPicture {
     /// Ordered, the first preferred as leader; never empty, each broker once.
     pub replicas: Vec<NodeId>,
-    /// How many replicas it should have; more than now only makes it grow.
+    /// The wanted number of replicas. A value above the current number only adds replicas.
     pub factor: usize,
     /// Of one replica.
     pub bytes: u64,

@@ -28,7 +28,7 @@ pub struct Situation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voter {
     pub id: u64,
-    /// Since it answered last, or since this node leads.
+    /// The time since its last response, or since this node became the leader.
     pub silent_ms: u64,
 }
 
@@ -37,7 +37,7 @@ pub struct Voter {
 pub struct Change {
     /// Spare ones that become voters; sorted.
     pub add: Vec<u64>,
-    /// They keep their numbers and their data, and are spare ones once they answer; sorted.
+    /// The voters that lose their vote; sorted. They keep their ids and their data, and are spares once they answer.
     pub drop: Vec<u64>,
 }
 
@@ -180,7 +180,7 @@ fn count_in_rack(racks: &Racks, voters: &[u64], id: u64) -> usize {
     voters.iter().filter(|voter| racks.get(*voter) == racks.get(&id)).count()
 }
 
-/// The largest odd number that is not larger, and 1.
+/// The largest odd number up to the argument, and at least 1.
 fn odd_below(number: usize) -> usize {
     if number.is_multiple_of(2) { number.saturating_sub(1).max(1) } else { number }
 }
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_put_together_by_hand_is_left_alone_until_a_number_is_said() {
+    fn manually_added_voters_stay_until_a_number_is_configured() {
         let five = [(1, 0), (2, 0), (3, 0), (4, 0), (5, 0)];
         assert_eq!(next(None, &five, &[6, 7]), None);
         assert_eq!(next(None, &five[..4], &[]), None);

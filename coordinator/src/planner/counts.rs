@@ -25,7 +25,8 @@ pub(super) fn replicas(draft: &mut Draft<'_>, scope: Scope) -> bool {
     let mut ranking = Ranking::new(draft, |at| key(draft, at));
     let (partitions, before) = (counter.partitions(draft), draft.change_count());
 
-    // Brokers above their share give first, or others would give and be given to. Followers move before leaders.
+    // Brokers above their share give first, or other brokers would both lose and gain replicas. Followers move before
+    // leaders.
     for (kept, moves_leaders) in [(share, false), (share, true), (1, false), (1, true)] {
         let mut patience = vec![Patience::default(); draft.broker_count()];
         for &index in &partitions {
@@ -37,7 +38,7 @@ pub(super) fn replicas(draft: &mut Draft<'_>, scope: Scope) -> bool {
                 }
                 let targets = ranking.targets(draft, index, from, ranking.load(from) - 1);
                 let best = counter.cheapest(draft, index, from, targets.iter().copied());
-                // A replica without a target says nothing about the others, but many that would cost too much do.
+                // One replica without a target says nothing about the others, but many whose moves cost too much do.
                 if !targets.is_empty() {
                     patience[from].note(best.is_some());
                 }

@@ -38,7 +38,7 @@ struct PartitionState {
     replicas: Vec<usize>,
     /// By [`Measure`].
     weights: [u64; 5],
-    /// Why it changes: the first reason, unless a later one is the first to copy.
+    /// The reason for its change: the first one, unless a later reason is the first to cause a copy.
     reason: Option<Reason>,
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct Drains {
     next_round: Option<MonoTime>,
     /// Since the last round.
     has_seen_plan: bool,
-    /// At the last look. If they are still needed they were refused, and wait for the next round.
+    /// As of the last check. Withdrawals that are still needed were refused, and wait for the next round.
     withdrawn: Vec<Reassignment>,
     /// The brokers that would take replicas but are down or send no disk report, and until when each is awaited.
     away: BTreeMap<NodeId, MonoTime>,

@@ -23,7 +23,7 @@ pub struct Move {
 /// The first reason for moving a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
-    /// A broker is to be empty.
+    /// A broker is being emptied.
     Drain,
     /// It has fewer replicas than it should.
     Factor,
@@ -39,7 +39,7 @@ pub enum Reason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stuck {
     pub partition: usize,
-    /// Where it stays; `None`: it lacks a replica.
+    /// The broker on which the replica stays; `None`: the partition lacks a replica.
     pub broker: Option<NodeId>,
 }
 

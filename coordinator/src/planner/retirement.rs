@@ -119,7 +119,7 @@ mod tests {
 
     const TOPIC: TopicId = TopicId([1; 16]);
 
-    /// In its first life, registered after those with lower ids.
+    /// A broker in its first incarnation, registered after those with lower ids.
     fn live(id: i32, host: &str) -> BrokerRecord {
         let endpoints = vec![Endpoint { host: host.into(), port: 9092, ..Endpoint::default() }];
         BrokerRecord { id, epoch: id.into(), incarnation: 1, endpoints, ..BrokerRecord::default() }

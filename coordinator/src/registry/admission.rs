@@ -17,7 +17,7 @@ pub(crate) struct AccessReports(BTreeMap<NodeId, AccessReport>);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AccessReport {
-    /// The settings change only with a restart, so a report holds until the broker serves in a later epoch.
+    /// The settings change only with a restart, so a report is valid until the broker serves in a later epoch.
     pub epoch: i64,
     /// `None` from a release that does not report them.
     pub access: Option<BrokerAccess>,

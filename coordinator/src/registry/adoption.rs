@@ -250,8 +250,9 @@ impl Draft<'_> {
         }
     }
 
-    /// Topics that only logs tell of. Their configuration is unknown, so retention is switched off. Where logs of two topics have
-    /// one name, the registered topic keeps it, or else the one with more logs; the brokers set the others aside.
+    /// Adds the topics that are known only from logs. Their configuration is unknown, so retention is switched off.
+    /// Where logs of two topics have one name, the registered topic keeps it, or else the one with more logs; the
+    /// brokers set the others aside.
     fn add_unknown_topics(&mut self, held: &Held<'_>) {
         let mut unknown: Vec<_> = held.iter().filter(|(id, _)| self.state.topic_name(**id).is_none()).collect();
         unknown.sort_by_key(|(_, (_, partitions))| Reverse(partitions.values().map(BTreeMap::len).sum::<usize>()));

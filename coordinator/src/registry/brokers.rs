@@ -409,7 +409,7 @@ fn losses(stored: &BrokerRecord, request: &RegisterBrokerRequest, level: u32) ->
             for topic in &dir.replicas {
                 let Ok(id) = topic_id(&topic.topic_id) else { continue };
                 for index in &topic.partitions {
-                    // Of several logs the broker keeps the one that is further.
+                    // If the broker has several logs of a partition, it keeps the one that reaches furthest.
                     held.entry((id, *index))
                         .and_modify(|known: &mut Disks| *known = disks.min(*known))
                         .or_insert(disks);

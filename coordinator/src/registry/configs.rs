@@ -26,7 +26,7 @@ pub fn of_topic<'a>(state: &'a State, name: &str) -> Option<&'a BTreeMap<String,
     state.config(Resource::Topic, name)
 }
 
-/// Whether topics that left the number of their replicas to the cluster gain some when brokers join.
+/// Whether topics that were created without a replication factor gain replicas when brokers join.
 pub fn grows_replicas(state: &State) -> bool {
     let set = state.config(Resource::Broker, "").and_then(|set| set.get(GROW_REPLICAS));
     set.is_none_or(|text| text != "false")
@@ -42,7 +42,7 @@ pub(super) fn founding_settings(level: u32) -> impl Iterator<Item = record::Kind
     )
 }
 
-/// What is set once some changes are made.
+/// The configuration as it would be after some changes.
 pub struct Changed<'a> {
     state: &'a State,
     /// By resource type, resource and key.
@@ -221,7 +221,7 @@ fn alter_one(state: &State, request: &ConfigResource) -> Result<Vec<Record>, Kaf
     Ok(records)
 }
 
-/// What the coordinators' leader itself goes by is the cluster's, not a broker's, and one of few values.
+/// The keys that the leading coordinator itself uses can be set only for the whole cluster, and accept few values.
 fn check_cluster_keys(
     name: &str,
     before: &BTreeMap<String, String>,
@@ -241,7 +241,8 @@ fn check_cluster_keys(
     Ok(())
 }
 
-/// The coordinator and every broker must go by one value, so it is that of all brokers, and there always is one.
+/// The coordinators and all brokers must use the same value. So it can be set only for all brokers, and it is always
+/// set.
 fn keep_common(
     key: &str,
     is_valid: impl Fn(&str) -> bool,
@@ -251,7 +252,7 @@ fn keep_common(
     after: &mut BTreeMap<String, String>,
 ) -> Result<(), KafkaError> {
     if !name.is_empty() {
-        // One from a time when it could be set may stay, and is not heeded.
+        // A value from an earlier level, at which it could be set, may stay. It is ignored.
         if after.contains_key(key) && after.get(key) != before.get(key) {
             let message = format!("{key} holds for all brokers or for a topic, not for one broker");
             return Err(error(ErrorCode::InvalidConfig, message));
@@ -284,7 +285,7 @@ pub(crate) fn set_missing_common(state: &State, min_isr: i32, durability: Durabi
     if is_missing(MIN_ISR) {
         changes.push(set(MIN_ISR, min_isr.to_string()));
     }
-    // Earlier versions heed a broker's file, which the coordinators do not know.
+    // Earlier versions use the value in a broker's file, which the coordinators do not know.
     if is_missing(DURABILITY) && state.feature_level(features::VERSION) >= features::LEVEL_OF_ONE_DURABILITY {
         changes.push(set(DURABILITY, durability.to_string()));
     }
@@ -360,7 +361,7 @@ fn apply(
     Ok(())
 }
 
-/// The default of a list, to which or from which one adds and takes.
+/// The default of a list, which APPEND and SUBTRACT start from.
 fn list_default(resource: Resource, name: &str) -> Result<&'static str, KafkaError> {
     if resource == Resource::Broker {
         return Ok("");
@@ -395,12 +396,13 @@ fn differences(
         .collect()
 }
 
-/// How many coordinators there should be; unset: three, and whatever more were put there by hand.
+/// The wanted number of coordinators. If unset: three, or more if an operator has added them.
 pub const COORDINATORS: &str = "coordinators";
-/// Whether topics whose creator did not say how many replicas gain some when brokers join; unless set, they do.
+/// Whether topics that were created without a replication factor gain replicas when brokers join. On by default.
 pub const GROW_REPLICAS: &str = "auto.grow.replicas.enable";
-/// What is on in new clusters, and stays off in those of earlier releases: a level, a key and its value. A cluster that is founded at
-/// that level or above stores the value. The rows of a released level never change (REPLICATION R4).
+/// The settings that are on in new clusters, and stay off in those of earlier releases: a level, a key and its value. A
+/// cluster that is founded at that level or above stores the value. The rows of a released level never change
+/// (REPLICATION R4).
 const FOUNDING_SETTINGS: &[(u32, &str, &str)] = &[
     (slow::LEVEL, slow::EXCLUSION_KEY, "true"),
     (thalweg_proto::LEVEL_OF_DISCONNECT_GRACE, "group.consumer.default.disconnect.grace.ms", "12000"),

@@ -1,4 +1,4 @@
-//! What applying a command may know besides the state.
+//! The inputs of a command besides the state.
 
 use thalweg_model::{Timestamp, TopicId};
 

@@ -1,7 +1,7 @@
 //! Records every coordinator id ever used, and the store that it is bound to (REPLICATION R5).
 //!
-//! A coordinator that lost its disk has forgotten how it voted and what it acknowledged. Under its old id it could help to
-//! elect a leader that lacks what was answered, so an id is bound to the data that it was given to.
+//! A coordinator that lost its disk has forgotten how it voted and what it acknowledged. Under its old id it could help
+//! to elect a leader that lacks acknowledged entries, so an id is bound to the data that it was given to.
 
 use bytes::Bytes;
 use thalweg_model::ErrorCode;
@@ -47,7 +47,7 @@ pub(super) fn readmit(state: &State, id: u64, identity: &Bytes) -> (Outcome, Vec
     }
 }
 
-/// As [`admit_coordinator`]; and keeps where the node can be reached when another voter is wanted.
+/// As [`admit_coordinator`], and stores the address at which the node can be made a voter.
 pub(crate) fn offer_coordinator(state: &State, command: &OfferCoordinator) -> (Outcome, Vec<Record>) {
     if !is_address(&command.address) {
         let message =
@@ -91,14 +91,14 @@ fn record(id: u64, identity: Bytes, removed: bool) -> Record {
     }
 }
 
-/// Of names in DNS, with a port.
+/// The longest DNS name, with a port.
 const ADDRESS_LENGTH_MAX: usize = 261;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn told(outcome: Outcome) -> String {
+    fn outcome_text(outcome: Outcome) -> String {
         match outcome {
             Outcome::Done => String::new(),
             Outcome::Refused(refused) => refused.message,
@@ -112,7 +112,7 @@ mod tests {
         let mut run = |decide: &dyn Fn(&State) -> (Outcome, Vec<Record>)| {
             let (outcome, records) = decide(&state);
             records.iter().for_each(|record| state.replay_record(record).unwrap());
-            told(outcome)
+            outcome_text(outcome)
         };
         let (ours, other) = (Bytes::from(vec![1; 16]), Bytes::from(vec![2; 16]));
         assert_eq!(run(&|state| admit_coordinator(state, 2, &ours)), "");

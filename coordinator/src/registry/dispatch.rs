@@ -14,7 +14,7 @@ use super::{
     resets, resources, revocations, schemas, shares, slow, streams, tiering, tokens, topics, transactions,
 };
 
-/// What a command comes to in this state. Changes nothing, so that "validate only" is the same code.
+/// Decides a command in this state. It changes nothing, so "validate only" uses the same code.
 #[doc(hidden)]
 pub fn decide_command(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Record>) {
     decide(state, context, kind, Protection::Binds)

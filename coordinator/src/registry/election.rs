@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn below_min_isr_those_who_leave_stay_eligible() {
+    fn replicas_that_leave_below_min_isr_enter_the_elr() {
         let p = Partition::new(nodes(&[1, 2, 3]));
         let alive = |id| id == NodeId(1);
         let p = p.change(&nodes(&[1]), rules(2, &alive)).unwrap();
@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_and_the_fenced_do_not_enter() {
+    fn non_replicas_and_fenced_brokers_do_not_enter_the_isr() {
         let p = Partition::new(nodes(&[1, 2])).change(&nodes(&[1]), rules(1, &all)).unwrap();
         assert_eq!(p.change(&nodes(&[1, 7]), rules(1, &all)), Err(ChangeError::NotAReplica(NodeId(7))));
         let alive = |id| id == NodeId(1);

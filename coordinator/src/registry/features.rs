@@ -19,12 +19,12 @@ pub const VERSION: &str = "thalweg.version";
 /// The highest level of [`VERSION`] that this program knows.
 pub const LEVEL: u32 = *thalweg_proto::LEVELS.end();
 
-/// The level at which a command became part of the language. Level 2 also gave registrations what tells copies of a directory
-/// from the directory (`process_id`, `last_broker_epoch`, `metadata_index`); level 3 gave moves and plans; level 4 keeps which
-/// levels a broker can do with its registration, never gives a broker's number twice, and gave tokens and coordinators to spare;
-/// level 5 tells a replaced disk that comes back from a call that it made long ago; level 6 keeps `log.durability` for all brokers,
-/// settles what a registration loses directory by directory, and lets an unclean election pass over disks that are in doubt; level 7
-/// remembers which topics became `flushed`, and which brokers have synced them since.
+/// The level that introduced a command. Level 2 also added the fields that detect a copied directory (`process_id`,
+/// `last_broker_epoch`, `metadata_index`). Level 3 added moves and plans. Level 4 stores a broker's supported levels
+/// with its registration, never assigns a broker id twice, and added tokens and spare coordinators. Level 5
+/// distinguishes a replaced disk that returns from its delayed request. Level 6 stores `log.durability` for all
+/// brokers, decides a registration's losses for each directory, and lets an unclean election skip doubtful disks. Level
+/// 7 records which topics became `flushed`, and which brokers have synced them since.
 pub(crate) fn required_level(kind: &Kind) -> u32 {
     match kind {
         Kind::InitCluster(_) => 0,
@@ -106,7 +106,7 @@ pub fn command(kind: Kind) -> Command {
     Command { level: required_level(&kind), kind: Some(kind) }
 }
 
-/// The command that needs no level: it sets them.
+/// Whether this is the founding command, which needs no level because it sets the levels.
 pub(crate) fn is_founding(kind: &Kind) -> bool {
     matches!(kind, Kind::InitCluster(_))
 }
@@ -133,13 +133,13 @@ pub(crate) fn init_cluster(state: &State, command: &InitCluster) -> (Outcome, Ve
     (Outcome::Done, records.chain(producer_ids).collect())
 }
 
-/// What a new cluster begins with. `random` becomes its name.
+/// The first command of a new cluster. `random` becomes the cluster id.
 #[doc(hidden)]
 pub fn founding_command(random: [u8; 16]) -> Kind {
     founding_at(random, LEVEL)
 }
 
-/// As [`founding_command`], at a level that every founder can do.
+/// As [`founding_command`], at a level that every founder supports.
 #[doc(hidden)]
 pub fn founding_at(random: [u8; 16], level: u32) -> Kind {
     let cluster_id = bytes::Bytes::copy_from_slice(&random);
@@ -208,7 +208,7 @@ fn incapable(id: NodeId, broker: &BrokerRecord, levels: Option<Levels>, level: u
 /// Whether a broker can work in this cluster at all.
 ///
 /// # Errors
-/// Says which levels do not fit, and the way out.
+/// The message names the levels that do not fit, and the remedy.
 pub fn check_registration(state: &State, request: &RegisterBrokerRequest) -> Result<(), String> {
     let level = state.feature_level(VERSION);
     let version = &request.version;
@@ -226,21 +226,22 @@ pub fn check_registration(state: &State, request: &RegisterBrokerRequest) -> Res
     }
 }
 
-/// At which the registries can be recovered, and a coordinator id can be bound to new data.
+/// From this level on, the registries can be recovered, and a coordinator id can be bound to new data.
 pub const LEVEL_OF_RECOVERY: u32 = 8;
-/// At which registrations keep what their broker can do.
+/// From this level on, a registration stores the levels that its broker supports.
 pub const LEVEL_OF_LEVELS: u32 = 4;
-/// At which the cluster's own keys are checked and heeded.
+/// From this level on, the cluster-wide keys are checked and applied.
 pub const LEVEL_OF_CLUSTER_KEYS: u32 = 4;
-/// At which numbers of nodes are given by the registries, never twice.
+/// From this level on, the registries assign node ids, and never one twice.
 pub const LEVEL_OF_NODE_IDS: u32 = 4;
-/// At which other directories take a broker's place only if they know whose place that is.
+/// From this level on, a registration with other directories must know of the registration that it replaces.
 pub const LEVEL_OF_REPLACEMENTS: u32 = 5;
-/// At which `log.durability` is one value for the whole cluster, which every broker and the coordinators go by.
+/// From this level on, `log.durability` has one value, which all brokers and the coordinators use.
 pub const LEVEL_OF_ONE_DURABILITY: u32 = thalweg_proto::LEVEL_OF_ONE_DURABILITY;
-/// At which a log directory that is away takes only those replicas with it that no other directory has.
+/// From this level on, a missing log directory loses only the replicas that no other directory has.
 pub const LEVEL_OF_HELD_REPLICAS: u32 = 6;
-/// At which an unclean election takes a replica whose disk is in doubt only where there is no other.
+/// From this level on, an unclean election chooses a replica with a doubtful disk only if there is no other.
 pub const LEVEL_OF_DOUBTED_LAST: u32 = 6;
-/// At which a topic that becomes `flushed` counts as such for a broker once that has synced what it let count before.
+/// From this level on, a topic that becomes `flushed` counts as such on a broker only once that broker has synced the
+/// records that it counted before.
 pub const LEVEL_OF_SYNCED_CHANGES: u32 = 7;

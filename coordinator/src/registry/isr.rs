@@ -291,7 +291,7 @@ mod tests {
 
     /// The codes: of the whole, then of each partition; the partition afterwards if it has changed.
     fn run(state: &State, request: &AlterIsrRequest) -> (Vec<i32>, Option<Partition>) {
-        // Through the machine's door, so that the command is known to lead here.
+        // Goes through the machine's dispatch, which shows that the command reaches this module.
         let (outcome, records) = crate::registry::decide_command(state, &context(), &Kind::AlterIsr(request.clone()));
         let Outcome::AlteredIsr(answer) = outcome else { panic!("{outcome:?}") };
         let errors = std::iter::once(answer.error).chain(answer.partitions.into_iter().map(|one| one.error));
@@ -321,7 +321,7 @@ mod tests {
         assert_eq!((codes, numbers(&alone.isr), numbers(&alone.elr)), (vec![0, 0], vec![1], vec![2]), "below min ISR");
     }
 
-    /// Goal: every proposal that is not of the present moment, or not possible, changes nothing, and says why.
+    /// Goal: an outdated or invalid proposal changes nothing, and the error says why.
     #[test]
     fn each_reason_to_refuse_a_proposal_has_its_own_code_and_changes_nothing() {
         let good = || wanted(&[1, 2]);
@@ -364,7 +364,7 @@ mod tests {
         let unfit: [(&str, MakeUnfit); 3] = [
             ("fenced", |broker| broker.fenced = true),
             ("stopping", |broker| broker.shutting_down = true),
-            ("another life", |broker| broker.epoch = 99),
+            ("another broker epoch", |broker| broker.epoch = 99),
         ];
         for (what, make_unfit) in unfit {
             let state = state(&[1], |_, brokers| make_unfit(&mut brokers[1]));
@@ -434,7 +434,7 @@ mod tests {
 
     /// A stopping leader keeps the lead only while no other replica is in sync (REPLICATION 3.4, controlled shutdown).
     #[test]
-    fn a_leader_that_stops_hands_over_to_whom_it_lets_in() {
+    fn a_stopping_leader_hands_over_to_the_replica_that_it_adds_to_the_isr() {
         let state = state(&[1], |_, brokers| brokers[0].shutting_down = true);
         let (codes, after) = run(&state, &from_1(vec![wanted(&[1, 3])]));
         let after = after.unwrap();

@@ -228,7 +228,7 @@ impl Key {
         self
     }
 
-    /// With its length, so that what follows cannot run into it.
+    /// Prefixed with its length, so that it is separate from the next part of the key.
     fn text(mut self, text: &str) -> Key {
         self.0.extend_from_slice(&(text.len() as u32).to_be_bytes());
         self.raw(text.as_bytes())

@@ -25,7 +25,7 @@ pub(crate) fn takes_moves(state: &State, id: NodeId) -> bool {
     state.takes_replicas(id) && !resources::has_shortage(state, id)
 }
 
-/// Says that a broker is given no replicas, or is to hold nothing, or may again.
+/// Sets or lifts a broker's cordon and its draining mark.
 pub(crate) fn mark_broker(state: &State, command: &MarkBroker) -> (Outcome, Vec<Record>) {
     let id = NodeId(command.broker_id);
     let Some(stored) = state.broker(id) else { return (unknown(id), Vec::new()) };
@@ -46,7 +46,7 @@ pub(crate) fn mark_broker(state: &State, command: &MarkBroker) -> (Outcome, Vec<
     (Outcome::Done, record.into_iter().collect())
 }
 
-/// Forgets a broker that is gone for good (KIP-500, API 64).
+/// Removes a broker that is permanently gone (KIP-500, API 64).
 pub(crate) fn unregister_broker(state: &State, command: &UnregisterBroker) -> (Outcome, Vec<Record>) {
     let id = NodeId(command.broker_id);
     let Some(stored) = state.broker(id) else { return (unknown(id), Vec::new()) };
@@ -58,7 +58,7 @@ pub(crate) fn unregister_broker(state: &State, command: &UnregisterBroker) -> (O
         return refused(format!("broker {id} is alive and would register anew; stop it first"));
     }
     let removed = Kind::BrokerRemoved(BrokerRemoved { id: id.0 });
-    // Nothing else would know that the number was given.
+    // Without this record, the id could be assigned again.
     let is_kept = state.feature_level(features::VERSION) >= features::LEVEL_OF_NODE_IDS;
     let ids = is_kept.then(|| Kind::NodeIds(tokens::next_ids(state)));
     (Outcome::Done, std::iter::once(removed).chain(ids).map(|kind| Record { kind: Some(kind) }).collect())

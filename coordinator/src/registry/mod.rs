@@ -1,7 +1,8 @@
 //! The registries: a pure, replicated state machine.
 //!
-//! A *command* is what coordinators agree on. Applying it decides, and derives *records*; only records change the state.
-//! The same commands give the same records and the same state on every node, whatever its clock, memory layout or luck.
+//! A *command* is what coordinators agree on. Applying it decides, and derives *records*; only records change the
+//! state. The same commands give the same records and the same state on every node, whatever its clock, memory layout
+//! or random numbers.
 
 pub(crate) mod admission;
 pub(crate) mod adoption;
@@ -86,7 +87,7 @@ pub struct Machine {
     feed_index: u64,
 }
 
-/// How far a machine has come. Stored in one batch with the records (REPLICATION R2).
+/// A machine's position in the Raft log. Stored in one batch with the records (REPLICATION R2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// One past the last entry applied. Raft counts entries from 0.
@@ -137,7 +138,7 @@ impl Machine {
 
     /// Applies one command of the entry at `context.index`.
     ///
-    /// Returns what to answer, and the records that have changed the state.
+    /// Returns the response, and the records that have changed the state.
     ///
     /// # Errors
     /// The node must stop; see [`ApplyError`].
@@ -212,12 +213,12 @@ impl Machine {
     }
 }
 
-/// Success, as contracts say it.
+/// Success in the form of the gRPC contracts.
 pub fn ok() -> KafkaError {
     KafkaError::default()
 }
 
-/// An error, as contracts say it.
+/// An error in the form of the gRPC contracts.
 pub fn error(code: ErrorCode, message: impl Into<String>) -> KafkaError {
     KafkaError { code: i32::from(code.code()), message: message.into() }
 }
@@ -229,5 +230,5 @@ fn above_level(wanted: u32, level: u32) -> outcome::Outcome {
     outcome::Outcome::Refused(error(ErrorCode::UnsupportedVersion, message))
 }
 
-/// Every so many entries nodes compare their state (REPLICATION R8).
+/// The number of entries between two comparisons of the nodes' states (REPLICATION R8).
 pub const HASH_INTERVAL: u64 = 1_000;

@@ -9,7 +9,7 @@ use thalweg_proto::v1::{
 
 use crate::registry::tokens::Admitted;
 
-/// What a command came to. Not stored; the node that proposed the command answers with it.
+/// The result of a command. It is not stored; the node that proposed the command responds with it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     /// Done, or there was nothing to do.

@@ -17,8 +17,9 @@ pub struct Candidate {
 
 /// Replicas of `count` partitions, `factor` each, leaders and followers spread evenly and over racks.
 ///
-/// Brokers stand in a ring in which racks alternate; partition `p` takes `factor` neighbours from a random start plus
-/// `p`, so that each broker leads its share. If the racks have one size, the replicas of a partition lie in as many as there are.
+/// Brokers form a ring in which racks alternate; partition `p` takes `factor` neighbours from a random start plus `p`,
+/// so that each broker leads its share. If the racks have one size, the replicas of a partition lie in as many as there
+/// are.
 ///
 /// Returns an empty list for each partition if `factor` is not within `1..=candidates.len()`.
 pub fn place(candidates: &[Candidate], count: usize, factor: usize, mut seed: Seed) -> Vec<Vec<NodeId>> {
@@ -104,7 +105,7 @@ pub(super) fn even_out_racks(
                 let keeps_enough = |to: usize| !is_away(to) || is_away(from) || has_live_to_spare;
                 let better = (0..brokers.len())
                     .filter(|to| is_free[*to] && cost(*to).0 + 2 <= cost(from).0 && keeps_enough(*to));
-                // Chance breaks ties, or topics of one partition would all take the same broker.
+                // Ties are broken at random, or topics of one partition would all take the same broker.
                 let (_, _, to) = better.map(|to| (cost(to), seed.next_u64(), to)).min()?;
                 Some((place, from, to))
             });

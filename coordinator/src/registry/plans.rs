@@ -1,6 +1,6 @@
 //! Rebalance plans. A plan is a set of moves, which the leading coordinator starts a few at a time.
 //!
-//! Only the plan itself is stored. How far it has come is read off the partitions, so nothing is forgotten with a leader.
+//! Only the plan itself is stored. Its progress is derived from the partitions, so a change of leader loses nothing.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ use super::replicas::election_records;
 use super::state::{State, record_of_partition, topic_id};
 use super::{error, features, handover, topic_values};
 
-/// How far one step has come.
+/// The progress of one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// The partition is where it was when the plan was made.
@@ -34,7 +34,7 @@ pub enum Progress {
     Overtaken,
 }
 
-/// Takes a plan on, if the cluster is still the one that it was made for.
+/// Starts a plan, if the cluster has not changed since it was computed.
 pub(crate) fn start_plan(state: &State, context: &Context, command: &StartPlan) -> (Outcome, Vec<Record>) {
     let refuse = |code, message: String| (Outcome::Refused(error(code, message)), Vec::new());
     if let Some(plan) = state.plan() {
@@ -106,7 +106,8 @@ fn has_automatic(state: &State) -> bool {
     state.feature_level(features::VERSION) >= LEVEL_OF_AUTO_REBALANCE
 }
 
-/// Ends a plan. Its partitions get their preferred leaders; or, cancelled, its moves under way are called off.
+/// Ends a plan, and gives its partitions their preferred leaders. A cancelled plan cancels its moves in progress
+/// instead.
 pub(crate) fn end_plan(state: &State, context: &Context, command: &EndPlan) -> (Outcome, Vec<Record>) {
     let Some(plan) = state.plan().filter(|plan| command.id == 0 || plan.id == command.id) else {
         let message = "there is no plan under way".to_owned();
@@ -180,7 +181,7 @@ fn check(state: &State, context: &Context, step: &PlanStep, is_first: bool) -> R
     if let Some(dead) = step.to.iter().find(|id| !step.from.contains(id) && !state.is_eligible(NodeId(**id))) {
         return changed(&format!("broker {dead}, which it is to go to, is not alive"));
     }
-    // Everything that a single move is refused for.
+    // Runs all the checks of a single move.
     reassignment::decide(state, context, &wanted(step), is_first, false).map(drop)
 }
 

@@ -1,11 +1,11 @@
-//! Moves of partitions between brokers: begun, redirected, called off (REPLICATION 3.4, KIP-455).
+//! Starts, redirects and cancels partition reassignments (REPLICATION 3.4, KIP-455).
 //!
 //! ```text
 //! settled --begin--> moving: replicas = target and removing --all added replicas are in sync--> settled on the target
 //! moving --begin--> moving to another target      moving --cancel--> settled on where it began
 //! ```
-//! The last step of a move is no command: [`Partition::change`] takes it whenever the in-sync replicas allow. A move that
-//! removes the leader ends with that leader's handover.
+//! The last step of a move needs no command: [`Partition::change`] takes it whenever the in-sync replicas allow. A move
+//! that removes the leader ends with that leader's handover.
 
 use std::collections::BTreeSet;
 
@@ -75,7 +75,7 @@ pub(super) fn decide(
         if target.len() < origin.len() {
             prefix_limits::check_replicas(state, name, target.len())?;
         }
-        // The target first: its order is that of preference, and it is what is left when the others go.
+        // The target comes first: it gives the order of preference, and remains when the other replicas are removed.
         let replicas = target.iter().chain(&removing).copied().collect();
         shaped(state, context, topic, partition, replicas, adding, removing)?
     };

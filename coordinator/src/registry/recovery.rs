@@ -21,7 +21,7 @@ use thalweg_proto::v1::{
 use super::state::State;
 use super::{features, schemas, shares, tokens, transactions};
 
-/// Where the old registries end.
+/// The last position of the old registries.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Source {
     pub index: u64,

@@ -98,7 +98,7 @@ pub struct Topic {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// The life of the topic that was committed to.
+    /// The id that the topic had at the commit.
     pub topic_id: Bytes,
     pub offset: i64,
     pub leader_epoch: i32,
@@ -141,14 +141,14 @@ impl State {
         self.brokers.get(&id).is_some_and(|broker| !broker.fenced && !broker.shutting_down)
     }
 
-    /// Whether new replicas may be placed there: eligible, with valid certificates, and no operator has said otherwise.
+    /// Whether new replicas may be placed there: eligible, with valid certificates, and neither cordoned nor draining.
     pub fn takes_replicas(&self, id: NodeId) -> bool {
         self.is_eligible(id)
             && self.brokers.get(&id).is_some_and(|broker| !super::marks::is_closed(broker))
             && !super::resources::has_expired_certificate(self, id)
     }
 
-    /// The moves under way that belong together.
+    /// The rebalance plan in progress.
     pub fn plan(&self) -> Option<&PlanRecord> {
         self.plan.as_deref()
     }
@@ -200,7 +200,7 @@ impl State {
         &self.transactions
     }
 
-    /// Every id below it is given out.
+    /// Every lower producer id is allocated.
     pub fn next_producer_id(&self) -> i64 {
         self.next_producer_id
     }
@@ -214,7 +214,7 @@ impl State {
         self.coordinators.values()
     }
 
-    /// What lets new nodes in; also if it expired lately.
+    /// A join token. Tokens that expired recently are kept too.
     pub fn token(&self, id: &str) -> Option<&TokenRecord> {
         self.tokens.get(id)
     }
@@ -228,7 +228,7 @@ impl State {
         &self.revocations
     }
 
-    /// Every number below these is given out; others may be too, see [`super::tokens::next_ids`].
+    /// All lower node ids are used; others may be too, see [`super::tokens::next_ids`].
     pub fn node_ids(&self) -> NodeIdsRecord {
         self.node_ids
     }
@@ -249,7 +249,7 @@ impl State {
         self.group(group).map_or(0, |group| group.generation_id).max(floor)
     }
 
-    /// Takes a record in. The only way in which a state changes.
+    /// Applies a record. This is the only way to change a state.
     ///
     /// # Errors
     /// A record that no version of this program wrote: the store is damaged, or newer than the program.

@@ -161,7 +161,7 @@ pub(super) fn change(state: &State, context: &Context, command: ChangeStreamsGro
 }
 
 /// Of the other types, only a classic group without members becomes a streams group. Members are stored only with their
-/// first generation, so the session tells of earlier ones.
+/// first generation, so the session reports earlier ones.
 pub(crate) fn check_convertible(state: &State, id: &str, has_new_members: bool) -> Result<(), KafkaError> {
     check_not_share(state, id)?;
     let message = if state.consumers.get(id).is_some() {

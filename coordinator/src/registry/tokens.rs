@@ -1,7 +1,7 @@
-//! Tokens that let new nodes in, and the numbers that those are given.
+//! Join tokens, and the ids that they give to new nodes.
 //!
-//! A number is given once, for ever: to a broker, since others may count on its storage; to a coordinator, since others may
-//! count on its vote (REPLICATION R5).
+//! An id is never assigned twice, because other nodes may rely on a broker's storage and on a coordinator's vote
+//! (REPLICATION R5).
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use super::error;
 use super::outcome::Outcome;
 use super::state::State;
 
-/// The numbers of a node that is let in.
+/// The ids of an admitted node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Admitted {
     /// -1 without the role.
@@ -26,7 +26,7 @@ pub struct Admitted {
     pub coordinator_id: u64,
 }
 
-/// Takes a token in, and forgets those that expired long ago.
+/// Stores a token, and removes those that expired long ago.
 pub(crate) fn create_token(state: &State, context: &Context, command: &CreateToken) -> (Outcome, Vec<Record>) {
     let refuse = |message: String| (Outcome::Refused(error(ErrorCode::InvalidRequest, message)), Vec::new());
     if !(TTL_MS_MIN..=TTL_MS_MAX).contains(&command.ttl_ms) {
@@ -62,7 +62,7 @@ pub(crate) fn revoke_token(state: &State, command: &RevokeToken) -> (Outcome, Ve
     (Outcome::Done, vec![Record { kind: Some(Kind::TokenRemoved(TokenRemoved { id: command.id.clone() })) }])
 }
 
-/// Gives a node that shows a token its numbers.
+/// Assigns ids to a node that presents a token.
 pub(crate) fn admit_node(state: &State, context: &Context, command: &AdmitNode) -> (Outcome, Vec<Record>) {
     let refuse =
         |message: String| (Outcome::Refused(error(ErrorCode::ClusterAuthorizationFailed, message)), Vec::new());
@@ -96,7 +96,7 @@ pub(crate) fn admit_node(state: &State, context: &Context, command: &AdmitNode) 
     (Outcome::Admitted(Admitted { broker_id, coordinator_id }), records.to_vec())
 }
 
-/// Numbers that were never given: beyond all that are there, and all that were given by a token.
+/// Unused ids: above those of all existing nodes, and above all that were assigned through a token.
 pub fn next_ids(state: &State) -> NodeIdsRecord {
     let stored = state.node_ids();
     let brokers = state.brokers().map(|(id, _)| id.0.saturating_add(1)).max().unwrap_or(0);

@@ -1,4 +1,4 @@
-//! Topics: created, grown, deleted.
+//! Creates and deletes topics, and adds partitions.
 
 mod candidates;
 pub(crate) mod readers;
@@ -88,7 +88,7 @@ pub(super) fn create_within(
     (results, records)
 }
 
-/// Deletes topics with all that hangs on them: partitions, configuration, every group's offsets.
+/// Deletes topics with their partitions, their configuration and every group's offsets.
 pub(super) fn delete_topics(
     state: &State,
     topics: &[TopicRef],
@@ -232,7 +232,8 @@ fn plan(
         let brokers = Candidates::of(state);
         let mut factor = topic.replication_factor;
         if grows(state, topic) {
-            // As many as there are brokers now, one that restarts among them; the others come with more brokers.
+            // One replica for each present broker, counting those that are restarting. More are added when brokers
+            // join.
             factor = factor.min(brokers.count()).max(1);
         }
         brokers.check_factor(factor)?;
@@ -258,7 +259,7 @@ fn plan(
     Ok(Placed { id, replicas })
 }
 
-/// The most replicas that a new topic can have now, on brokers that live or restart.
+/// The most replicas that a new topic can have now, on brokers that are alive or restarting.
 pub fn factor_max(state: &State) -> i32 {
     Candidates::of(state).count()
 }
@@ -433,7 +434,7 @@ fn on_live(state: &State, replicas: &[NodeId], min_isr: i32, leader_epoch: Leade
     partition
 }
 
-/// The topic whose name equals this one once '.' and '_' are one; Kafka refuses such a pair, too.
+/// The topic whose name equals this one if '.' and '_' count as one character; Kafka refuses such a pair, too.
 fn colliding<'a>(state: &'a State, created: &'a BTreeMap<String, &str>, name: &str) -> Option<&'a str> {
     state.colliding_topic(name).or_else(|| created.get(&name.replace('.', "_")).copied())
 }

@@ -343,8 +343,8 @@ impl Session {
         state.partitions_on(id).any(|(topic, _, partition)| needs(state, &context, topic, partition, id))
     }
 
-    pub(super) fn connection_lost(&mut self, life: Life) {
-        if let Some(session) = self.brokers.0.get_mut(&life.id) {
+    pub(super) fn connection_lost(&mut self, registered: Life) {
+        if let Some(session) = self.brokers.0.get_mut(&registered.id) {
             session.hearing = Hearing::Lost;
         }
     }

@@ -34,16 +34,16 @@ impl Session {
     }
 }
 
-/// What happens to the leader.
+/// An input of the leader's session.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
     /// A call that waits for [`Effect::Reply`] under the ticket.
     Call(Ticket, Call),
     /// The caller has stopped waiting for the response. If it is a member, it stays in its group.
     Withdrawn(Ticket),
-    /// The connection over which this life of a broker was heard last has ended.
+    /// The connection of this broker registration's last request has closed.
     ConnectionLost(Life),
-    /// The listener of this life of a broker refuses connections.
+    /// The listener of this broker registration refuses connections.
     ConnectionRefused(Life),
     /// A proposed command was applied, and brokers know of it at `feed_index`.
     Settled { proposal: ProposalId, outcome: Outcome, feed_index: u64 },
@@ -78,7 +78,7 @@ pub enum Call {
     ReportLoad(v1::LoadReport),
     /// Of brokers only.
     DescribeLevels,
-    /// Every coordinator can do the level.
+    /// Every coordinator supports the level.
     RaiseLevel {
         level: u32,
         validate_only: bool,
@@ -110,7 +110,7 @@ pub enum Effect {
     Reply(Ticket, Reply),
     /// Try to connect to the broker, and report [`Event::ConnectionRefused`] if it refuses.
     Probe(Life, v1::Endpoint),
-    /// Replicate this; tell the end as [`Event::Settled`].
+    /// Replicate this command, and report its outcome as [`Event::Settled`].
     Propose(ProposalId, v1::Command),
 }
 
@@ -148,8 +148,8 @@ impl From<Event> for events::Event {
         match event {
             Event::Call(ticket, call) => Self::Call(ticket, call.into()),
             Event::Withdrawn(ticket) => Self::Withdrawn(ticket),
-            Event::ConnectionLost(life) => Self::ConnectionLost(life),
-            Event::ConnectionRefused(life) => Self::ConnectionRefused(life),
+            Event::ConnectionLost(registered) => Self::ConnectionLost(registered),
+            Event::ConnectionRefused(registered) => Self::ConnectionRefused(registered),
             Event::Settled { proposal, outcome, feed_index } => {
                 Self::Settled { proposal, outcome: outcome.into(), feed_index }
             }
@@ -196,7 +196,7 @@ impl From<events::Effect> for Effect {
     fn from(effect: events::Effect) -> Self {
         match effect {
             events::Effect::Reply(ticket, reply) => Self::Reply(ticket, reply.into()),
-            events::Effect::Probe(life, endpoint) => Self::Probe(life, endpoint),
+            events::Effect::Probe(registered, endpoint) => Self::Probe(registered, endpoint),
             events::Effect::Propose(proposal, command) => Self::Propose(proposal, command.into()),
         }
     }

@@ -289,7 +289,7 @@ impl Session {
     }
 }
 
-/// The default of Kafka's clients. A member with a longer session has asked for patience.
+/// The default of Kafka's clients. A member with a longer session has asked for a longer wait.
 const USUAL_SESSION_TIMEOUT_MS: u32 = 45_000;
 /// A heartbeat that arrives sooner after a close may have been sent before it.
 const TRANSIT: Duration = Duration::from_millis(200);

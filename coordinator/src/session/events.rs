@@ -8,16 +8,16 @@ use thalweg_proto::v1::transaction_command::Action;
 use super::{Life, ProposalId, Ticket};
 use crate::registry::outcome::Outcome;
 
-/// What happens to the leader.
+/// An input of the leader's session.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
     /// A call that waits for [`Effect::Reply`] under the ticket.
     Call(Ticket, Call),
     /// The caller has stopped waiting for the response. If it is a member, it stays in its group.
     Withdrawn(Ticket),
-    /// The connection over which this life of a broker was heard last has ended.
+    /// The connection of this broker registration's last request has closed.
     ConnectionLost(Life),
-    /// The listener of this life of a broker refuses connections.
+    /// The listener of this broker registration refuses connections.
     ConnectionRefused(Life),
     /// A proposed command was applied, and brokers know of it at `feed_index`.
     Settled { proposal: ProposalId, outcome: Outcome, feed_index: u64 },
@@ -62,7 +62,7 @@ pub enum Call {
     },
     /// Of brokers only.
     DescribeLevels,
-    /// Every coordinator can do the level.
+    /// Every coordinator supports the level.
     RaiseLevel {
         level: u32,
         validate_only: bool,
@@ -86,9 +86,10 @@ impl Call {
         }
     }
 
-    /// Whether asking the next leader the same again has the effect that asking once has, also if the first call had it.
+    /// Whether repeating the call at the next leader has the effect of a single call, even if the first one took
+    /// effect.
     ///
-    /// Not so for the rest: a commit that comes late could undo a newer one, and what was removed already is not found.
+    /// Other calls cannot be repeated: a late commit could undo a newer one, and a repeated deletion finds nothing.
     pub fn can_be_repeated(&self) -> bool {
         match self {
             Call::ReportUnreachable(_)
@@ -116,10 +117,11 @@ impl Call {
         }
     }
 
-    /// Whether a lease is enough to answer it (REPLICATION R6): nothing that safety relies on is granted from sessions alone.
+    /// Whether the leader's lease is enough to answer the call (REPLICATION R6). Safety never relies on a grant from
+    /// the sessions alone.
     ///
-    /// A heartbeat's answer is only as good as the moment, and whatever the member does next is checked where it matters. A
-    /// commit counts once it is in the log, where a leader of the past puts nothing; else it is only refused.
+    /// A heartbeat's response can be outdated anyway, and the member's next action is checked separately. A commit
+    /// counts only once it is in the log, to which a deposed leader cannot write; such a leader can only refuse it.
     pub fn needs_lease_only(&self) -> bool {
         match self {
             Call::Heartbeat(_) | Call::Commit(_) => true,
@@ -156,7 +158,7 @@ pub enum Effect {
     Reply(Ticket, Reply),
     /// Try to connect to the broker, and report [`Event::ConnectionRefused`] if it refuses.
     Probe(Life, v1::Endpoint),
-    /// Replicate this; tell the end as [`Event::Settled`].
+    /// Replicate this command, and report its outcome as [`Event::Settled`].
     Propose(ProposalId, Command),
 }
 

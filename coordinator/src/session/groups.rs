@@ -59,7 +59,7 @@ impl Groups {
         }
     }
 
-    /// Drops a group that becomes a consumer or streams group. Its waiting members are told to join again.
+    /// Drops a group that becomes a consumer or streams group. Its waiting members are asked to join again.
     pub fn dissolve(&mut self, id: &str, out: &mut Vec<Effect>) {
         for (ticket, reply) in self.groups.remove(id).map(Group::dissolve).unwrap_or_default() {
             self.waiting.remove(&ticket);

@@ -1,6 +1,6 @@
-//! Topics that left the number of their replicas to the cluster gain some when brokers join.
+//! Adds replicas, when brokers join, to topics that were created without a replication factor.
 //!
-//! Carried out as a plan like any other: throttled, shown by `thalweg rebalance status`, gone on with by the next leader.
+//! This is an ordinary plan: it is throttled, `thalweg rebalance status` shows it, and the next leader continues it.
 
 use std::collections::BTreeSet;
 
@@ -16,10 +16,10 @@ use crate::registry::state::State;
 use crate::registry::{Machine, configs, features};
 use crate::settings::CoordinatorSettings;
 
-/// When this leadership looks next, and what it has begun.
+/// The time of this leader's next check, and the growth that it has started.
 #[derive(Debug)]
 pub(super) struct Growth {
-    /// `None`: one replica is all that a topic gets.
+    /// `None` if topics get only one replica.
     next_look: Option<MonoTime>,
     begun: Vec<PlanStep>,
 }
@@ -70,7 +70,7 @@ impl Session {
     }
 }
 
-/// What the topics lack that are to grow to `wanted` replicas.
+/// The moves that bring the growing topics to `wanted` replicas.
 fn steps(state: &State, wanted: usize) -> Vec<PlanStep> {
     let growing = BTreeSet::from_iter(state.topics().filter(|(_, topic)| topic.grows).map(|(_, topic)| topic.id));
     // No broker is leaving: emptying them is another plan's work.

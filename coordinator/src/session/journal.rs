@@ -16,7 +16,7 @@ use super::timeline::{EMPTIED, Events, JOINED};
 use crate::registry::state::State;
 use crate::registry::{error, ok};
 
-/// What a group tells its journal, in the order in which it happens.
+/// The events that a group reports to its journal, in order.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Note {
     Joined {
@@ -53,7 +53,7 @@ pub(super) enum Note {
     Reconciled(Vec<(Who, u32)>),
 }
 
-/// A member, as people know it.
+/// The names by which an operator knows a member.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Who {
     pub member_id: String,
@@ -72,7 +72,7 @@ pub(super) enum Departure {
     Disconnected,
     /// It did not join again in time.
     MissedBarrier,
-    /// It was told its generation and never asked for its partitions.
+    /// The member got its generation and never sent SyncGroup.
     NeverSynced,
     /// A consumer group's member exceeded its rebalance timeout.
     RebalanceTimedOut,
@@ -133,7 +133,7 @@ impl Journals {
         }
     }
 
-    /// Takes a group's notes up.
+    /// Adds a group's notes to its journal.
     pub fn take(&mut self, now: MonoTime, group_id: &str, notes: Vec<Note>) {
         if notes.is_empty() {
             return;
@@ -213,7 +213,7 @@ impl Journal {
             Note::Joined { .. } | Note::Left(..) | Note::Changed(..) | Note::Replaced(_) | Note::Emptied => {}
             Note::Opened => {
                 let entry = self.entry(now);
-                // What opened before and was not carried to its end begins anew.
+                // A rebalance that was opened and not completed starts again.
                 if entry.closed_at.take().is_some() {
                     entry.restart_count += 1;
                 }
@@ -391,7 +391,7 @@ impl Session {
     }
 }
 
-/// A client's words are kept as far as a person would read them.
+/// Shortens a client's text to a readable length.
 pub(super) fn shortened(text: &str) -> String {
     text.chars().take(REASON_CHARACTERS_MAX).collect()
 }
@@ -441,7 +441,7 @@ mod tests {
         journals.take(at(at_ms + 25), "g", vec![Note::Assigned(assigned)]);
     }
 
-    fn told(journals: &Journals, at_ms: u64) -> Vec<Rebalance> {
+    fn rebalances_at(journals: &Journals, at_ms: u64) -> Vec<Rebalance> {
         journals.journals["g"].rebalances(MonoTime::default().plus_ms(at_ms))
     }
 
@@ -453,16 +453,23 @@ mod tests {
         round(&mut journals, 100, 1, &[("a", &[0, 1])]);
         journals.take(MonoTime::default().plus_ms(200), "g", vec![Note::Left(who("x"), Departure::SessionExpired)]);
         round(&mut journals, 200, 2, &[("a", &[0]), ("b", &[1])]);
-        let told = told(&journals, 1_000);
-        assert_eq!(told.iter().map(|one| one.generation_id).collect::<Vec<_>>(), [2, 1], "newest first");
-        assert_eq!((told[0].age_ms, told[0].barrier_ms, told[0].assignment_ms), (800, 20, 5));
-        assert_eq!(told[1].barrier_ms, 30, "it counts from its cause");
-        assert_eq!((told[0].causes[0].kind.as_str(), told[1].causes[0].kind.as_str()), ("session expired", "joined"));
-        assert_eq!(told[1].causes[0].reason.len(), REASON_CHARACTERS_MAX);
+        let rebalances = rebalances_at(&journals, 1_000);
+        assert_eq!(rebalances.iter().map(|one| one.generation_id).collect::<Vec<_>>(), [2, 1], "newest first");
+        assert_eq!((rebalances[0].age_ms, rebalances[0].barrier_ms, rebalances[0].assignment_ms), (800, 20, 5));
+        assert_eq!(rebalances[1].barrier_ms, 30, "it counts from its cause");
+        assert_eq!(
+            (rebalances[0].causes[0].kind.as_str(), rebalances[1].causes[0].kind.as_str()),
+            ("session expired", "joined")
+        );
+        assert_eq!(rebalances[1].causes[0].reason.len(), REASON_CHARACTERS_MAX);
         let moved =
             |from: &str, to: &str| MovedPartition { topic: "t".into(), partition: 1, from: from.into(), to: to.into() };
-        assert_eq!((told[0].moved.clone(), told[0].moved_count), (vec![moved("a", "b")], 1), "0 stays where it was");
-        assert_eq!(told[1].moved_count, 2);
+        assert_eq!(
+            (rebalances[0].moved.clone(), rebalances[0].moved_count),
+            (vec![moved("a", "b")], 1),
+            "0 stays where it was"
+        );
+        assert_eq!(rebalances[1].moved_count, 2);
     }
 
     #[test]
@@ -471,19 +478,19 @@ mod tests {
         let closed = Note::Closed { generation_id: 1, protocol: String::new(), member_count: 2 };
         journals.take(MonoTime::default(), "g", vec![Note::Opened, closed]);
         round(&mut journals, 500, 2, &[("a", &[0])]);
-        let told = told(&journals, 525);
-        assert_eq!((told.len(), told[0].restart_count, told[0].generation_id), (1, 1, 2));
-        assert_eq!(told[0].barrier_ms, 520);
+        let rebalances = rebalances_at(&journals, 525);
+        assert_eq!((rebalances.len(), rebalances[0].restart_count, rebalances[0].generation_id), (1, 1, 2));
+        assert_eq!(rebalances[0].barrier_ms, 520);
     }
 
-    /// Goal: a group that never rests, and ever new groups, take bounded memory.
+    /// Goal: memory stays bounded with a group that rebalances constantly, and with ever new groups.
     #[test]
     fn the_oldest_are_forgotten() {
         let mut journals = Journals::new(MonoTime::default());
         for i in 0..100 {
             round(&mut journals, 100 * i, i32::try_from(i).unwrap(), &[("a", &[0])]);
         }
-        let kept: Vec<i32> = told(&journals, 10_000).iter().map(|one| one.generation_id).collect();
+        let kept: Vec<i32> = rebalances_at(&journals, 10_000).iter().map(|one| one.generation_id).collect();
         assert_eq!(kept, (80..100).rev().collect::<Vec<_>>());
         for i in 0..GROUPS_MAX + 50 {
             journals.take(MonoTime::default().plus_ms(20_000 + i as u64), &format!("g{i}"), vec![Note::Opened]);

@@ -9,7 +9,7 @@ use crate::registry::outcome::Outcome;
 use crate::registry::{Machine, configs, features, ok};
 
 impl Session {
-    /// Of every registered broker: what its registration says, or else what it says with its heartbeats.
+    /// The levels of each registered broker, from its registration or else from its heartbeats.
     pub(super) fn broker_levels(&self, machine: &Machine) -> Vec<NodeLevels> {
         let described = machine.state().brokers().map(|(id, broker)| {
             let levels = broker.levels.or_else(|| self.brokers.levels(id));
@@ -51,7 +51,7 @@ impl Session {
         self.propose(Purpose::RaiseLevel { ticket, level }, Kind::RaiseLevel(command), out);
     }
 
-    /// The new level may have brought a value that all nodes go by.
+    /// The new level may have introduced a setting on which all nodes must agree.
     pub(super) fn settle_common(&mut self, machine: &Machine, out: &mut Vec<Effect>) {
         let (min_isr, durability) = (self.settings.default_min_isr, self.settings.default_durability);
         if let Some(change) = configs::set_missing_common(machine.state(), min_isr, durability) {

@@ -54,11 +54,11 @@ use crate::registry::context::{Context, Seed};
 use crate::registry::subscription;
 use crate::settings::CoordinatorSettings;
 
-/// Names one call that waits for an answer. Chosen by the caller, never twice.
+/// Identifies a call that waits for its response. The caller chooses it, and never reuses one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// Names one command on its way through Raft.
+/// Identifies a proposed command until its outcome is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProposalId(pub u64);
 
@@ -116,7 +116,7 @@ enum Purpose {
     Unwatched,
 }
 
-/// The leader's sessions. Lives as long as one leadership.
+/// The leader's sessions. They last for one leadership.
 pub struct Session {
     settings: CoordinatorSettings,
     brokers: brokers::BrokerSessions,
@@ -191,7 +191,7 @@ impl Session {
         self.groups.rebalance_count()
     }
 
-    /// To think a command through that is not proposed yet.
+    /// The context for trying a command before it is proposed.
     fn context(&self, machine: &Machine) -> Context {
         Context {
             index: machine.progress().next_index,

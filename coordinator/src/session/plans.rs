@@ -1,6 +1,6 @@
-//! Carries a plan out: begins its moves a few at a time, and ends it when all are done.
+//! Executes a plan: starts its moves a few at a time, and ends it when all are done.
 //!
-//! Nothing here outlives the leadership but what the registries say; the next leader goes on from that.
+//! Only the registries outlast the leadership, and the next leader continues from them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -16,14 +16,14 @@ use crate::registry::outcome::Outcome;
 use crate::registry::plans::{Progress, awaited_handovers, progress, wanted};
 use crate::registry::state::State;
 
-/// What this leadership knows of the plan under way.
+/// This leader's state of the plan in progress.
 #[derive(Debug, Default)]
 pub(super) struct PlanRun {
     /// A command of the plan is under way.
     is_settling: bool,
-    /// The plan that the rest is about.
+    /// The plan to which the other fields refer.
     id: u64,
-    /// Moves that were refused when they were to begin: they are left out.
+    /// The moves whose start was refused. They are skipped.
     refused: BTreeSet<(String, i32)>,
     steps: OpenSteps,
     /// Set when all moves are done, and the leaders have been asked to hand over.
@@ -105,7 +105,7 @@ enum Next {
     End,
 }
 
-/// The unfinished steps by their position in the plan, so that a look does not read the whole plan.
+/// The unfinished steps by their position in the plan, so that a check does not read the whole plan.
 #[derive(Debug, Default)]
 struct OpenSteps {
     begun: Vec<usize>,
@@ -201,7 +201,8 @@ fn newcomers(step: &PlanStep) -> impl Iterator<Item = NodeId> + '_ {
 const LOOK_INTERVAL_MS: u64 = 200;
 /// Partitions that one broker sends at a time.
 const SENDS_PER_BROKER_MAX: usize = 64;
-/// Replicas under way to one broker at a time. They share its limit; more at a time would only end later, all of them.
+/// The most replicas that one broker receives at a time. They share its throttle, so more would only make all of them
+/// finish later.
 const ARRIVALS_PER_BROKER_MAX: usize = 4;
 /// Moves that one command begins.
 const BEGUN_AT_ONCE_MAX: usize = 256;

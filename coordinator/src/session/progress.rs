@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_quiet_is_forgotten_and_there_is_a_limit() {
+    fn idle_entries_are_forgotten_and_their_number_is_limited() {
         let mut progress = Progress::default();
         for partition in 0..i32::try_from(PARTITIONS_MAX).unwrap() + 10 {
             commit(&mut progress, 0, partition, 0);

@@ -35,8 +35,10 @@ impl ReachReport {
     /// Keeps only registered brokers, which bounds its size.
     pub fn new(state: &State, request: &BrokerHeartbeatRequest) -> ReachReport {
         let current = |peers: &[IsrMember]| -> BTreeSet<Life> {
-            let lives = peers.iter().map(|peer| Life { id: NodeId(peer.broker_id), epoch: peer.broker_epoch });
-            lives.filter(|life| state.broker(life.id).is_some_and(|stored| stored.epoch == life.epoch)).collect_tree()
+            let registrations = peers.iter().map(|peer| Life { id: NodeId(peer.broker_id), epoch: peer.broker_epoch });
+            registrations
+                .filter(|registered| state.broker(registered.id).is_some_and(|stored| stored.epoch == registered.epoch))
+                .collect_tree()
         };
         ReachReport { reached: current(&request.reached_brokers), unreached: current(&request.unreached_brokers) }
     }
@@ -160,8 +162,13 @@ impl Session {
 
     /// `None` if `follower` has no verdict on the present registration of `leader`.
     fn reaches(&self, state: &State, follower: NodeId, leader: NodeId) -> Option<bool> {
-        let (report, life) = (self.brokers.reach(follower)?, Life { id: leader, epoch: state.broker(leader)?.epoch });
-        if report.unreached.contains(&life) { Some(false) } else { report.reached.contains(&life).then_some(true) }
+        let (report, registered) =
+            (self.brokers.reach(follower)?, Life { id: leader, epoch: state.broker(leader)?.epoch });
+        if report.unreached.contains(&registered) {
+            Some(false)
+        } else {
+            report.reached.contains(&registered).then_some(true)
+        }
     }
 }
 

@@ -13,7 +13,7 @@ pub(super) struct Ownership<T> {
     pub previous_epoch: i32,
     /// The items that it may use, each with the epoch at which it got it.
     pub assigned: BTreeMap<T, i32>,
-    /// The items that it was told to give up and may still use.
+    /// The items that it was asked to give up and may still use.
     pub revoking: BTreeMap<T, i32>,
     pub target: BTreeSet<T>,
     /// For the revocation, or for a classic member's next JoinGroup or SyncGroup.

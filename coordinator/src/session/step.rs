@@ -24,8 +24,8 @@ impl Session {
             match event {
                 Event::Call(ticket, call) => self.call(now, machine, ticket, call, out),
                 Event::Withdrawn(ticket) => self.withdraw(now, ticket),
-                Event::ConnectionLost(life) => self.connection_lost(life),
-                Event::ConnectionRefused(life) => self.connection_refused(now, machine, life, None, out),
+                Event::ConnectionLost(registered) => self.connection_lost(registered),
+                Event::ConnectionRefused(registered) => self.connection_refused(now, machine, registered, None, out),
                 Event::Settled { proposal, outcome, feed_index } => {
                     if let Some(purpose) = self.proposals.remove(&proposal) {
                         self.settled(now, machine, purpose, outcome, feed_index, out);

@@ -61,8 +61,8 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// Opens the store and serves. Returns once it answers, if it is the only voter; otherwise it finds its place among the
-    /// others by and by, and [`Coordinator::failed`] tells if there is none for it.
+    /// Opens the store and starts serving. A sole voter returns once it answers requests. Any other node joins its
+    /// cluster in the background, and [`Coordinator::failed`] reports if it cannot.
     ///
     /// Must run on a tokio runtime; one of its own keeps other load from starving Raft.
     ///
@@ -118,7 +118,7 @@ impl Coordinator {
         Coordinator::start_beside(Host::default(), config, timing, store, clock, tls).await
     }
 
-    /// As [`Coordinator::start_guarded`], with what its host knows.
+    /// As [`Coordinator::start_guarded`], with further inputs from the hosting process.
     ///
     /// # Errors
     /// As [`Coordinator::start`].
@@ -323,7 +323,7 @@ impl Coordinator {
         self.local_addr
     }
 
-    /// What this node has applied, to read.
+    /// The state that this node has applied, for reading.
     pub fn shared(&self) -> &Arc<Shared> {
         &self.shared
     }
@@ -356,8 +356,8 @@ impl Coordinator {
         *self.me.broker.lock() = Some(id.unwrap_or(NodeId(-1)));
     }
 
-    /// Returns when this node cannot go on, and why: its disk failed, its state differs from the others', or there is no
-    /// place for it in the cluster. The process should end then; going on would answer nothing.
+    /// Returns when this node cannot continue, with the reason: its disk failed, its state differs from the others', or
+    /// the cluster refuses it. The process should then exit, because it can answer no request.
     pub async fn failed(&self) -> String {
         tokio::select! {
             biased;
@@ -399,11 +399,12 @@ impl Coordinator {
         }
     }
 
-    /// Hands the lead over if it has it, stops serving, then Raft. Nothing that was answered is lost, with or without it.
+    /// Transfers the leadership if this node leads, stops the services, and then stops Raft. No acknowledged change is
+    /// lost, even without this call.
     pub async fn shutdown(mut self) {
         let metrics = self.raft.server_metrics();
         let leads = metrics.borrow_watched().state.is_leader();
-        // What has failed cannot hand over; the others elect all the same.
+        // A failed node cannot transfer the leadership; the others hold an election instead.
         if leads
             && may_be_asked(&self.raft)
             && self.members.membership().voter_ids().count() > 1
@@ -415,18 +416,19 @@ impl Coordinator {
         let others = membership.nodes().filter(|(id, _)| **id != self.me.node_id);
         futures_util::future::join_all(others.map(|(_, node)| self.members.network.announce_stop(&node.address))).await;
         self.stop.cancel();
-        // Subscriptions never end by themselves, and the server waits for what is open.
+        // Subscriptions never end by themselves, and the server waits for open calls.
         self.shared.feed.close();
         self.shared.schema_feed.close();
-        // Others still ask us; Raft calls it an error when it is asked after its end. A call that waits for Raft ends with Raft.
+        // Other nodes still send requests, and Raft logs an error for each after it has stopped. A call that waits for
+        // Raft ends with Raft.
         if let Some(mut serving) = self.serving.take() {
             match tokio::time::timeout(CALLS_END_WITHIN, &mut serving).await {
                 Ok(ended) => report_panic(ended),
                 Err(_) => self.tasks.push(serving),
             }
         }
-        // Bounded: after a failure something may wait for what never comes, and a process that does not end is not started again.
-        // What is left behind ends with the runtime; the store is as after a crash.
+        // The wait is bounded: after a failure a task may wait for ever, and a process that does not exit is not
+        // restarted. Remaining tasks end with the runtime, and leave the store as a crash would.
         match tokio::time::timeout(STOPS_WITHIN, self.raft.shutdown()).await {
             Ok(Ok(())) => {}
             Ok(Err(cause)) => error!(%cause, "Raft did not stop cleanly"),

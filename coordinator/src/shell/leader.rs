@@ -41,7 +41,7 @@ use crate::session::events::{Call, Effect, Event, Reply};
 use crate::session::{Life, ProposalId, Session, Ticket};
 use crate::settings::CoordinatorSettings;
 
-/// A call and where its answer goes.
+/// A call and the channel for its response.
 struct Asked {
     ticket: Ticket,
     call: Call,
@@ -64,7 +64,7 @@ pub(crate) enum CallError {
 /// A read of the session and the registries between two steps.
 type Read = Box<dyn FnOnce(&Session, &Machine) + Send>;
 
-/// The way to the present leader's sessions, if this node leads.
+/// The handle to the sessions, while this node leads.
 #[derive(Clone)]
 pub struct Sessions {
     entrance: watch::Receiver<Option<Entrance>>,
@@ -86,7 +86,7 @@ impl Sessions {
     pub(crate) async fn call(&self, call: Call) -> Result<Reply, ProposeError> {
         self.forward(call, None).await.map_err(|error| match error {
             CallError::Failed(cause) => cause,
-            // Only a call with a stamp is refused so.
+            // Only a call with a stamp gets this refusal.
             CallError::Fenced(_) => ProposeError::Unknown,
         })
     }
@@ -138,7 +138,7 @@ impl Sessions {
 }
 
 impl Asked {
-    /// It has not been looked at, so it can safely be asked elsewhere.
+    /// The session has not seen the call, so it can safely be sent to another node.
     fn turn_away(self) {
         drop(self.reply.send(Err(ProposeError::NotLeader { leader: None }.into())));
     }
@@ -162,11 +162,11 @@ async fn send_paced(replies: Vec<(oneshot::Sender<Answer>, Reply)>) {
 }
 
 /// Returns the broker if its listener refuses the connection. No other failure shows that the process has ended.
-async fn probe(life: Life, endpoint: Endpoint) -> Option<Life> {
+async fn probe(registered: Life, endpoint: Endpoint) -> Option<Life> {
     let port = u16::try_from(endpoint.port).ok()?;
     let connecting = names::connect(&endpoint.host, port);
     let outcome = tokio::time::timeout(PROBE_TIMEOUT, connecting).await.ok()?;
-    outcome.is_err_and(|cause| cause.kind() == std::io::ErrorKind::ConnectionRefused).then_some(life)
+    outcome.is_err_and(|cause| cause.kind() == std::io::ErrorKind::ConnectionRefused).then_some(registered)
 }
 
 struct Withdrawal {
@@ -177,13 +177,13 @@ struct Withdrawal {
 impl Drop for Withdrawal {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket {
-            // One message for each call at most; after the leadership ended there is nothing to withdraw from.
+            // At most one message for each call. After the leadership has ended, there is nothing to withdraw.
             let _ = self.notices.send(Event::Withdrawn(ticket));
         }
     }
 }
 
-/// Leads whenever Raft says so.
+/// Runs the sessions whenever Raft makes this node the leader.
 pub struct LeaderRunner {
     pub node_id: u64,
     /// How others reach this node.
@@ -198,11 +198,11 @@ pub struct LeaderRunner {
     pub stop: CancellationToken,
 }
 
-/// What came of the commands of one step.
+/// The outcomes of one step's commands.
 type Proposed = (Vec<ProposalId>, Result<Answers, ProposeError>);
 
 impl LeaderRunner {
-    /// The way in, and the task to spawn; the task ends with `stop`.
+    /// Returns the handle, and the task to spawn. The task ends with `stop`.
     pub fn start(self) -> (Sessions, impl Future<Output = ()> + Send) {
         let (opener, entrance) = watch::channel(None);
         (Sessions { entrance, tickets: Arc::default() }, self.run(opener))
@@ -313,7 +313,8 @@ impl LeaderRunner {
         Ok(())
     }
 
-    /// The highest that every founder can do. One that is away now and cannot do it says so and stops when it is back.
+    /// The highest level that every founder supports. A founder that is down now and lacks the level stops with an
+    /// error when it returns.
     async fn founding_level(&self) -> u32 {
         let founders = self.members.describe_levels().await;
         let levels = founders.iter().filter_map(|node| match node.levels {
@@ -355,7 +356,7 @@ impl LeaderRunner {
                                     Event::Settled { proposal, outcome, feed_index }
                                 }));
                             }
-                            // What was asked may or may not have happened; a new leadership finds out from the registries.
+                            // The outcome of the command is unknown. The next leadership learns it from the registries.
                             Err(_) if self.members.has_handed_over(term) => return,
                             Err(cause) => return warn!(%cause, "a command came to no outcome"),
                         }
@@ -411,7 +412,7 @@ impl LeaderRunner {
                             drop(waiting.send(Ok(reply)));
                         }
                     }
-                    Effect::Probe(life, endpoint) => probes.push(Box::pin(probe(life, endpoint))),
+                    Effect::Probe(registered, endpoint) => probes.push(Box::pin(probe(registered, endpoint))),
                     Effect::Propose(id, command) => {
                         self.log_fencing(&command);
                         proposals.push(id);
@@ -437,7 +438,7 @@ impl LeaderRunner {
         }
     }
 
-    /// A broker that stops in order has said so first.
+    /// A broker in a controlled shutdown has announced that before.
     fn log_fencing(&self, command: &thalweg_proto::metadata::Command) {
         let Some(Kind::FenceBroker(fencing)) = &command.kind else { return };
         let broker = thalweg_model::NodeId(fencing.broker_id);
@@ -454,11 +455,11 @@ impl LeaderRunner {
         self.confirm_once(term, lease_is_enough).await
     }
 
-    /// Asks a majority whether this node leads, or is content with what it said a moment ago.
+    /// Asks a majority to confirm this node's leadership, unless a recent confirmation is enough.
     async fn confirm_once(&self, term: u64, lease_is_enough: bool) -> Result<(), ProposeError> {
         if lease_is_enough {
             confirm_lease(&self.raft).await?;
-            // Asked afterwards: a handover that begins only now does not make what was confirmed untrue.
+            // Checked afterwards: a transfer that begins only now does not invalidate the confirmation.
             if !self.members.has_handed_over(term) {
                 return Ok(());
             }
@@ -492,8 +493,8 @@ impl LeaderRunner {
         }
     }
 
-    /// Returns once this node does not lead in `term` any more: whether Raft goes on without it. What Raft said last still names
-    /// it as the leader when Raft itself has ended.
+    /// Returns once this node no longer leads in `term`, and whether Raft is still running. After Raft has stopped, its
+    /// last metrics still name this node as the leader.
     async fn wait_for_end(&self, term: u64) -> bool {
         let mut raft = self.raft.server_metrics();
         loop {

@@ -8,7 +8,7 @@ use thalweg_world::sync::RwLock;
 
 use super::{Batch, KvStore, Op, Snapshots, Space, View, Visit};
 
-/// Forgets everything with the process. [`MemStore::power_cut`] gives what a disk would have kept.
+/// Keeps its data only in memory. [`MemStore::power_cut`] returns the data that a disk would have kept.
 pub struct MemStore {
     inner: RwLock<Inner>,
     snapshots: Snapshots,

@@ -45,7 +45,7 @@ impl Space {
     }
 }
 
-/// Changes that happen together or not at all.
+/// An atomic set of changes.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
     pub ops: Vec<(Space, Op)>,
@@ -69,7 +69,7 @@ impl Batch {
 /// Called with each key and value; `false` ends the scan.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> io::Result<bool>;
 
-/// Reads of one moment.
+/// A consistent view for reading.
 pub trait View {
     /// # Errors
     /// The disk failed or its contents are damaged.
@@ -119,6 +119,6 @@ pub trait KvStore: View + Send + Sync + 'static {
     /// The disk failed.
     fn view(&self) -> io::Result<Box<dyn View + '_>>;
 
-    /// Where snapshots lie.
+    /// The store's snapshot files.
     fn snapshots(&self) -> &Snapshots;
 }

@@ -161,7 +161,7 @@ fn a_move_grows_waits_for_the_newcomers_and_ends_in_one_step() {
 }
 
 #[test]
-fn those_who_go_stay_until_those_who_stay_are_enough() {
+fn removed_replicas_stay_until_the_target_has_min_isr() {
     let mut world = World::new(&[1, 2, 3]);
     world.fence(3);
     assert_eq!(world.move_to(&[3, 4]), 0);
@@ -234,7 +234,7 @@ fn more_replicas_for_a_while_do_not_raise_what_a_write_needs() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_and_changes_nothing() {
+fn an_invalid_reassignment_is_refused_and_changes_nothing() {
     let mut world = World::new(&[1, 2, 3]);
     let before = world.machine.state().clone();
     for (replicas, is_fixed, code, reason) in [
@@ -266,7 +266,7 @@ fn from_level_12_a_move_may_leave_fewer_replicas_than_the_minimum() {
 }
 
 #[test]
-fn an_unclean_election_takes_no_newcomer_while_an_old_replica_lives() {
+fn an_unclean_election_takes_no_added_replica_while_an_original_one_is_alive() {
     let mut world = World::new(&[1, 2]);
     world.move_to(&[3, 4]);
     world.fence(1);
@@ -374,7 +374,7 @@ proptest! {
     /// commit is on the in-sync replicas, a replica that is taken away forgets, and one that joins has copied. Every
     /// electable replica must hold everything, at every step; when all live again there is a leader, and the move ends.
     #[test]
-    fn whoever_may_lead_has_every_committed_record(steps in prop::collection::vec(step(), 1..60)) {
+    fn every_electable_replica_has_every_committed_record(steps in prop::collection::vec(step(), 1..60)) {
         let mut world = World::new(&[1, 2, 3]);
         let mut holders: BTreeSet<NodeId> = world.partition().isr.iter().copied().collect();
         for step in steps {

@@ -101,7 +101,7 @@ fn numbers_of_nodes_are_never_given_twice() {
 }
 
 #[test]
-fn a_token_lets_in_until_it_expires_or_is_revoked_and_says_which() {
+fn a_token_admits_nodes_until_it_expires_or_is_revoked_and_says_which() {
     let mut cluster = Cluster::new(features::LEVEL);
     assert_eq!(cluster.token("a", 60_000), Outcome::Done);
     cluster.time_ms += 59_999;

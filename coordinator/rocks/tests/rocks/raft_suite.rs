@@ -29,7 +29,7 @@ async fn the_store_keeps_rafts_contract() {
 }
 
 #[test]
-fn a_second_opener_is_told_why_it_cannot() {
+fn a_second_open_fails_with_the_reason() {
     let dir = tempfile::tempdir().unwrap();
     let _first = RocksStore::open(dir.path()).unwrap();
     let Err(cause) = RocksStore::open(dir.path()) else { panic!("two processes share a store") };

@@ -22,7 +22,7 @@ pub(super) struct Planning<'a> {
 }
 
 impl Planning<'_> {
-    /// The brokers above the limit that no cordon holds still, the fullest first.
+    /// The uncordoned brokers above the limit, the fullest first.
     pub fn full_brokers(&self) -> Vec<NodeId> {
         let is_full = |id: &NodeId| {
             self.state.is_eligible(*id)
@@ -93,7 +93,8 @@ impl Planning<'_> {
             planned.to.iter().for_each(|id| *gains.entry(*id).or_default() += 1);
             planned.from.iter().for_each(|id| *gains.entry(*id).or_default() -= 1);
         }
-        // So can traffic, which ranks above the counts. The plan must lower the sum of their squares.
+        // Traffic, which ranks above the counts, can keep a broker light too. So the plan must lower the sum of the
+        // counts' squares.
         if gains.iter().map(|(id, gain)| gain * (2 * count(id) as isize + gain)).sum::<isize>() >= 0 {
             return None;
         }

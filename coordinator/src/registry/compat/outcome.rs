@@ -11,7 +11,7 @@ use crate::registry::ok;
 use crate::registry::outcome::Outcome as Own;
 use crate::registry::tokens::Admitted;
 
-/// What a command came to. Not stored; the node that proposed the command answers with it.
+/// The result of a command. It is not stored; the node that proposed the command responds with it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     /// Done, or there was nothing to do.

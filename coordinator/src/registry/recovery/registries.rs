@@ -1,4 +1,4 @@
-//! What a recovery does with each registry, and what the operator is told before it.
+//! What a recovery does with each registry, and how the prompt explains that to the operator.
 //!
 //! A new kind of record does not compile until it has an arm in [`Registry::of`] and in [`super::reset`], and a new table does not
 //! until [`State::all_records`] puts it into backups. The tests then check that a restore does what the registry's [`Origin`] says,

@@ -108,11 +108,11 @@ fn a_recovery_repeats_no_id_and_no_position() {
     apply(&mut used, vec![schema(100_000_000, 1, "a")]).unwrap();
     let recovered_before = [restored(&used, 0), restored(&at_level(11), 0)];
     for backup in [at_level(11), at_level(12), used].into_iter().chain(recovered_before) {
-        let lives = Vec::from_iter((2_000..=2_060).map(|seconds| restored(&backup, seconds)));
-        assert!(lives.iter().all(|life| life.schemas.entries().eq(backup.schemas.entries())));
-        let revisions = std::iter::once(&backup).chain(&lives).map(|life| position(life).revision);
+        let restores = Vec::from_iter((2_000..=2_060).map(|seconds| restored(&backup, seconds)));
+        assert!(restores.iter().all(|one| one.schemas.entries().eq(backup.schemas.entries())));
+        let revisions = std::iter::once(&backup).chain(&restores).map(|one| position(one).revision);
         assert!(revisions.is_sorted_by(|earlier, later| earlier + 50 < *later));
-        let mut ids = Vec::from_iter(lives.iter().map(|life| head(life).last_id));
+        let mut ids = Vec::from_iter(restores.iter().map(|one| head(one).last_id));
         ids.sort_unstable();
         assert!(ids.is_sorted_by(|lower, higher| lower + 50_000 < *higher), "{ids:?}");
         // Below the level, no head is stored and the backup has assigned no id.

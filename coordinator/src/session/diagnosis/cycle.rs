@@ -67,7 +67,7 @@ impl Cycle {
         }
     }
 
-    /// For how long a record may wait; `None` while the cycle is unknown.
+    /// How long a record may wait before it is overdue; `None` while the cycle is unknown.
     pub fn patience_ms(&self, now: MonoTime) -> Option<i64> {
         let repeated_ms = kept_ms(now, self.longest[0]).min(kept_ms(now, self.longest[1]));
         let cycle_ms = self.recent_ms?.max(repeated_ms);
@@ -100,7 +100,7 @@ impl Cycle {
             return whole_ms.or(Some(waited_ms).filter(|ms| *ms >= UNKNOWN_CYCLE_MS / 2));
         };
         let ms = waited_ms.min(unmoved_ms.unwrap_or(i64::MAX));
-        // An outage that ended with a restart is no part of the group's rhythm.
+        // An outage that ended with a restart is no part of the group's cycle.
         Some(if ms > patience_ms { ms.min(settled_ms) } else { ms })
     }
 }
@@ -112,7 +112,7 @@ fn kept_ms(now: MonoTime, (ms, at): (i64, MonoTime)) -> i64 {
 
 /// Six times the default `auto.commit.interval.ms`.
 pub(super) const PATIENCE_MS_MIN: i64 = 30_000;
-/// The patience with members whose cycle is unknown.
+/// The allowed wait while the members' cycle is unknown.
 pub(super) const UNKNOWN_CYCLE_MS: i64 = 600_000;
 /// Commits within this time are one round.
 const ROUND_MS: i64 = 4_000;

@@ -40,7 +40,7 @@ impl<'a> Facts<'a> {
             return None;
         }
 
-        // A job that starts or stops gets its patience anew, but not one that does so again and again.
+        // The allowed wait restarts when a job starts or stops, unless the job does so repeatedly.
         let is_restarting = self.restarts(waited_ms).is_some();
         let counted_ms = if is_restarting { waited_ms } else { waited_ms.min(self.phase_ms()) };
         let is_absent = self.membership.members.is_empty() && !is_restarting;
@@ -98,7 +98,7 @@ impl<'a> Facts<'a> {
         log.waiting_ms(self.now, log.end_before(self.now, reading_ms - REPORT_DELAY_MS)).min(reading_ms)
     }
 
-    /// The patience that the cycle gives; the least while that is unknown.
+    /// The allowed wait that follows from the cycle; the minimum while the cycle is unknown.
     pub fn patience_ms(&self) -> i64 {
         let least_ms = if self.membership.is_streams { STREAMS_PATIENCE_MS_MIN } else { PATIENCE_MS_MIN };
         self.cycle_patience_ms.unwrap_or(0).max(least_ms)

@@ -232,8 +232,8 @@ impl Group {
         api_version: i32,
     ) {
         let is_leader = self.leader.as_deref() == Some(id);
-        // From version 9 on, a leader is told to skip the assignment. Earlier versions get another leader id, which has
-        // the same effect (KIP-814).
+        // From version 9 on, the response asks a leader to skip the assignment. Earlier versions get another leader id,
+        // which has the same effect (KIP-814).
         let knows_skip = api_version >= SKIP_ASSIGNMENT_SINCE;
         let mut answer = self.joined(id, is_leader && knows_skip);
         answer.skip_assignment = is_leader && knows_skip;

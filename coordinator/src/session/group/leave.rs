@@ -67,8 +67,8 @@ impl Group {
         true
     }
 
-    /// A successor that died in its JoinGroup would hold the barrier for a whole session. It has no partitions, so its removal is
-    /// harmless even if it lives.
+    /// A successor that died in its JoinGroup would hold the barrier for a whole session. It has no partitions, so its
+    /// removal is harmless even if it is alive.
     fn drop_abandoned_joins(&mut self, cx: &mut Cx<'_>) {
         let is_abandoned = |member: &Member| member.is_new && member.joining.is_none() && member.instance_id.is_none();
         let abandoned = self.members.iter().filter(|(_, member)| is_abandoned(member));

@@ -91,7 +91,7 @@ fn a_lease_that_runs_out_fences_and_a_heartbeat_brings_the_broker_back() {
 
 /// Goal: a broker that was cut off does not lead in its old epoch until its feed catches up. Method: its heartbeat is first.
 #[test]
-fn a_broker_that_was_fenced_is_let_in_once_it_has_heard_of_it() {
+fn a_broker_is_unfenced_once_its_metadata_includes_the_fencing() {
     let mut leader = Leader::new();
     let (one, two) = (leader.live(1), leader.live(2));
     leader.create(1, 2);
@@ -151,7 +151,7 @@ fn a_broker_that_has_synced_a_topic_since_it_became_flushed_is_remembered_once()
 }
 
 #[test]
-fn another_process_is_refused_while_the_first_lives_but_the_same_storage_is_not() {
+fn another_process_is_refused_while_the_first_runs_but_the_same_storage_is_not() {
     let mut leader = Leader::new();
     let one = leader.live(1);
     let stranger = RegisterBrokerRequest {
@@ -160,17 +160,17 @@ fn another_process_is_refused_while_the_first_lives_but_the_same_storage_is_not(
     };
     assert_eq!(code(&leader.register(stranger.clone()).error), 101);
     let twin = RegisterBrokerRequest { incarnation: 1, ..stranger.clone() };
-    assert_eq!(code(&leader.register(twin).error), 101, "as many lives, but in other directories");
+    assert_eq!(code(&leader.register(twin).error), 101, "the same incarnation, but in other directories");
     let again = leader.register(registration(1, 1));
     assert_eq!((code(&again.error), again.broker_epoch), (0, one.broker_epoch), "the same request, the same answer");
     assert_eq!(code(&leader.register(registration(1, 2)).error), 101, "on a copy: the first is still heard");
-    leader.event(Event::ConnectionLost(life(&one)));
+    leader.event(Event::ConnectionLost(registration_of(&one)));
     let next = leader.register(registration(1, 2));
     assert_eq!(code(&next.error), 0, "it holds the lock on the directories, so the first has ended");
     assert!(next.broker_epoch > one.broker_epoch);
     let stale = leader.beat(one);
     assert_eq!((code(&stale.error), stale.fenced), (77, true));
-    assert_eq!(code(&leader.register(registration(1, 1)).error), 119, "an older life");
+    assert_eq!(code(&leader.register(registration(1, 1)).error), 119, "an older incarnation");
     let known = beat(&next);
     assert!(!leader.beat(known).fenced);
     assert_eq!(code(&leader.register(RegisterBrokerRequest { incarnation: 3, ..stranger.clone() }).error), 101);
@@ -181,7 +181,7 @@ fn another_process_is_refused_while_the_first_lives_but_the_same_storage_is_not(
 }
 
 #[test]
-fn an_unknown_broker_is_told_to_register() {
+fn an_unknown_broker_is_asked_to_register() {
     let mut leader = Leader::new();
     let answer = leader.beat(BrokerHeartbeatRequest { broker_id: 5, broker_epoch: 1, ..Default::default() });
     assert_eq!(code(&answer.error), 102);
@@ -246,7 +246,7 @@ fn a_new_leader_gives_every_broker_a_full_lease() {
     assert_eq!(leader.partitions(), [(-1, vec![], vec![1])]);
 }
 
-fn life(beat: &BrokerHeartbeatRequest) -> Life {
+fn registration_of(beat: &BrokerHeartbeatRequest) -> Life {
     Life { id: thalweg_model::NodeId(beat.broker_id), epoch: beat.broker_epoch }
 }
 
@@ -261,7 +261,7 @@ fn report(reporter: &BrokerHeartbeatRequest, suspect: &BrokerHeartbeatRequest) -
 
 impl Leader {
     /// (code, fenced)
-    fn told(&mut self, request: ReportUnreachableRequest) -> (i32, bool) {
+    fn report_outcome(&mut self, request: ReportUnreachableRequest) -> (i32, bool) {
         let ticket = self.call(Call::ReportUnreachable(request));
         match self.reply(ticket) {
             Reply::ReportUnreachable(answer) => (code(&answer.error), answer.fenced),
@@ -272,32 +272,32 @@ impl Leader {
 
 /// Goal: a killed broker's partitions move long before its lease runs out, a live one's never (REPLICATION B5).
 #[test]
-fn a_refused_connection_fences_only_whom_the_coordinator_has_lost_too() {
+fn a_refused_connection_fences_only_a_broker_that_the_coordinator_has_lost_too() {
     let mut leader = Leader::new();
     let (one, two) = (leader.live(1), leader.live(2));
     leader.create(1, 2);
-    assert_eq!(leader.told(report(&two, &one)), (0, false), "it is heard");
+    assert_eq!(leader.report_outcome(report(&two, &one)), (0, false), "it is heard");
     leader.pass_ms(5_999);
-    assert_eq!(leader.told(report(&two, &one)), (0, false));
+    assert_eq!(leader.report_outcome(report(&two, &one)), (0, false));
     leader.pass_ms(1);
-    assert_eq!(leader.told(report(&two, &one)), (0, true), "two heartbeats overdue");
+    assert_eq!(leader.report_outcome(report(&two, &one)), (0, true), "two heartbeats overdue");
     assert_eq!(leader.partitions(), [(2, vec![2], vec![])]);
     assert!(!leader.beat_current(&one).fenced, "it was alive after all");
 
-    leader.event(Event::ConnectionLost(life(&one)));
-    assert_eq!(leader.probes, [life(&one)], "its listener is tried at once, and once");
+    leader.event(Event::ConnectionLost(registration_of(&one)));
+    assert_eq!(leader.probes, [registration_of(&one)], "its listener is tried at once, and once");
     leader.event(Event::Tick);
     assert_eq!(leader.probes.len(), 1);
     leader.beat(one.clone());
-    leader.event(Event::ConnectionRefused(life(&one)));
-    assert!(!leader.machine.state().broker(life(&one).id).unwrap().fenced, "heard again meanwhile");
-    leader.event(Event::ConnectionLost(life(&one)));
-    leader.event(Event::ConnectionRefused(life(&one)));
-    assert!(leader.machine.state().broker(life(&one).id).unwrap().fenced);
-    assert_eq!(leader.told(ReportUnreachableRequest { broker_epoch: 0, ..report(&two, &one) }).0, 77);
+    leader.event(Event::ConnectionRefused(registration_of(&one)));
+    assert!(!leader.machine.state().broker(registration_of(&one).id).unwrap().fenced, "heard again meanwhile");
+    leader.event(Event::ConnectionLost(registration_of(&one)));
+    leader.event(Event::ConnectionRefused(registration_of(&one)));
+    assert!(leader.machine.state().broker(registration_of(&one).id).unwrap().fenced);
+    assert_eq!(leader.report_outcome(ReportUnreachableRequest { broker_epoch: 0, ..report(&two, &one) }).0, 77);
     let former = BrokerHeartbeatRequest { broker_epoch: 0, ..two.clone() };
-    assert_eq!(leader.told(report(&two, &former)), (0, true), "that life is over");
-    assert!(!leader.machine.state().broker(life(&two).id).unwrap().fenced);
+    assert_eq!(leader.report_outcome(report(&two, &former)), (0, true), "that broker epoch is over");
+    assert!(!leader.machine.state().broker(registration_of(&two).id).unwrap().fenced);
 }
 
 /// A coordinator that died with a broker leaves one behind that has heard neither; it asks at once.
@@ -309,9 +309,9 @@ fn a_new_leader_tries_the_listeners_of_brokers_that_it_has_not_heard() {
     leader.beat(two.clone());
     let mut probed = leader.probes.clone();
     probed.sort_unstable();
-    assert_eq!(probed, [life(&one)]);
-    leader.event(Event::ConnectionRefused(life(&one)));
-    let fenced = |leader: &Leader, beat| leader.machine.state().broker(life(beat).id).unwrap().fenced;
+    assert_eq!(probed, [registration_of(&one)]);
+    leader.event(Event::ConnectionRefused(registration_of(&one)));
+    let fenced = |leader: &Leader, beat| leader.machine.state().broker(registration_of(beat).id).unwrap().fenced;
     assert!(fenced(&leader, &one) && !fenced(&leader, &two));
 }
 
@@ -407,7 +407,7 @@ fn preferred_leaders_come_back_by_themselves() {
     assert_eq!(leader.proposals, before, "nothing is to be done");
 }
 
-/// REPLICATION B3, G2: what lay in a failed directory is in doubt; the broker lives on with the rest.
+/// REPLICATION B3, G2: the records in a failed directory are in doubt; the broker keeps running with the rest.
 #[test]
 fn replicas_of_a_failed_directory_leave_every_set() {
     let mut leader = Leader::new();

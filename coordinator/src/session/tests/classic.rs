@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_new_member_is_told_its_id_first_and_may_take_its_session_timeout_to_use_it() {
+fn a_new_member_gets_its_id_first_and_may_take_its_session_timeout_to_use_it() {
     let mut leader = Leader::new();
     let first = leader.join(joining("", "app"));
     let given = leader.joined(first);
@@ -87,7 +87,7 @@ fn the_protocol_is_what_most_prefer_among_what_all_know() {
 }
 
 #[test]
-fn only_the_leader_is_told_the_members() {
+fn only_the_leader_gets_the_member_list() {
     let mut leader = Leader::new();
     let (one, two) = leader.stable_two();
     assert_eq!(one.members.len(), 2);

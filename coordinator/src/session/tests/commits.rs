@@ -71,7 +71,7 @@ fn offsets_and_metadata_are_kept_as_committed() {
 
 /// Case 63.
 #[test]
-fn a_commit_by_who_left_or_of_another_generation_is_refused() {
+fn a_commit_of_a_former_member_or_another_generation_is_refused() {
     let mut leader = Leader::new();
     leader.with_topic();
     let one = leader.stable_one();
@@ -120,7 +120,7 @@ fn a_commit_that_raft_overtakes_by_a_generation_does_not_count() {
 }
 
 #[test]
-fn a_commit_is_a_sign_of_life() {
+fn a_commit_renews_the_members_session() {
     let mut leader = Leader::new();
     leader.with_topic();
     let one = leader.stable_one();
@@ -131,7 +131,7 @@ fn a_commit_is_a_sign_of_life() {
 }
 
 #[test]
-fn who_is_no_member_commits_only_to_a_group_without_members() {
+fn a_non_member_commits_only_to_a_group_without_members() {
     let mut leader = Leader::new();
     leader.with_topic();
     assert_eq!(leader.commit_as("", 3, &[(0, 1, "")]), [69], "there is no group");
@@ -184,7 +184,7 @@ fn many_groups_commit_in_one_call_and_each_stands_alone() {
 
 /// Case 69.
 #[test]
-fn offsets_go_with_their_topic_and_the_group_lives_on() {
+fn offsets_are_deleted_with_their_topic_and_the_group_stays() {
     let mut leader = Leader::new();
     leader.with_topic();
     let one = leader.stable_one();

@@ -13,7 +13,7 @@ const BOTH: [Protocol; 2] = [Protocol::Classic, Protocol::Consumer];
 /// To the topic `u`, in version 0.
 const SUBSCRIPTION: &[u8] = b"\0\0\0\0\0\x01\0\x01u\xff\xff\xff\xff";
 
-/// Clients that send a heartbeat each second while they have a connection, and join again when they are told to.
+/// Clients that send a heartbeat each second while they have a connection, and join again when they are asked to.
 struct Scene {
     leader: Leader,
     protocol: Protocol,

@@ -68,7 +68,7 @@ impl Leader {
 }
 
 #[test]
-fn what_left_the_number_of_its_replicas_to_the_cluster_gains_some_when_brokers_join() {
+fn topics_with_the_default_factor_gain_replicas_when_brokers_join() {
     let mut leader = Leader::growing(3);
     leader.broker_joins(1);
     leader.set(MIN_ISR, "2");

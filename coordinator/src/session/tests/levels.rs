@@ -14,7 +14,7 @@ impl Leader {
         leader
     }
 
-    /// The life before has ended.
+    /// The previous process run has ended.
     fn broker(&mut self, id: i32, incarnation: u64, levels: Option<Levels>) -> BrokerHeartbeatRequest {
         if let Some(broker_epoch) = self.machine.state().broker(thalweg_model::NodeId(id)).map(|known| known.epoch) {
             let ended = command::Kind::FenceBroker(FenceBroker { broker_id: id, broker_epoch });
@@ -88,10 +88,10 @@ fn a_level_brings_the_common_values_that_came_with_it() {
     assert_eq!((leader.raise(features::LEVEL_OF_ONE_DURABILITY, false).0, set(&leader)), (0, Some("flushed".into())));
 }
 
-/// Goal: what a leader has heard counts for that life of the broker alone. Method: the old version comes back between the
-/// leader's look and the command; and a new leader has heard from no broker.
+/// Goal: the levels that a broker reported count only for that broker epoch. Method: the old version comes back between
+/// the leader's check and the command; and a new leader has heard from no broker.
 #[test]
-fn what_was_heard_of_another_life_does_not_count() {
+fn levels_reported_in_another_broker_epoch_do_not_count() {
     let mut leader = Leader::at_level(3);
     leader.broker(1, 1, Some(Levels::ours()));
     leader.hold = true;
@@ -113,7 +113,7 @@ fn what_was_heard_of_another_life_does_not_count() {
 }
 
 #[test]
-fn a_broker_that_cannot_do_the_level_is_told_to_be_newer() {
+fn a_broker_that_lacks_the_level_is_refused_with_advice_to_upgrade() {
     let mut leader = Leader::at_level(4);
     for (incarnation, levels) in [(1, None), (2, Some(EARLIER)), (3, Some(Levels { min: 5, max: 6 }))] {
         let request = RegisterBrokerRequest {

@@ -121,7 +121,7 @@ impl Leader {
                     Effect::Reply(ticket, reply) => {
                         assert!(self.replies.insert(ticket, reply).is_none(), "{ticket:?} was answered twice");
                     }
-                    Effect::Probe(life, _) => self.probes.push(life),
+                    Effect::Probe(registered, _) => self.probes.push(registered),
                     Effect::Propose(..) if self.hold => self.held.push(effect),
                     Effect::Propose(proposal, command) => {
                         self.proposals += 1;

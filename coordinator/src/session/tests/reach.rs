@@ -30,12 +30,12 @@ fn cluster(count: i32, min_isr: i32) -> Leader {
 
 fn report(leader: &mut Leader, id: i32, reached: &[i32], unreached: &[i32]) {
     let state = leader.machine.state();
-    let life = |id: &i32| IsrMember { broker_id: *id, broker_epoch: state.broker(NodeId(*id)).unwrap().epoch };
+    let isr_member = |id: &i32| IsrMember { broker_id: *id, broker_epoch: state.broker(NodeId(*id)).unwrap().epoch };
     let request = BrokerHeartbeatRequest {
         broker_id: id,
-        broker_epoch: life(&id).broker_epoch,
-        reached_brokers: reached.iter().map(life).collect(),
-        unreached_brokers: unreached.iter().map(life).collect(),
+        broker_epoch: isr_member(&id).broker_epoch,
+        reached_brokers: reached.iter().map(isr_member).collect(),
+        unreached_brokers: unreached.iter().map(isr_member).collect(),
         ..BrokerHeartbeatRequest::default()
     };
     leader.call(Call::BrokerHeartbeat(request));

@@ -38,7 +38,7 @@ fn a_member_that_never_syncs_is_dropped_and_the_others_go_on() {
     let (one, two) = (leader.joined(again), leader.joined(two));
     let sync = leader.sync(&one, &[(&one.member_id, "a")]);
     assert_eq!(leader.synced(sync).assignment, "a");
-    // Two sends heartbeats, so its session lives; it just does not ask for its assignment.
+    // Two sends heartbeats, so its session continues; it just does not ask for its assignment.
     for _ in 0..REBALANCE_MS / 5_000 - 1 {
         leader.pass_ms(5_000);
         assert_eq!((leader.heartbeat(&one), leader.heartbeat(&two)), (0, 0));

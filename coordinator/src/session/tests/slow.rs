@@ -58,7 +58,7 @@ fn a_stop_or_a_fencing_recalls_it_at_once() {
 }
 
 #[test]
-fn only_a_new_cluster_excludes_unless_it_is_told_otherwise() {
+fn only_a_new_cluster_excludes_by_default() {
     let mut cluster = Cluster::of_three();
     let resource = config_record::Resource::Broker.into();
     cluster.leader.plant([record::Kind::Config(ConfigRecord {

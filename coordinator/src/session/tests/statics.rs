@@ -107,7 +107,7 @@ fn a_restart_causes_a_rebalance_only_if_the_assignment_no_longer_fits() {
 fn an_absent_static_member_keeps_its_place_until_its_session_ends() {
     let mut leader = Leader::new();
     let (a, b) = stable_statics(&mut leader);
-    // b is away when the group moves on; it lives as long as it is heard from.
+    // b is away when the group moves on; it stays a member as long as it sends heartbeats.
     let again = leader.join(static_join(&a.member_id, "a", 5));
     for _ in 0..REBALANCE_MS / 5_000 {
         assert_eq!(leader.heartbeat_as(&b.member_id, Some("b"), 2), 27);

@@ -12,7 +12,7 @@ use crate::shell::raft::feed::FeedLimits;
 use crate::shell::raft::timers;
 use crate::timing::RaftTiming;
 
-/// What one coordinator node is.
+/// The configuration of one coordinator node.
 #[derive(Clone, Debug)]
 pub struct CoordinatorConfig {
     /// Among coordinators. Never reused (REPLICATION R5).
@@ -28,16 +28,16 @@ pub struct CoordinatorConfig {
     pub joined: Option<Joined>,
     pub settings: CoordinatorSettings,
     pub feed: FeedLimits,
-    /// A snapshot is taken after this many Raft entries; the log before it is then given up.
+    /// A snapshot is taken after this many Raft entries; the log before it is then purged.
     pub snapshot_every_entries: u64,
     /// Entries kept before a snapshot, for nodes that are a little behind.
     pub log_kept_entries: u64,
-    /// Of the feature thalweg.version: what this node says that it can work at. Less than [`thalweg_proto::LEVELS`] makes it
-    /// behave as an earlier version where the levels of nodes matter.
+    /// The levels of thalweg.version that this node reports as supported. With fewer than [`thalweg_proto::LEVELS`], it
+    /// acts as an earlier version wherever nodes' levels matter.
     pub levels: Levels,
 }
 
-/// What a node was told when it joined.
+/// The values that a node was given when it joined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joined {
     /// 22 characters.
@@ -83,8 +83,8 @@ pub(super) fn raft_config(
         cluster_name: "thalweg".to_owned(),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_every_entries),
         max_in_snapshot_log_to_keep: config.log_kept_entries,
-        // The mark of what is committed is not synced, so after a crash a leader may not know what it had answered. A new
-        // election ends in an entry of a new term, and with that commits everything before it.
+        // The commit index is not synced, so after a crash a leader may not know which entries it had acknowledged. A
+        // new election appends an entry of a new term, which commits all earlier ones.
         enable_leader_restore: Some(false),
         // A follower that was put back from an old copy gets its entries again; `VoteGuard` limits its vote meanwhile.
         allow_log_reversion: Some(true),

@@ -1,4 +1,4 @@
-//! Which connection each broker was heard on, so that its end is noticed (REPLICATION B5).
+//! Tracks the connection that each broker used last, to notice when it closes (REPLICATION B5).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,7 +30,7 @@ pub struct Tracked {
     _slot: Option<ConnectionSlot>,
 }
 
-/// Goes with every request that came over it.
+/// Attached to every request of the connection.
 #[derive(Clone)]
 pub struct Connection(CancellationToken, Option<Arc<Caller>>, Option<SocketAddr>);
 
@@ -63,16 +63,16 @@ impl Connections {
         Connections { sessions, stop, heard: Arc::default() }
     }
 
-    /// This life of a broker was heard over `connection`; its sessions are told when that ends, unless it was heard over
-    /// another one meanwhile.
-    pub fn heard(&self, life: Life, connection: Option<&Connection>) {
+    /// Records that this broker registration has used `connection`. The sessions are notified when it closes, unless
+    /// the broker has used another one since.
+    pub fn heard(&self, registered: Life, connection: Option<&Connection>) {
         let Some(Connection(ended, ..)) = connection else { return };
         let mut heard = self.heard.lock();
-        let is_known = |(epoch, known): &(i64, CancellationToken)| *epoch == life.epoch && same(known, ended);
-        if heard.get(&life.id.0).is_some_and(is_known) {
+        let is_known = |(epoch, known): &(i64, CancellationToken)| *epoch == registered.epoch && same(known, ended);
+        if heard.get(&registered.id.0).is_some_and(is_known) {
             return;
         }
-        heard.insert(life.id.0, (life.epoch, ended.clone()));
+        heard.insert(registered.id.0, (registered.epoch, ended.clone()));
         drop(heard);
         let (this, ended) = (self.clone(), ended.clone());
         // Ends with the connection or the node.
@@ -83,10 +83,10 @@ impl Connections {
                 () = ended.cancelled() => {}
             }
             let mut heard = this.heard.lock();
-            if heard.get(&life.id.0).is_some_and(|(_, known)| same(known, &ended)) {
-                heard.remove(&life.id.0);
+            if heard.get(&registered.id.0).is_some_and(|(_, known)| same(known, &ended)) {
+                heard.remove(&registered.id.0);
                 drop(heard);
-                this.sessions.notify(Event::ConnectionLost(life));
+                this.sessions.notify(Event::ConnectionLost(registered));
             }
         });
     }

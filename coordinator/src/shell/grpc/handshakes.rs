@@ -97,7 +97,7 @@ async fn accept(
     Some(match caller.subject.clone().filter(|subject| !subject.roles.is_empty()) {
         Some(subject) => accepted.until(Arc::clone(&caller.tls).revoked(subject)),
         None if !caller.is_encrypted && caller.tls.mode() == Mode::Optional => accepted,
-        // Enough to join, or to be told the reason for a denial.
+        // Enough to join, or to learn the reason for a denial.
         None => accepted.until(stranger_ends).reading_at_most(STRANGER_BYTES),
     })
 }

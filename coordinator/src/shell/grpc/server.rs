@@ -108,7 +108,7 @@ pub async fn serve(
     }
 }
 
-/// Of calls by machines that are no nodes yet.
+/// For calls from machines that have not joined yet.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 const MESSAGE_BYTES_MAX: usize = 128 << 20;
 /// An entry may carry the largest message that was taken.

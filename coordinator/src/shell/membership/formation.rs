@@ -39,18 +39,18 @@ use crate::shell::raft::network::Network;
 use crate::shell::raft::proposer::Raft;
 use crate::shell::raft::types::CoordinatorNode;
 use thalweg_proto::dismissal::Dismissal;
-use view::{Answers, Known, Step, View, drop_strangers, known, who_knows};
+use view::{Answers, Known, Step, View, addresses_to_ask, drop_strangers, known};
 
 pub use peer::{CoordinatorPeer, peer_list};
 
-/// Finds the node's place, then watches that it keeps it.
+/// Founds or joins the cluster, and then checks that the node stays a member.
 pub struct Formation {
     pub me: Arc<Identity>,
     /// How the others reach this node, as of the start.
     pub address: String,
-    /// As configured, this node perhaps among them.
+    /// The configured peers, which may include this node.
     pub peers: Vec<CoordinatorPeer>,
-    /// It joined by itself: it does not ask to be a voter, it offers to be one.
+    /// The node joined with a token, so it offers itself as a spare instead of asking for a vote.
     pub stands_by: bool,
     pub raft: Raft,
     pub network: Network,
@@ -58,7 +58,7 @@ pub struct Formation {
 }
 
 impl Formation {
-    /// Runs until the node stops, or fails with what it found out.
+    /// Runs until the node stops, or fails with the reason why it cannot be a member.
     pub async fn run(self) {
         let stop = self.stop.clone();
         tokio::select! {
@@ -84,7 +84,7 @@ impl Formation {
         Ok(is_alone && !self.raft.is_initialized().await.map_err(|cause| cause.to_string())?)
     }
 
-    /// Founds a cluster of one, or lets its only voter lead at once; `false` where others have a say.
+    /// Founds a cluster of one node, or makes its only voter the leader at once. `false` if other nodes have to agree.
     ///
     /// # Errors
     /// Raft has stopped, or the store failed.
@@ -97,7 +97,7 @@ impl Formation {
             }
             return Ok(is_alone);
         }
-        // Raft itself knows best: what it shows to others may be older.
+        // Reads Raft's own state, because its metrics may be older.
         let membership = self.raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
         let membership = membership.await.map_err(|cause| told(&cause))?;
         let is_alone = membership.voter_ids().eq([self.me.node_id]) && self.me.is_listed_in(&membership);
@@ -119,7 +119,7 @@ impl Formation {
                     continue;
                 }
             }
-            // A leader records its address when it is elected. A later correction takes the way of any other member's.
+            // A leader records its address when it is elected. A later correction is handled like any other member's.
             if self.leads()
                 && !self.is_settled()
                 && self.own_address() != self.address
@@ -187,7 +187,7 @@ impl Formation {
         }
     }
 
-    /// Whether this node votes, under its data and at its address.
+    /// Whether this node is a voter, with its own data identity and its current address.
     fn is_settled(&self) -> bool {
         let metrics = self.raft.server_metrics();
         let now = metrics.borrow_watched();
@@ -256,10 +256,10 @@ impl Formation {
             answer.membership.as_ref().is_some_and(|known| known.nodes.iter().all(|node| node.id != self.me.node_id))
         };
         let knowing: Vec<_> = newer.filter(|(_, answer)| without(answer)).collect();
-        (!knowing.is_empty()).then(|| who_knows(&knowing))
+        (!knowing.is_empty()).then(|| addresses_to_ask(&knowing))
     }
 
-    /// The leader of the newest membership without this node. A node that names itself knows best.
+    /// The leader of the newest membership without this node. A node that names itself as the leader is preferred.
     fn referral(&self, answers: &Answers) -> Option<Referral> {
         let cluster = self.me.cluster()?;
         let ours = answers.values().flatten().filter(|answer| answer.cluster_id == cluster);
@@ -278,7 +278,7 @@ impl Formation {
         self.raft.server_metrics().borrow_watched().membership_config.membership().nodes().next().is_some()
     }
 
-    /// Offers this node as a spare; `Err` if the cluster does not want it. A cluster without spares has removed it.
+    /// Offers this node as a spare; `Err` if the cluster refuses it. A cluster without spares has removed it.
     async fn offer(&self, addresses: &[String]) -> Result<(), String> {
         match self.ask_to_stand_by(addresses).await {
             Ok(Some(offered)) => offered,
@@ -314,7 +314,7 @@ impl Formation {
                     return Ok(Some(self.judged(refused)));
                 }
                 Err(status) if status.code() == Code::Unimplemented => return Err(TooOld),
-                // Not the leader, or gone: the next one may know more.
+                // That node is down or does not lead, so try the next one.
                 Err(status) => tracing::debug!(address, %status, "offered in vain"),
             }
         }
@@ -366,7 +366,7 @@ impl Formation {
         self.raft.initialize(members).await.map_err(|cause| format!("the cluster cannot be founded: {cause}"))
     }
 
-    /// `Err` if the cluster does not want this node.
+    /// `Err` if the cluster refuses this node.
     async fn join(&self, addresses: &[String]) -> Result<(), String> {
         for address in addresses {
             let Ok(channel) = self.network.connection(address) else { continue };
@@ -376,7 +376,7 @@ impl Formation {
                 Ok(answer) => {
                     return self.judged(answer.into_inner().error.unwrap_or_default());
                 }
-                // Not the leader, or gone: the next one may know more.
+                // That node is down or does not lead, so try the next one.
                 Err(status) => tracing::debug!(address, %status, "asked in vain to join"),
             }
         }

@@ -33,13 +33,13 @@ pub struct Members {
     pub batcher: Batcher,
     pub network: Network,
     pub shared: Arc<Shared>,
-    /// Of thalweg.version: what this node can work at.
+    /// The levels of thalweg.version that this node supports.
     pub levels: Levels,
     /// The last term in which this node offered the lead to another; 0: none.
     pub handed_over: Arc<AtomicU64>,
 }
 
-/// Why the members are as they were.
+/// Why a change of the members failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum MembersError {
     /// The caller gets this error.
@@ -72,11 +72,12 @@ impl Members {
         Ok(())
     }
 
-    /// Makes nodes voters in the place of others, all at once: no set of voters in between has a say of its own. Those that go
-    /// keep their ids: with the data that they voted with they can be made voters again. This node leads.
+    /// Replaces voters in one joint consensus, so that no intermediate set of voters can decide alone. The removed
+    /// voters keep their ids, and can become voters again with the same data. This node leads.
     ///
     /// # Errors
-    /// As of [`Members::add`] and [`Members::remove`]; with the node that is to blame, if one is. Then the voters are as before.
+    /// As for [`Members::add`] and [`Members::remove`], with the node that caused the error, if any. The voters are
+    /// then unchanged.
     pub async fn replace(&self, add: BTreeMap<u64, String>, drop: &[u64]) -> Result<(), (Option<u64>, MembersError)> {
         let ids: BTreeSet<u64> = add.keys().copied().collect_tree();
         for (id, address) in add {
@@ -103,7 +104,7 @@ impl Members {
             .await
     }
 
-    /// The entry of a change that is agreed on by the voters before and after it, and not finished yet.
+    /// The entry of a joint consensus of the old and the new voters that is not finished yet.
     pub fn unfinished(&self) -> Option<u64> {
         let metrics = self.raft.server_metrics();
         let now = metrics.borrow_watched();
@@ -114,12 +115,12 @@ impl Members {
     /// Finishes the change that a leader before this one began. This node leads.
     ///
     /// # Errors
-    /// It cannot be agreed on now, or another one is under way.
+    /// The change cannot be committed now, or another one is in progress.
     pub async fn finish(&self) -> Result<(), MembersError> {
         self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
-    /// Lets a node follow without a vote, or brings its address up to date.
+    /// Adds a node as a learner, or updates its address.
     async fn learn(&self, id: u64, address: String) -> Result<(), MembersError> {
         let node = self.identified(id, address).await?;
         self.admit(id, &node).await?;
@@ -210,10 +211,10 @@ impl Members {
         Ok(CoordinatorNode { address, identity: who.identity })
     }
 
-    /// Notes where a node without a vote can be had. This node leads.
+    /// Records the address of a spare coordinator. This node leads.
     ///
     /// # Errors
-    /// As of [`Members::add`], and of a cluster whose level knows no spare ones.
+    /// As for [`Members::add`], or the cluster's level does not support spares.
     pub async fn take_offer(&self, id: u64, address: String) -> Result<(), MembersError> {
         let node = self.identified(id, address).await?;
         let recorded = self.shared.machine().state().coordinator(id).cloned();
@@ -261,7 +262,7 @@ impl Members {
             let message = format!("coordinator {id} is the last voter; add another one first");
             return Err(refused(ErrorCode::InvalidRequest, message));
         }
-        // First: whatever interrupts this, the id does not come into other hands.
+        // The id is retired first, so that no other node gets it if this call is interrupted.
         self.decide(Kind::RetireCoordinator(RetireCoordinator { id })).await?;
         let ids = BTreeSet::from([id]);
         self.change(if is_voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) }).await?;
@@ -310,17 +311,18 @@ impl Members {
             .ok_or_else(told)
     }
 
-    /// Whether this node has offered another the lead that it took in `term`: then others may elect that one at any time.
+    /// Whether this node has begun a transfer of its leadership of `term`. The voters may then elect the target at any
+    /// time.
     pub fn has_handed_over(&self, term: u64) -> bool {
         self.handed_over.load(Ordering::SeqCst) == term
     }
 
-    /// Of thalweg.version, as applied here.
+    /// The level of thalweg.version that this node has applied.
     pub fn level(&self) -> u32 {
         self.shared.machine().state().feature_level(features::VERSION)
     }
 
-    /// Which levels each coordinator can do, as it says now; sorted by id.
+    /// Asks each coordinator for the levels that it supports; sorted by id.
     pub async fn describe_levels(&self) -> Vec<NodeLevels> {
         let membership = self.membership();
         let asked = membership.nodes().map(|(id, node)| async {
@@ -350,7 +352,7 @@ impl Members {
         self.raft.server_metrics().borrow_watched().membership_config.membership().clone()
     }
 
-    /// Of the other voters that answer the one whose log has come furthest.
+    /// The responding voter with the longest log, other than this node.
     fn successor(&self) -> Option<u64> {
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();

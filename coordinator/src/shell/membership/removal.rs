@@ -59,7 +59,7 @@ pub(crate) async fn remove_coordinator(members: &Members, id: u64) -> Result<(),
 async fn check_no_broker_stops(members: &Members, id: u64) -> Result<(), MembersError> {
     let stored = members.shared.machine().state().coordinator(id).cloned();
     let address = match (members.membership().get_node(&id), stored) {
-        // Its node has been told to exit, and only the rest of an interrupted removal is left.
+        // Its node has been asked to exit, and only the rest of an interrupted removal is left.
         (_, Some(stored)) if stored.removed => return Ok(()),
         (Some(member), _) => member.address.clone(),
         (None, Some(spare)) => spare.address,

@@ -33,7 +33,7 @@ pub async fn run(members: &Members) {
         }
         let has_fenced = members.shared.machine().state().brokers().any(|(_, broker)| broker.fenced && broker.draining);
         let steps = blocking_if(has_fenced, || next_steps(members.shared.machine().state()));
-        // The same steps again were refused.
+        // If the steps are the same as last time, they were refused.
         if steps.is_empty() || (steps == last.0 && last.1.elapsed() < RETRY_INTERVAL) {
             continue;
         }

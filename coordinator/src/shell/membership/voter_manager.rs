@@ -1,7 +1,7 @@
-//! Keeps as many coordinators as are wanted, while this node leads: makes spare ones voters, replaces those that are gone,
-//! and spreads the votes over the racks.
+//! Maintains the wanted number of voters while this node leads: promotes spares, replaces lost voters, and spreads the
+//! votes over the racks.
 //!
-//! What to do is the planner's; see [`crate::planner::coordinators`].
+//! [`crate::planner::coordinators`] makes the decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::registry::features;
 pub struct Staffing {
     me: u64,
     members: Members,
-    /// A voter that is silent for so long is gone for good.
+    /// A voter that is silent for this long counts as permanently lost.
     gone_after_ms: u64,
 }
 
@@ -34,7 +34,7 @@ impl Staffing {
         let failures = Lasting::new();
         // Voters that do not answer, and since when.
         let mut silent: BTreeMap<u64, Instant> = BTreeMap::new();
-        // Spare ones that could not be made voters: others are tried first.
+        // Spares whose promotion failed. Others are tried first.
         let mut failed: BTreeSet<u64> = BTreeSet::new();
         let mut joint = None;
         loop {

@@ -1,4 +1,4 @@
-//! What a leader sends to a follower's log.
+//! Filters the AppendEntries requests that a leader sends to a follower.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -8,10 +8,11 @@ use openraft::raft::AppendEntriesRequest;
 
 use super::types::TypeConfig;
 
-/// The requests of a replication, without those that only tell what is committed: that goes with the next entries, or with the
-/// next heartbeat, which has a connection of its own. Else each entry would cost two calls, and the next wait for the second.
+/// A replication's requests, without those that only carry a new commit index. That index is sent with the next
+/// entries, or with the next heartbeat, which has its own connection. Otherwise each entry would cost two calls, and
+/// the next entry would wait for the second.
 ///
-/// The last request goes out in any case: it may be there to be answered.
+/// The last request is always sent, because the leader may need its response.
 pub struct Appends<S> {
     requests: S,
     held: Option<AppendEntriesRequest<TypeConfig>>,
@@ -65,20 +66,20 @@ mod tests {
         }
     }
 
-    fn told(sent: &AppendEntriesRequest<TypeConfig>) -> (u64, usize) {
+    fn summary_of(sent: &AppendEntriesRequest<TypeConfig>) -> (u64, usize) {
         (sent.leader_commit.as_ref().map_or(0, |id| id.index), sent.entries.len())
     }
 
     #[test]
-    fn what_is_committed_goes_with_the_next_entries() {
+    fn the_commit_index_is_sent_with_the_next_entries() {
         let requests = [request(0, &[1]), request(1, &[]), request(1, &[2, 3]), request(2, &[]), request(3, &[])];
         let endless = stream::iter(requests.clone()).chain(stream::pending());
         let mut appends = Appends::new(endless);
         let sent: Vec<_> = std::iter::from_fn(|| appends.next().now_or_never().flatten()).collect();
-        assert_eq!(sent.iter().map(told).collect::<Vec<_>>(), [(0, 1), (1, 2)]);
+        assert_eq!(sent.iter().map(summary_of).collect::<Vec<_>>(), [(0, 1), (1, 2)]);
         let ended: Vec<_> = Appends::new(stream::iter(requests)).collect().now_or_never().unwrap();
         assert_eq!(
-            ended.iter().map(told).collect::<Vec<_>>(),
+            ended.iter().map(summary_of).collect::<Vec<_>>(),
             [(0, 1), (1, 2), (3, 0)],
             "the last waits for an answer"
         );

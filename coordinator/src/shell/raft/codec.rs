@@ -1,4 +1,4 @@
-//! Between openraft's types and their stored form.
+//! Converts between openraft's types and their stored form.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

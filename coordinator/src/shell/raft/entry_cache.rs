@@ -9,7 +9,7 @@ use openraft::EntryPayload;
 
 use super::types::Entry;
 
-/// Neighbours in the log, as they were written.
+/// Consecutive entries of the log, in their written form.
 #[derive(Default)]
 pub struct Recent {
     entries: VecDeque<Entry>,
@@ -18,7 +18,7 @@ pub struct Recent {
 }
 
 impl Recent {
-    /// An entry that was written behind those that are here.
+    /// Adds an entry that was written after the cached ones.
     pub fn push(&mut self, entry: Entry) {
         if self.entries.back().is_some_and(|last| last.log_id.index + 1 != entry.log_id.index) {
             self.clear();

@@ -13,8 +13,8 @@ pub(super) enum EntryTime {
     Latest,
     /// For commands that remove or refuse something for its age.
     Earliest,
-    /// For a new token, whose life a fast clock must not lengthen. A new node knows no earliest time, and a token that was dated 0
-    /// would expire at its first comparison of clocks.
+    /// For a new token, whose lifetime a fast clock must not lengthen. A new node knows no earliest time, and a token
+    /// that was dated 0 would expire at its first comparison of clocks.
     EarliestIfKnown,
 }
 

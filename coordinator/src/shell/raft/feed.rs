@@ -14,7 +14,7 @@ use crate::registry::state::{State, is_for_brokers};
 
 /// Keeps recent items and hands new ones to subscribers.
 ///
-/// A subscriber that does not keep up is cut off; it comes back and goes on from the index that it has.
+/// A subscriber that falls behind is disconnected. It subscribes again, and continues from its last index.
 pub struct Feed {
     inner: Mutex<Inner>,
     limits: FeedLimits,
@@ -141,15 +141,15 @@ impl Feed {
     /// Subscribes within this process, from `from_index` on, or from an image if that is not at hand. The caller keeps the state
     /// from changing.
     ///
-    /// `index` is that of the last entry applied here. What a subscriber has of another node ends at an entry that this node
-    /// need not have fed, so any index up to it will do.
+    /// `index` is the last entry applied here. A subscriber may have read from another node up to an entry that this
+    /// node has not fed, so any index up to `index` is accepted.
     pub fn subscribe(&self, state: &State, index: u64, from_index: u64) -> Subscription {
         let mut inner = self.inner.lock();
         let newer = inner.recent.iter().filter(|kept| kept.index > from_index);
         let start = if inner.has_items(from_index, index)
             && let Ok(mut items) = newer.map(|kept| FeedItem::decode(&*kept.encoded)).collect::<Result<Vec<_>, _>>()
         {
-            // Entries that brokers need nothing of count too: what an earlier leader said to be at some index is known then.
+            // Entries without records for brokers count too, because an earlier leader may have named their index.
             if items.last().map_or(from_index, |item| item.index) < index {
                 items.push(FeedItem { index, ..FeedItem::default() });
             }
@@ -177,7 +177,7 @@ impl Feed {
         self.changed.send_modify(|cut_count| *cut_count += 1);
     }
 
-    /// Ends every subscription, those to come too: the node stops.
+    /// Ends all subscriptions, including later ones, because the node stops.
     pub fn close(&self) {
         let mut inner = self.inner.lock();
         inner.subscribers.clear();
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_from_too_far_back_or_from_the_future_gets_an_image() {
+    fn a_subscriber_that_is_too_far_behind_or_ahead_gets_an_image() {
         let feed = Feed::new(0, FeedLimits { items_max: 2, ..FeedLimits::default() });
         (1..=4).for_each(|index| feed.append(index, record()));
         let state = State::default();

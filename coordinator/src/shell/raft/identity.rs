@@ -30,12 +30,12 @@ pub struct Identity {
     /// 16 bytes.
     pub identity: Bytes,
     /// How many times this data has been opened.
-    life: u64,
+    incarnation: u64,
     cluster: watch::Sender<Option<TopicId>>,
     /// Held while the cluster id is synced, so that readers of `cluster` do not wait for the disk.
     binding: Mutex<()>,
-    /// The latest life of each member that has been heard from, by identity.
-    lives: Mutex<BTreeMap<Bytes, u64>>,
+    /// The latest incarnation that each member has sent, by identity.
+    incarnations: Mutex<BTreeMap<Bytes, u64>>,
     store: Arc<dyn KvStore>,
     failure: watch::Sender<Option<String>>,
     /// Set before the failure that it causes.
@@ -130,7 +130,7 @@ pub enum Refusal {
 }
 
 impl Identity {
-    /// Opens a store's identity, or makes it one; counts this life.
+    /// Reads the store's identity, or creates one. Raises the store's incarnation.
     ///
     /// # Errors
     /// The store is another node's, or failed.
@@ -146,23 +146,23 @@ impl Identity {
             Some(bytes) => bytes,
             None => rand::random::<[u8; 16]>().to_vec(),
         };
-        let life = value(LIFE)?.map_or(0, number).saturating_add(1);
+        let incarnation = value(INCARNATION)?.map_or(0, number).saturating_add(1);
         let mut batch = Batch::default();
         batch.put(Space::Meta, NODE_ID, node_id.to_be_bytes());
         batch.put(Space::Meta, IDENTITY, identity.clone());
-        batch.put(Space::Meta, LIFE, life.to_be_bytes());
+        batch.put(Space::Meta, INCARNATION, incarnation.to_be_bytes());
         store.write(batch).and_then(|()| store.sync()).map_err(CoordinatorError::Store)?;
         let damaged = || CoordinatorError::Store(codec::invalid("the stored cluster id is damaged".to_owned()));
         let cluster = value(CLUSTER)?.map(|bytes| cluster_id(&bytes).ok_or_else(damaged)).transpose()?;
         let cluster = watch::Sender::new(cluster);
-        let (identity, lives) = (identity.into(), Mutex::default());
+        let (identity, incarnations) = (identity.into(), Mutex::default());
         Ok(Identity {
             node_id,
             identity,
-            life,
+            incarnation,
             cluster,
             binding: Mutex::default(),
-            lives,
+            incarnations,
             store,
             failure: watch::Sender::new(None),
             dismissal: OnceLock::new(),
@@ -194,7 +194,7 @@ impl Identity {
         self.cluster.subscribe()
     }
 
-    /// Belongs to the cluster from now on; durable when this returns.
+    /// Binds this node to the cluster. Durable on return.
     ///
     /// # Errors
     /// It belongs to another one, or the store failed.
@@ -221,7 +221,7 @@ impl Identity {
         Ok(cluster.clone())
     }
 
-    /// A store that was written before clusters had ids of their own here takes the one in its registries.
+    /// A store from before cluster ids were kept here takes the id in its registries.
     ///
     /// # Errors
     /// The registries are another cluster's, or their id is damaged.
@@ -231,13 +231,13 @@ impl Identity {
         self.bind(&Bytes::copy_from_slice(&bytes)).map_err(|cause| codec::invalid(cause.to_string()))
     }
 
-    /// What a call to another coordinator says about both ends.
+    /// The sender and the receiver, as a call to another coordinator names them.
     pub fn parties(&self, to: u64, node: &CoordinatorNode) -> RaftParties {
         RaftParties {
             cluster_id: self.cluster().unwrap_or_default(),
             from: self.node_id,
             from_identity: self.identity.clone(),
-            from_life: self.life,
+            from_life: self.incarnation,
             to,
             to_identity: node.identity.clone(),
         }
@@ -263,14 +263,14 @@ impl Identity {
         }
         self.bind(&parties.cluster_id)?;
         let Some(sender) = sender else { return Ok(()) };
-        let mut lives = self.lives.lock();
+        let mut incarnations = self.incarnations.lock();
         if sender.identity != parties.from_identity {
             // An identity that was a member before has been replaced. An unknown one is a member that was rebuilt while this
             // node was away, and is treated like any member that was added meanwhile.
-            let is_replaced = lives.contains_key(&parties.from_identity);
+            let is_replaced = incarnations.contains_key(&parties.from_identity);
             return if is_replaced { Err(Refusal::OtherSender { node_id: parties.from }) } else { Ok(()) };
         }
-        let latest = lives.entry(sender.identity.clone()).or_default();
+        let latest = incarnations.entry(sender.identity.clone()).or_default();
         if parties.from_life < *latest {
             return Err(Refusal::Superseded { node_id: parties.from });
         }
@@ -358,7 +358,7 @@ fn cluster_id(bytes: &[u8]) -> Option<TopicId> {
 
 const NODE_ID: &[u8] = b"node";
 const IDENTITY: &[u8] = b"identity";
-const LIFE: &[u8] = b"life";
+const INCARNATION: &[u8] = b"life";
 const CLUSTER: &[u8] = b"cluster";
 
 #[cfg(test)]
@@ -375,20 +375,21 @@ mod tests {
     }
 
     #[test]
-    fn data_keeps_its_identity_and_counts_its_lives() {
+    fn a_store_keeps_its_identity_and_counts_its_incarnations() {
         let store = Arc::new(MemStore::new());
         let open = |store: &Arc<MemStore>, id| Identity::claim(Arc::clone(store) as Arc<dyn KvStore>, id);
         let first = open(&store, 1).unwrap();
         first.bind(&cluster(1)).unwrap();
         let cut = Arc::new(store.power_cut());
         let again = open(&cut, 1).unwrap();
-        assert_eq!((&again.identity, again.life, again.cluster()), (&first.identity, 2, Some(cluster(1))));
+        assert_eq!((&again.identity, again.incarnation, again.cluster()), (&first.identity, 2, Some(cluster(1))));
         assert!(matches!(open(&store, 2), Err(CoordinatorError::WrongNode { stored: 1, configured: 2 })));
         let other = open(&Arc::new(MemStore::new()), 1).unwrap();
         assert_ne!(other.identity, first.identity);
     }
 
-    /// Goal: only the node that is meant answers, to the node that it says it is. Method: change one field at a time.
+    /// Goal: only the intended node answers, and only to a sender with the right identity. Method: change one field at
+    /// a time.
     #[test]
     fn a_call_that_does_not_fit_is_refused_for_its_own_reason() {
         let [one, two] = [1, 2].map(|id| Identity::claim(Arc::new(MemStore::new()), id).unwrap());

@@ -1,7 +1,7 @@
 //! Raft's log and vote in a [`KvStore`] (REPLICATION R1).
 //!
-//! A batch is readable as soon as it is written; what was written last is read from memory. One thread syncs: it takes
-//! everything that waits, syncs once, and reports all of it, so that one sync serves many entries.
+//! A batch is readable as soon as it is written, and the newest entries are read from memory. One thread takes all
+//! waiting batches, syncs once and reports them all, so one sync serves many entries.
 
 use std::fmt::Debug;
 use std::io;
@@ -28,7 +28,7 @@ use crate::store::{Batch, KvStore, Space};
 pub struct LogStore {
     store: Arc<dyn KvStore>,
     recent: Arc<Mutex<Recent>>,
-    /// What is committed, where the store does not say so yet.
+    /// The last committed entry, if it is not stored yet.
     committed: Arc<Mutex<Option<LogId>>>,
     syncer: Arc<Syncer>,
     positions: Arc<Positions>,
@@ -141,7 +141,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         synced.await.map_err(|_| stopped())?
     }
 
-    /// Written with the next entries: after a crash a smaller one, or none, is safe.
+    /// The commit index is written with the next entries. After a crash, a lower one or none is safe.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         *self.committed() = committed;
         Ok(())
@@ -226,7 +226,7 @@ impl Drop for Syncer {
     fn drop(&mut self) {
         drop(self.queue.lock().take());
         if let Some(thread) = self.thread.take() {
-            // The thread holds no lock and its panic has nothing to tell that its callbacks have not told.
+            // The thread holds no lock, and its callbacks have already reported any failure.
             drop(thread.join());
         }
     }
@@ -264,7 +264,7 @@ fn stopped() -> io::Error {
 pub(crate) const VOTE: &[u8] = b"vote";
 pub(crate) const PURGED: &[u8] = b"purged";
 const COMMITTED: &[u8] = b"committed";
-/// Behind every index.
+/// Greater than every index.
 const END: [u8; 9] = [0xFF; 9];
 /// A read for replication stops at about this size.
 const READ_BYTES_MAX: usize = 1 << 20;

@@ -203,7 +203,7 @@ impl Network {
     /// A connection for other calls than Raft's.
     ///
     /// # Errors
-    /// The address is none.
+    /// The address is invalid.
     pub fn connection(&self, address: &str) -> Result<Channel, Status> {
         self.channel(address, Lane::Heartbeat, None)
     }
@@ -228,7 +228,8 @@ impl Network {
             .keep_alive_timeout(ping_timeout)
             .keep_alive_while_idle(true);
         let channel = thalweg_node_tls::channel_to(endpoint, self.tls.as_ref(), id);
-        // Most of so many lead to former peers. Calls in flight keep their channels, and the next ones connect again.
+        // With this many channels, most lead to former peers. Calls in flight keep their channels, and the next ones
+        // connect again.
         if shared.channels.len() >= CHANNELS_MAX {
             shared.channels.clear();
         }
@@ -236,7 +237,7 @@ impl Network {
         Ok(channel)
     }
 
-    /// Whether the last call to a node came to nothing.
+    /// Whether the last call to a node failed.
     pub fn is_unreachable(&self, id: u64) -> bool {
         self.shared.lock().unreachable.contains(&id)
     }
@@ -263,7 +264,7 @@ impl Network {
             warn!(
                 address,
                 lasted_seconds,
-                reason = told(status),
+                reason = status_text(status),
                 "authentication with a coordinator failed; check node.tls.dir on both"
             );
         }
@@ -304,7 +305,12 @@ impl Network {
         }
         let grace = if is_planned { PLANNED_RESTART } else { SILENCE_GRACE };
         if let Some(lasted_seconds) = shared.failures.entry(id).or_default().failed_for(grace) {
-            warn!(coordinator = id, reason = told(status), lasted_seconds, "another coordinator does not answer");
+            warn!(
+                coordinator = id,
+                reason = status_text(status),
+                lasted_seconds,
+                "another coordinator does not answer"
+            );
         }
     }
 
@@ -365,7 +371,7 @@ impl Peer {
 
     fn failed(&self, status: &Status) -> RPCError<TypeConfig> {
         self.network.note(self.id, status);
-        let reason = format!("coordinator {} at {}: {}", self.id, self.address(), told(status));
+        let reason = format!("coordinator {} at {}: {}", self.id, self.address(), status_text(status));
         match status.code() {
             // It was busy or slow; asking again soon makes sense.
             Code::DeadlineExceeded | Code::Cancelled => RPCError::Network(NetworkError::from_string(reason)),
@@ -470,7 +476,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let (parts, queue) = mpsc::channel(PARTS_QUEUED);
         let reading = tokio::task::spawn_blocking(move || read_parts(start, file, &parts));
         let mut client = self.client(self.lane)?;
-        // It takes as long as it takes: a dead connection is noticed, and it ends when the replication to this node does.
+        // No deadline: a dead connection is detected anyway, and the call ends with the replication to this node.
         let sending = client.install_snapshot(ReceiverStream::new(queue));
         let answer = tokio::select! {
             biased;
@@ -542,8 +548,8 @@ fn timed<T>(message: T, limit: Duration) -> Request<T> {
     request
 }
 
-/// The status, and what lies under it: the bare status of a connection that was refused does not say so.
-fn told(status: &Status) -> String {
+/// The status with its underlying causes. The status alone does not show that a connection was refused.
+fn status_text(status: &Status) -> String {
     let mut text = status.message().to_owned();
     let mut cause = status.source();
     while let Some(error) = cause {

@@ -1,7 +1,7 @@
 //! Committed offsets, transaction records and share states that were applied and are not in the store yet.
 //!
-//! Of many commits only the last counts, and the log has them all: after a crash they are applied again. So the store gets
-//! them together, each partition's newest one, with the index up to which they are complete (REPLICATION R2).
+//! Only a partition's last commit counts, and after a crash all commits are applied again from the log. So the store
+//! gets them in batches: each partition's newest one, with the index up to which they are complete (REPLICATION R2).
 
 use std::collections::BTreeMap;
 
@@ -37,14 +37,14 @@ impl Unwritten {
         self.put(key, &[]);
     }
 
-    /// An entry that changed only such records was applied. Whether it is time to write: this takes room, and applying it
-    /// again takes time.
+    /// Counts an applied entry that changed only such records. Returns whether to write them now: they take memory, and
+    /// would take time to apply again after a crash.
     pub fn is_enough_with(&mut self, command_count: usize) -> bool {
         self.command_count += command_count;
         self.bytes > BYTES_MAX || self.command_count > COMMANDS_MAX
     }
 
-    /// What is to be written; then nothing is left.
+    /// Takes all pending changes, for writing.
     pub fn take(&mut self) -> impl Iterator<Item = Op> + use<> {
         let taken = std::mem::take(self);
         taken

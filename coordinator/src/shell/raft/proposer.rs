@@ -134,7 +134,7 @@ pub struct Batcher {
     queue: mpsc::Sender<Waiting>,
 }
 
-/// A command's end.
+/// The result of a command.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settled {
     pub outcome: Outcome,
@@ -319,7 +319,7 @@ impl Draft {
         Draft { commands: first.commands, bytes: first.bytes, waiters }
     }
 
-    /// Gives back what there is no room for.
+    /// Returns the commands that do not fit.
     fn add(&mut self, next: Waiting) -> Option<Waiting> {
         if self.bytes + next.bytes > BYTES_MAX
             || self.commands.len() + next.commands.len() > COMMANDS_MAX
@@ -334,7 +334,7 @@ impl Draft {
     }
 }
 
-/// The only places where a command meets a clock and chance (REPLICATION R3).
+/// The only places where a command gets a time and random numbers (REPLICATION R3).
 fn stamp(commands: Vec<Command>, clock: &Clock, default_min_isr: i32) -> CommandBatch {
     let mut rng = rand::rng();
     let time = EntryTime::of(commands.first()).within(clock.bounds());
@@ -382,17 +382,17 @@ fn answer(waiters: Vec<Waiter>, result: Result<Answers, ProposeError>) {
     }
 }
 
-/// Callers that may wait. Beyond it, they wait to get in.
+/// The capacity of the queue. Further callers wait for room in it.
 const QUEUE_MAX: usize = 8_192;
 const COMMANDS_MAX: usize = 4_096;
 /// Of one command, and therefore of any entry. The largest group fits, with its assignments.
 const COMMAND_BYTES_MAX: usize = 65 << 20;
 /// Of an entry with several commands.
 const BYTES_MAX: usize = 1 << 20;
-/// What was just answered comes again within this time, or not at once.
+/// A caller that sends its next command at once does so within this time.
 const GATHERED_WITHIN: Duration = Duration::from_millis(1);
-/// An entry of so many costs little more for each than a larger one.
+/// From this many commands on, a larger entry saves little for each command.
 const COMMANDS_ENOUGH: usize = 32;
 const RENEWALS_WARNED: u32 = 3;
-/// How old a majority's word may be. Followers send one in answer to every heartbeat of Raft.
+/// The maximum age of a majority's acknowledgement. Followers acknowledge every Raft heartbeat.
 pub const LEASE: Duration = Duration::from_millis(400);

@@ -1,4 +1,4 @@
-//! Between openraft's calls and their form on the wire. What comes from a peer is checked as a whole before Raft sees it.
+//! Converts between openraft's calls and their wire form. A peer's message is validated completely before Raft sees it.
 
 use std::io;
 
@@ -24,7 +24,7 @@ pub fn append_to(parties: v1::RaftParties, request: &AppendEntriesRequest<TypeCo
 }
 
 /// # Errors
-/// The entries are not one piece of a log that this leader can have: no leader sends that.
+/// The entries are not a contiguous part of a log that this leader can have. No correct leader sends that.
 pub fn append_from(request: v1::RaftAppendRequest) -> io::Result<AppendEntriesRequest<TypeConfig>> {
     let vote = required_vote(request.vote.as_ref())?;
     let prev_log_id = request.previous.as_ref().map(log_id_from);
@@ -102,7 +102,7 @@ pub fn vote_request_to(
 }
 
 /// # Errors
-/// No vote, or one that was won already.
+/// The request has no vote, or one that is committed already.
 pub fn vote_request_from(request: &v1::RaftVoteRequest) -> io::Result<VoteRequest<TypeConfig>> {
     let vote = required_vote(request.vote.as_ref())?;
     if vote.committed {

@@ -9,7 +9,7 @@ use super::codec;
 use super::state_machine::read_applied;
 use crate::store::{KvStore, SnapshotFile};
 
-/// Writes the state as of now into a new file. The newest snapshot only once it is published.
+/// Writes the current state into a new file. It becomes the newest snapshot only when it is published.
 ///
 /// # Errors
 /// The store or the file failed.
@@ -30,7 +30,7 @@ pub fn write(store: &dyn KvStore) -> io::Result<(Applied, SnapshotFile)> {
     Ok((applied, file))
 }
 
-/// Reads a snapshot frame by frame. Refuses one that is cut, damaged, or goes on behind its end.
+/// Reads a snapshot frame by frame. Refuses one that is truncated, is damaged, or has bytes after its end.
 pub struct Reader<R> {
     source: R,
     left: u64,
@@ -97,7 +97,7 @@ pub(crate) fn read_frame(source: &mut impl Read) -> io::Result<Option<Vec<u8>>> 
     };
     let [a, b, c, d, e, f, g, h] = head;
     let (length, crc) = (u32::from_be_bytes([a, b, c, d]), u32::from_be_bytes([e, f, g, h]));
-    // Grows with what is really there: a damaged length allocates nothing.
+    // The buffer grows with the bytes that are read, so a damaged length allocates nothing.
     let mut bytes = Vec::new();
     source.by_ref().take(u64::from(length)).read_to_end(&mut bytes)?;
     if bytes.len() != length as usize {

@@ -32,7 +32,7 @@ use crate::registry::state::{ReplayError, State, is_for_brokers};
 use crate::registry::{Machine, Progress, features, keys};
 use crate::store::{Batch, KvStore, SnapshotFile, Space, View, retry_blocking};
 
-/// What readers share with the state machine.
+/// The state that the state machine shares with readers.
 pub struct Shared {
     machine: RwLock<Machine>,
     pub feed: Feed,
@@ -81,7 +81,7 @@ pub struct StateMachine {
     unwritten: Unwritten,
     newest: Arc<NewestSnapshot>,
     positions: Arc<Positions>,
-    /// Of the feature thalweg.version: the highest that this node can work at.
+    /// The highest level of thalweg.version that this node supports.
     level_max: u32,
 }
 
@@ -99,7 +99,7 @@ impl StateMachine {
             Ok(true)
         })?;
         check_level(&state, level_max)?;
-        // What an install that did not end has left.
+        // Removes the remains of an interrupted snapshot installation.
         clear(&*store, other(generation))?;
         let machine = Machine::restored(state, progress_from(&applied));
         let feed = Feed::new(machine.feed_index(), limits);
@@ -166,7 +166,7 @@ impl StateMachine {
                     });
                     answers.outcomes.push(outcome.map_err(|cause| codec::invalid(cause.to_string()))?);
                     ops.map_err(|cause| codec::invalid(cause.to_string()))?;
-                    // Before anything of it is stored or told: an earlier version finds its data as it left it.
+                    // Runs before anything is stored or published, so that an earlier version finds its data unchanged.
                     check_level(machine.state(), self.level_max)?;
                 }
                 held = batch.ops.is_empty().then_some(commands.commands.len());
@@ -189,7 +189,7 @@ impl StateMachine {
         Ok(answers)
     }
 
-    /// A change of the state, for the store.
+    /// Adds a change of the state to the next write of the store.
     fn take(&mut self, batch: &mut Batch, record: &Record, bytes: &[u8]) -> Result<(), ReplayError> {
         if let Some(Kind::Offset(offset)) = &record.kind {
             let key = keys::offset_key(&offset.group_id, &offset.topic, offset.partition);
@@ -210,13 +210,13 @@ impl StateMachine {
             }
             return Ok(());
         }
-        // What was committed before comes first: it may be removed here.
+        // Pending offset commits are written first, because this change may remove them.
         batch.ops.extend(self.unwritten.take().map(|op| (self.generation, op)));
         batch.ops.extend(keys::store_ops_of(record, bytes)?.into_iter().map(|op| (self.generation, op)));
         Ok(())
     }
 
-    /// Changes with all that is unwritten and how far they go, as one (REPLICATION R2).
+    /// Writes the changes, all pending records and the progress in one batch (REPLICATION R2).
     fn write(&mut self, mut batch: Batch, progress: Progress) -> io::Result<()> {
         batch.ops.extend(self.unwritten.take().map(|op| (self.generation, op)));
         let applied = applied_to(self.applied, &self.membership, progress);
@@ -374,7 +374,7 @@ fn install(
     Ok((applied, state))
 }
 
-/// Whether this node can go on with a state (REPLICATION R4).
+/// Whether this node supports the level of a state (REPLICATION R4).
 pub(crate) fn check_level(state: &State, level_max: u32) -> io::Result<()> {
     let level = state.feature_level(features::VERSION);
     if level <= level_max {

@@ -1,4 +1,4 @@
-//! openraft's types, and ours in their place.
+//! openraft's type configuration, and the types that it names.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -38,7 +38,8 @@ pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<Typ
 pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
 pub type Membership = openraft::Membership<u64, CoordinatorNode>;
 
-/// What one Raft entry carries. Encoded once, where it is proposed: logs and followers get these bytes. Cheap to clone.
+/// The payload of one Raft entry. It is encoded once, by the proposer: logs and followers get these bytes. Cheap to
+/// clone.
 #[derive(Clone, Debug)]
 pub struct Commands {
     bytes: Bytes,
@@ -51,7 +52,8 @@ impl Commands {
     /// `level`: one of `thalweg.version` that the cluster has reached.
     pub(crate) fn encode(batch: CommandBatch, level: u32) -> Commands {
         let bytes = Bytes::from(batch.encode_at(level));
-        // The state keeps byte fields for as long as a group lives. Decoded ones do not hold on to the request that they came in.
+        // The state keeps byte fields for as long as a group exists. Decoded ones do not hold on to the request that
+        // they came in.
         let batch = if batch.commands.iter().all(has_no_bytes) {
             batch
         } else {

@@ -42,7 +42,7 @@ impl Restoration {
         self.merged.rewind(&older.state, older.source.time, kept);
     }
 
-    /// The life of a cluster that is restored at `now`. It lies above `last_life`, that of the bucket's owner.
+    /// The recovery index of a cluster that is restored at `now`. It is above `last_life`, that of the bucket's owner.
     ///
     /// # Errors
     /// `now` is evidently wrong.
@@ -59,7 +59,7 @@ impl Restoration {
     /// As [`super::restore`]. The cluster serves without waiting for any broker.
     ///
     /// # Errors
-    /// The store failed, or `now` or the life in `bucket` is evidently wrong.
+    /// The store failed, or `now` or the recovery index in `bucket` is evidently wrong.
     pub fn write(
         &self,
         store: &Arc<dyn KvStore>,

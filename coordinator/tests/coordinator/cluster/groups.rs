@@ -30,7 +30,7 @@ async fn join(channel: Channel, request: JoinRequest) -> Result<Response<JoinRes
     GroupClient::new(channel).join(request).await
 }
 
-/// A new member is told its id first (KIP-394).
+/// A new member gets its id first (KIP-394).
 async fn join_first(nodes: &Nodes) -> JoinResponse {
     let named = nodes.call(|channel| join(channel, joining(""))).await;
     assert_eq!(named.error.unwrap().code, 79);
@@ -183,7 +183,7 @@ async fn generations_only_grow_while_leaders_die() {
     }
 }
 
-/// Goal: a coordinator failover fences no broker that lives: leases start again in full (REPLICATION 3.1).
+/// Goal: a coordinator failover fences no live broker: leases start again in full (REPLICATION 3.1).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_keeps_its_registration_across_a_failover() {
     let mut nodes = Nodes::three().await;

@@ -224,7 +224,7 @@ async fn a_wiped_founder_founds_no_second_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_lead_is_handed_to_whom_an_operator_names() {
+async fn leadership_moves_to_the_node_that_an_operator_names() {
     let nodes = Nodes::three().await;
     for to in [2, 3, 1, 1] {
         let transfer =

@@ -61,7 +61,7 @@ async fn want(nodes: &Nodes, key: &str, value: &str, broker: &str) -> KafkaError
 /// fourth is spare until one of the three is gone for good; that one comes back with its data and is spare in its turn;
 /// the wanted number goes down and up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn joined_coordinators_vote_when_they_are_wanted_and_replace_who_is_gone() {
+async fn joined_coordinators_vote_when_they_are_wanted_and_replace_lost_voters() {
     let mut nodes = Nodes::new(&[1]);
     nodes.replacement_delay_ms = 2_500;
     let mut nodes = nodes.started().await;
@@ -191,7 +191,7 @@ async fn a_spare_coordinator_is_readmitted_with_new_data_and_refused_once_remove
     assert!(reason.contains("never used again"), "{reason}");
 }
 
-/// Each token that may not let in is refused for its own reason.
+/// Each invalid token is refused for its own reason.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_that_is_foreign_garbled_revoked_or_of_an_older_program_is_refused() {
     let nodes = Nodes::new(&[1]).started().await;

@@ -111,7 +111,7 @@ fn a_streams_group_counts_by_its_topology_until_it_is_deleted() {
 }
 
 #[test]
-fn the_offsets_do_not_prolong_the_life_of_a_stopped_group() {
+fn the_offsets_do_not_delay_the_expiry_of_a_stopped_group() {
     let mut cluster = with_topic(16);
     cluster.commit("stopped", 5);
     cluster.subscribe("stopped", &[]);

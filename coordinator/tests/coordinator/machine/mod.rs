@@ -278,10 +278,10 @@ fn chosen_replicas_are_taken_in_order_and_the_dead_are_not_in_sync() {
     assert_eq!(cluster.create_one(assigned("u", &[&[2]])).0, 39);
 }
 
-/// Goal: a disk that fails before anything could be committed costs nothing but itself. Method: a topic is made while one of its
-/// replicas lives, which then comes back empty. Levels below 4 derive the records that they always did.
+/// Goal: a disk that fails before anything could be committed costs nothing but itself. Method: a topic is made while
+/// one of its replicas is alive, which then comes back empty. Levels below 4 derive the records that they always did.
 #[test]
-fn a_topic_that_is_made_while_too_few_live_is_led_by_whoever_comes() {
+fn a_topic_created_below_min_isr_is_led_by_any_replica_that_returns() {
     for (level, elr, leader) in [(3, vec![], -1), (4, vec![1, 3], 1)] {
         let mut cluster = Cluster::at_level(level, 3);
         cluster.fence(1);
@@ -332,7 +332,7 @@ fn deleting_a_topic_takes_its_partitions_configuration_and_offsets_along() {
     let (outcome, _) = cluster.apply(Kind::DeleteTopics(delete));
     assert!(matches!(outcome, Outcome::DeletedTopics(topics) if told(topics[0].error.clone()).0 == 3));
     cluster.create_one(topic("t", 1, 1));
-    assert_ne!(cluster.state().topic("t").unwrap().id, before, "a new life, a new id");
+    assert_ne!(cluster.state().topic("t").unwrap().id, before, "a recreated topic has a new id");
 }
 
 #[test]
@@ -480,7 +480,7 @@ fn configurations_change_as_a_whole_or_not_at_all() {
 }
 
 #[test]
-fn what_cannot_be_configured_is_refused_by_name() {
+fn invalid_configurations_are_refused_by_name() {
     let mut cluster = Cluster::new(1);
     cluster.create_one(topic("t", 1, 1));
     let set = |key: &str| vec![change(key, Op::Set, Some("1"))];
@@ -586,7 +586,7 @@ fn a_log_directory_that_is_away_takes_only_its_own_replicas_out() {
 /// Goal: the coordinators take no topic for `flushed` that brokers take for `replicated`. Method: `replicated` only as the default
 /// of all brokers, then a replica that lost its page cache; a topic of its own durability beside.
 #[test]
-fn the_default_durability_of_all_brokers_decides_who_is_counted_on_after_a_power_cut() {
+fn the_cluster_default_durability_decides_which_replicas_are_trusted_after_a_power_cut() {
     let mut cluster = Cluster::new(2);
     let set = |name: &str, value: &str| ConfigResource {
         kind: 4,
@@ -669,7 +669,7 @@ fn a_topic_that_becomes_flushed_counts_on_a_broker_once_that_has_synced_it() {
 /// Goal: a copy of a directory does not pass for it, nor do older registries pass for the present ones (REPLICATION B2). Method:
 /// what a registration knows of the past, against what is stored.
 #[test]
-fn copies_of_directories_and_older_registries_are_told_apart() {
+fn copies_of_directories_and_older_registries_are_detected() {
     let of = |id: i32, incarnation: u64, process: u8, last: Option<i64>| {
         let mut request = registration(id, incarnation);
         request.process_id = vec![process; 16].into();
@@ -687,11 +687,11 @@ fn copies_of_directories_and_older_registries_are_told_apart() {
     let (code, first, lost) = register(of(1, 2, 1, None));
     assert_eq!((code, lost), (0, false));
     assert_eq!(register(of(1, 2, 1, None)).1, first, "the same process");
-    assert_eq!(register(of(1, 2, 2, None)).0, 119, "a copy that counts as many lives");
+    assert_eq!(register(of(1, 2, 2, None)).0, 119, "a copy with the same incarnation");
     let (_, second, lost) = register(of(1, 3, 3, Some(first)));
     assert!(second > first && !lost);
     let (code, third, lost) = register(of(1, 4, 4, Some(first)));
-    assert_eq!((code, lost), (0, false), "the life between was never let in");
+    assert_eq!((code, lost), (0, false), "the incarnation between was never unfenced");
     assert_eq!(register(of(1, 5, 4, Some(1_000_000))).0, 119, "it knows more than these registries");
     let older = RegisterBrokerRequest { metadata_index: 1_000_000, ..of(1, 5, 4, Some(third)) };
     assert_eq!(register(older).0, 119);
@@ -745,9 +745,9 @@ fn registrations_are_idempotent_monotone_and_bound_to_the_cluster() {
 }
 
 /// Goal: a broker whose disk was replaced comes back, and does not pass for one that has its records. Method: the new
-/// directories have counted no life, as many as the coordinator knows, or fewer.
+/// directories have no incarnation, the one that the coordinator knows, or a lower one.
 #[test]
-fn a_replaced_disk_counts_its_lives_anew_and_is_taken_for_empty() {
+fn a_replaced_disk_restarts_its_incarnations_and_counts_as_empty() {
     for known in [1, 5] {
         let mut cluster = Cluster::new(3);
         let first = registered(cluster.apply(register(registration(1, known))).0);
@@ -799,7 +799,7 @@ fn a_late_call_of_a_disk_that_was_replaced_changes_nothing() {
 }
 
 #[test]
-fn two_lives_in_one_entry_get_two_epochs() {
+fn two_incarnations_in_one_entry_get_two_epochs() {
     let mut cluster = Cluster::new(1);
     let context = Context { index: 50, time: Timestamp(0), seed: Seed::new(0, 0), default_min_isr: 1 };
     let mut epoch = |incarnation| {
@@ -837,7 +837,7 @@ fn generations_follow_each_other() {
 }
 
 #[test]
-fn what_empty_groups_keep_expires_by_the_leaders_time() {
+fn offsets_of_empty_groups_expire_by_the_leaders_time() {
     let mut cluster = Cluster::new(1);
     cluster.create_one(topic("t", 1, 1));
     cluster.commit("old", 1);
@@ -885,7 +885,7 @@ fn a_node_whose_hash_differs_stops() {
 /// Goal: no replica is elected that the leader's own minimum did not oblige it to wait for. Method: change the minimum in each
 /// of its places; the ELR follows in the same entry.
 #[test]
-fn a_smaller_minimum_takes_eligibility_from_those_who_may_now_be_left_behind() {
+fn a_smaller_min_isr_removes_replicas_that_may_now_lag_from_the_elr() {
     let min_isr = |value: Option<&str>| match value {
         Some(value) => vec![change("min.insync.replicas", Op::Set, Some(value))],
         None => vec![change("min.insync.replicas", Op::Delete, None)],
@@ -927,7 +927,7 @@ fn a_topic_with_few_replicas_inherits_the_default_min_isr_from_level_8() {
 }
 
 #[test]
-fn leaders_are_elected_on_request_preferred_or_of_whoever_is_left() {
+fn preferred_and_unclean_elections_are_held_on_request() {
     let mut cluster = Cluster::new(3);
     cluster.create_one(assigned("t", &[&[1, 2], &[2, 1]]));
     let elect = |cluster: &mut Cluster, election: i32, partitions: Option<Vec<i32>>| {

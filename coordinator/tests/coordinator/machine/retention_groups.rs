@@ -1,4 +1,4 @@
-//! Which topics may have `retention.groups`, and what their leaders are told.
+//! Which topics may have `retention.groups`, and which offsets their leaders get.
 
 use thalweg_coordinator::registry::retention_groups::read_offsets;
 

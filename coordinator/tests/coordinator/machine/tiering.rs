@@ -285,7 +285,7 @@ fn an_unverified_head_takes_nothing_but_its_verification() {
 }
 
 #[test]
-fn a_claim_names_the_present_url_and_life_and_never_lowers_the_owner() {
+fn a_claim_names_the_present_url_and_recovery_and_never_lowers_the_owner() {
     let mut cluster = Cluster::unclaimed();
     let claims = [(0, 0, URL), (2, 1, URL), (2, 0, "file:///other"), (2, 0, URL), (2, 0, URL), (1, 0, URL)];
     let taken = claims.map(|(owner, life, url)| cluster.claim(owner, life, url));

@@ -232,7 +232,7 @@ fn moves() -> impl Strategy<Value = Kind> {
     ]
 }
 
-/// Tokens, nodes, and what the cluster is told of itself.
+/// Tokens, nodes, and the cluster's own settings.
 fn nodes() -> impl Strategy<Value = Kind> {
     let id = || prop::sample::select(vec!["a", "b"]).prop_map(str::to_owned);
     let hash = |id: &str| bytes::Bytes::from(vec![id.len() as u8 + id.as_bytes()[0]; 32]);

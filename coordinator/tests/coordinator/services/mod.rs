@@ -300,7 +300,7 @@ async fn a_broker_that_is_gone_is_fenced_before_its_lease_runs_out() {
 /// Goal: a broker is not given an image of other or of older registries than those it has followed. Method: ask for the feed with
 /// a past that is not of these.
 #[tokio::test]
-async fn a_feed_is_refused_to_who_knows_another_past() {
+async fn a_broker_with_another_metadata_history_is_refused_the_feed() {
     let store = Arc::new(MemStore::new());
     let (coordinator, channel) = start_with(&store, config()).await;
     let registered = join_broker(&channel, 1).await;
@@ -474,7 +474,7 @@ async fn a_transaction_continues_after_power_cuts() {
     coordinator.shutdown().await;
 }
 
-/// Goal: an open feed and a waiting member do not keep a node from stopping, and both are told to look elsewhere.
+/// Goal: an open feed and a waiting member do not keep a node from stopping, and both are asked to look elsewhere.
 #[tokio::test]
 async fn a_stop_ends_what_is_open() {
     let store = Arc::new(MemStore::new());

@@ -31,7 +31,7 @@ pub(super) fn brokers(state: &State, count: Option<usize>) -> Result<Vec<Candida
     Ok(all.into_iter().take(count).map(|(_, broker)| broker).collect())
 }
 
-/// Ends all moves, adds the partitions that only footers tell of, and forgets the other brokers.
+/// Ends all moves, adds the partitions that are known only from footers, and forgets the other brokers.
 pub(super) fn assign(state: &mut State, brokers: &[Candidate], described: &BTreeMap<TopicId, Description<'_>>) {
     let before = state.clone();
     let mut loads: Loads<'_> =

@@ -40,7 +40,7 @@ fn a_crash_loop_is_a_problem_again_ten_minutes_after_a_failover() {
 }
 
 #[test]
-fn a_hang_is_a_problem_after_30_s_whoever_else_joins_and_leaves() {
+fn a_hang_is_a_problem_after_30_s_even_if_other_members_join_and_leave() {
     let mut scene = Scene::running(&[10]);
     scene.pass(25);
     scene.assert_never_a_problem();

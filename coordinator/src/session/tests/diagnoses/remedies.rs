@@ -14,7 +14,7 @@ fn skewed(busy_rate: i64) -> Scene {
 }
 
 #[test]
-fn a_killed_member_is_told_from_one_that_hangs() {
+fn a_killed_member_is_distinguished_from_one_that_hangs() {
     for (is_killed, silent_ms) in [(true, Some(40_000)), (false, None)] {
         let mut scene = Scene::running(&[10]);
         scene.pass(60);

@@ -225,7 +225,7 @@ impl Admin for Services {
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
         let membership = now.membership_config.membership();
-        // The leader knows how far each has come; another node only how far it has come itself.
+        // The leader knows each member's log end; any other node knows only its own.
         let log_end = |id| {
             let matched = now.replication.as_ref().and_then(|nodes| nodes.get(&id)).copied().flatten();
             let last = if id == self.node_id { now.last_log_index } else { matched.map(|matched| matched.index) };
@@ -274,7 +274,7 @@ impl Admin for Services {
             }
 
             let AddCoordinatorRequest { id, address } = request.into_inner();
-            let error = self.told(self.members.add(id, address).await)?;
+            let error = self.members_error(self.members.add(id, address).await)?;
             Ok(Response::new(AddCoordinatorResponse { error: Some(error.unwrap_or_else(ok)) }))
         };
         audit.with_result(answer).await
@@ -287,7 +287,8 @@ impl Admin for Services {
         let audit = self.audit(&request, "RemoveCoordinator");
         let answer = async move {
             self.barrier().await?;
-            let error = self.told(removal::remove_coordinator(&self.members, request.into_inner().id).await)?;
+            let error =
+                self.members_error(removal::remove_coordinator(&self.members, request.into_inner().id).await)?;
             Ok(Response::new(RemoveCoordinatorResponse { error: Some(error.unwrap_or_else(ok)) }))
         };
         audit.with_result(answer).await
@@ -339,7 +340,7 @@ impl Admin for Services {
             let to = Some(request.into_inner().to).filter(|to| *to != 0);
             let moved = self.members.transfer_leader(to).await;
             let leader = moved.as_ref().copied().unwrap_or(self.node_id);
-            let error = self.told(moved.map(drop))?;
+            let error = self.members_error(moved.map(drop))?;
             Ok(Response::new(TransferLeaderResponse { error: Some(error.unwrap_or_else(ok)), leader }))
         };
         audit.with_result(answer).await
@@ -347,8 +348,8 @@ impl Admin for Services {
 }
 
 impl Services {
-    /// What to answer about a change of the coordinators, if this node could carry it out or refuse it.
-    pub(super) fn told(&self, result: Result<(), MembersError>) -> Result<Option<KafkaError>, Status> {
+    /// The error for the response to a membership change, if this node could perform or refuse the change.
+    pub(super) fn members_error(&self, result: Result<(), MembersError>) -> Result<Option<KafkaError>, Status> {
         match result {
             Ok(()) => Ok(None),
             Err(MembersError::Refused(refused)) => Ok(Some(refused)),
@@ -356,7 +357,7 @@ impl Services {
         }
     }
 
-    /// The outcome of a command: applied, or only thought through.
+    /// The outcome of a command, which is either applied or only validated.
     async fn decided(&self, kind: Kind, validate_only: bool) -> Result<(Outcome, u64), Status> {
         // Configurations are tried first, and that needs a current state. The other checks are quick.
         let precheck = |machine: &Machine| Some((limits::precheck(machine.state(), &kind)?, machine.feed_index()));
@@ -418,13 +419,13 @@ fn trim(value: &mut Option<String>) {
     }
 }
 
-/// The highest level that every node is known to do; the present one if some node is not known to do more.
+/// The highest level that every node is known to support; the current one if some node is not known to support more.
 fn highest(described: &DescribeLevelsResponse) -> u32 {
     let most = |node: &NodeLevels| node.levels.map_or(described.level, |levels| levels.max);
     described.nodes.iter().map(most).min().unwrap_or(described.level).max(described.level)
 }
 
-/// Why the coordinators cannot go to a level. Brokers are judged where the command is applied.
+/// Why the coordinators cannot use a level. Brokers are checked when the command is applied.
 fn incapable(described: &DescribeLevelsResponse, ours: Levels, level: u32) -> Option<String> {
     if level > ours.max {
         return Some(format!(

@@ -1,4 +1,4 @@
-//! gRPC services: thin, each call is a question to the sessions, a command, or a read of the registries.
+//! The gRPC services. Each call only asks the sessions, proposes a command or reads the registries.
 
 mod admin;
 mod admission;
@@ -53,7 +53,7 @@ use crate::shell::membership::members::Members;
 use crate::shell::raft::proposer::{Batcher, Raft, Settled, confirm_lead};
 use crate::shell::raft::state_machine::Shared;
 
-/// What every service works with.
+/// The state that all services share.
 #[derive(Clone)]
 pub struct Services {
     pub node_id: u64,
@@ -125,7 +125,7 @@ impl Services {
     }
 }
 
-/// Every reply of the sessions is of its call's kind; this says so should that ever break.
+/// The error for a session's reply that does not match its call, which would be a bug.
 fn mismatch(what: &str) -> Status {
     Status::internal(format!("the coordinator gave an answer of another kind to {what}"))
 }

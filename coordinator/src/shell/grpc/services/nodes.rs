@@ -91,7 +91,7 @@ impl Nodes for Services {
         }
 
         let OfferRequest { id, address } = request.into_inner();
-        let error = self.told(self.members.take_offer(id, address).await)?;
+        let error = self.members_error(self.members.take_offer(id, address).await)?;
         Ok(Response::new(OfferResponse { error: Some(error.unwrap_or_else(ok)) }))
     }
 
@@ -168,13 +168,13 @@ impl Services {
         self.shared.machine().state().cluster_id().unwrap_or_default().to_owned()
     }
 
-    /// As configuration names them.
+    /// In the form that the configuration uses.
     fn coordinators(&self) -> Vec<String> {
         let membership = self.members.membership();
         membership.nodes().map(|(id, node)| format!("{id}@{}", node.address)).collect()
     }
 
-    /// What can be told before the registries are asked. The secret goes no further than this.
+    /// The checks that need no registries. The secret is not passed on.
     fn checked(&self, request: &JoinClusterRequest) -> Result<JoinToken, KafkaError> {
         let unauthorized =
             |cause: crate::token::TokenError| error(ErrorCode::ClusterAuthorizationFailed, cause.to_string());

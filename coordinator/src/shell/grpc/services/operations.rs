@@ -18,7 +18,9 @@ impl NodeOperations for Services {
             self.barrier().await?;
             Ok(Response::new(match removal::remove(&self.members, request.into_inner()).await {
                 Ok(response) => response,
-                Err(cause) => RemoveNodesResponse { error: self.told(Err(cause))?, ..RemoveNodesResponse::default() },
+                Err(cause) => {
+                    RemoveNodesResponse { error: self.members_error(Err(cause))?, ..RemoveNodesResponse::default() }
+                }
             }))
         };
         audit.with_result(answer).await

@@ -1,4 +1,4 @@
-//! What other coordinators call.
+//! The gRPC service for other coordinators.
 
 use std::io::{self, Seek, SeekFrom, Write};
 use std::sync::Arc;
@@ -153,7 +153,7 @@ impl RaftPeers {
             let Some(bytes) = part else {
                 return Err(Status::invalid_argument("a part of a snapshot has bytes"));
             };
-            // Closed: the writer has found something wrong, and says what.
+            // The channel closes when the writer finds an error, which the writer reports.
             if pieces.send(bytes).await.is_err() {
                 break;
             }
@@ -164,8 +164,8 @@ impl RaftPeers {
     }
 }
 
-/// Each part where the one before ended, with the checksum that it was sent with, and all of them together of the length
-/// that was announced. What the bytes say is checked when they are installed (REPLICATION R7).
+/// Checks that each part starts where the previous one ended and matches its checksum, and that the total has the
+/// announced length. The contents are checked at the installation (REPLICATION R7).
 fn write_parts(
     store: &dyn KvStore,
     length: u64,

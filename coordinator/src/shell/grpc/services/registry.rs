@@ -49,10 +49,10 @@ impl Registry for Services {
         let connection = request.extensions().get::<Connection>().cloned();
         match self.ask(Call::RegisterBroker(request.into_inner())).await? {
             Reply::RegisterBroker(answer) => {
-                let life = Life { id: NodeId(answer.broker_id), epoch: answer.broker_epoch };
-                self.connections.heard(life, connection.as_ref().filter(|_| answer.broker_id >= 0));
+                let registered = Life { id: NodeId(answer.broker_id), epoch: answer.broker_epoch };
+                self.connections.heard(registered, connection.as_ref().filter(|_| answer.broker_id >= 0));
                 if answer.broker_id >= 0 {
-                    self.access_reports().record(life.id, AccessReport { epoch: life.epoch, access });
+                    self.access_reports().record(registered.id, AccessReport { epoch: registered.epoch, access });
                 }
                 Ok(Response::new(answer))
             }
@@ -66,10 +66,11 @@ impl Registry for Services {
     ) -> Result<Response<BrokerHeartbeatResponse>, Status> {
         require_broker(&request, request.get_ref().broker_id)?;
         let connection = request.extensions().get::<Connection>().cloned();
-        let life = Life { id: NodeId(request.get_ref().broker_id), epoch: request.get_ref().broker_epoch };
+        let registered = Life { id: NodeId(request.get_ref().broker_id), epoch: request.get_ref().broker_epoch };
         let access = request.get_ref().access;
         if request.get_ref().want_shutdown
-            && let Some(broker) = self.shared.machine().state().broker(life.id).filter(|one| one.epoch == life.epoch)
+            && let Some(broker) =
+                self.shared.machine().state().broker(registered.id).filter(|one| one.epoch == registered.epoch)
         {
             self.shared.stamps().note_stop(broker, self.clock.mono().plus_ms(self.settings.broker_lease_ms.into()));
         }
@@ -77,13 +78,14 @@ impl Registry for Services {
         match self.ask(Call::BrokerHeartbeat(request.into_inner())).await? {
             Reply::BrokerHeartbeat(answer) => {
                 let is_known = answer.error.as_ref().is_none_or(|error| error.code == 0);
-                self.connections.heard(life, connection.as_ref().filter(|_| is_known));
+                self.connections.heard(registered, connection.as_ref().filter(|_| is_known));
                 if is_known {
-                    self.access_reports().record(life.id, AccessReport { epoch: life.epoch, access });
+                    self.access_reports().record(registered.id, AccessReport { epoch: registered.epoch, access });
                 }
 
                 let mut response = Response::new(answer);
-                if is_known && let Some(index) = self.shared.standing(self.clock.mono(), life.id.0).fencing_index {
+                if is_known && let Some(index) = self.shared.standing(self.clock.mono(), registered.id.0).fencing_index
+                {
                     write_fencing_index(response.metadata_mut(), index);
                 }
                 let membership = self.members.membership();
@@ -153,8 +155,8 @@ impl Registry for Services {
     }
 }
 
-/// Whether what a broker knows can be of these registries, of which all that was committed is applied. A broker that took an
-/// image of others, or of an older copy, would delete what is not in it.
+/// Checks that a broker's metadata can stem from these registries, which have applied every committed entry. With an
+/// image of other registries or of an older copy, the broker would delete the logs that the image lacks.
 fn check_past(cluster: &str, applied: u64, brokers_cluster: &str, from_index: u64) -> Result<(), Status> {
     if !brokers_cluster.is_empty() && brokers_cluster != cluster {
         // The message travels in a header, and a large header closes the connection.

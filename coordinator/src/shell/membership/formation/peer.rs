@@ -1,4 +1,4 @@
-//! A coordinator's number and address, as people write them.
+//! A coordinator's id and address in their text form.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -34,7 +34,7 @@ impl FromStr for CoordinatorPeer {
     }
 }
 
-/// As nodes compare theirs.
+/// The form in which nodes compare their lists of peers.
 pub fn peer_list(peers: &[CoordinatorPeer]) -> Vec<String> {
     let peers: BTreeSet<&CoordinatorPeer> = peers.iter().collect_tree();
     peers.into_iter().map(ToString::to_string).collect()

@@ -1,4 +1,4 @@
-//! What a node does next that is not part of the coordinators: pure, on what the others answered.
+//! Decides the next step of a node that is not a member, from the other nodes' responses. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,20 +11,20 @@ use super::peer::{CoordinatorPeer, peer_list};
 /// The response of each peer that was asked; `None` if it did not answer.
 pub type Answers = BTreeMap<CoordinatorPeer, Option<IdentifyResponse>>;
 
-/// What a round of asking came to.
+/// The decision after one round of requests.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
     /// There is nothing to do but wait, for this reason.
     Wait(String),
-    /// Every configured node is new.
+    /// No configured node belongs to a cluster.
     Found,
     /// A cluster exists. Ask its leader, or else the nodes that know of it.
     Join(Vec<String>),
-    /// This node cannot go on: says why, and the way out.
+    /// This node cannot continue. The text gives the cause and the remedy.
     Refuse(String),
 }
 
-/// What a decision is made on.
+/// The inputs of the decision.
 pub struct View<'a> {
     pub id: u64,
     pub identity: &'a Bytes,
@@ -57,7 +57,7 @@ impl View<'_> {
             );
         }
         if !members.is_empty() {
-            return Step::Join(who_knows(&members));
+            return Step::Join(addresses_to_ask(&members));
         }
         if !self.is_new {
             return Step::Wait("no other coordinator answers".to_owned());
@@ -152,7 +152,7 @@ pub fn known(answers: &Answers, id: u64) -> Known {
 }
 
 /// Addresses of leaders first, then of the other members.
-pub fn who_knows(members: &[(&CoordinatorPeer, &IdentifyResponse)]) -> Vec<String> {
+pub fn addresses_to_ask(members: &[(&CoordinatorPeer, &IdentifyResponse)]) -> Vec<String> {
     let mut addresses = Vec::new();
     for (_, answer) in members {
         let nodes = answer.membership.iter().flat_map(|membership| &membership.nodes);
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_hears_of_a_cluster_joins_it_and_founds_none() {
+    fn a_node_that_learns_of_a_cluster_joins_it_and_founds_none() {
         let nodes = [(2, 2), (3, 3)];
         let given = vec![(2, Some(fresh(2, &[1, 2, 3]))), (3, Some(member(3, &nodes)))];
         assert_eq!(step(1, None, &[1, 2, 3], given.clone()), Step::Join(vec!["h2:1".into(), "h3:1".into()]));
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_of_a_node_is_what_the_newest_membership_says() {
+    fn the_newest_membership_decides_a_nodes_role() {
         let told = |index, voters: &[u64]| {
             let mut answer = member(2, &[(2, 2), (3, 3)]);
             answer.membership_id = Some(LogId { index, ..LogId::default() });
