@@ -1,4 +1,4 @@
-//! What a log needs to know of its topic's and the broker's configuration.
+//! The topic's and the broker's settings that a log uses.
 
 use thalweg_model::topic_config::TimestampType;
 use thalweg_model::{Durability, TopicConfig};
@@ -27,7 +27,7 @@ pub struct LogConfig {
     pub flush_ms: i64,
     /// How long an idle producer is remembered at least; see [`crate::ProducerState::expire`].
     pub producer_id_expiration_ms: i64,
-    /// How many producers a log remembers; the longest silent one goes first.
+    /// How many producers a log remembers; the one that has been idle longest is forgotten first.
     pub producer_count_max: usize,
 }
 

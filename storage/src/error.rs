@@ -30,7 +30,7 @@ pub enum LogDirError {
 /// Why a partition's log cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Damage below what was flushed, or in front of valid batches: never cut, the file stays as it is.
+    /// Damage below the flushed offset, or before valid batches. It is never truncated, and the file stays unchanged.
     /// The replica leaves the ISR and fetches again (REPLICATION G4).
     #[error("{path} is corrupt at byte {position} (offset {offset}): {detail}")]
     Corrupt { path: PathBuf, position: u64, offset: Offset, detail: &'static str },
@@ -96,7 +96,8 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// Within [`thalweg_world::disk::without_waiting`]: the records, or what tells where they are, must come from the disk.
+    /// Within [`thalweg_world::disk::without_waiting`]: the records, or the index entries that locate them, must come
+    /// from the disk.
     pub fn would_wait(&self) -> bool {
         matches!(self, ReadError::Io(error) if error.kind() == io::ErrorKind::WouldBlock)
     }
@@ -126,7 +127,7 @@ pub enum ProducerError {
     /// The producer's fault, not retriable as it is: a batch before this one is missing.
     #[error("producer {producer_id} sent sequence {sequence}, expected {expected}")]
     OutOfOrderSequence { producer_id: ProducerId, sequence: i32, expected: i32 },
-    /// A newer life of the producer has written; this one is fenced.
+    /// A later producer epoch has written, so this one is fenced.
     #[error("producer {producer_id} has epoch {epoch}, the log knows {known}")]
     InvalidProducerEpoch { producer_id: ProducerId, epoch: ProducerEpoch, known: ProducerEpoch },
     /// A marker of a deposed transaction coordinator (REPLICATION T3).

@@ -1,4 +1,4 @@
-//! Which segments are old enough, or too many, to be deleted. A pure decision that says why.
+//! Decides which segments exceed the retention by time or size, and gives the reason. Pure.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use thalweg_model::{Offset, Timestamp};
 
 use crate::config::LogConfig;
 
-/// What retention has to know of a segment.
+/// The properties of a segment that retention uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentAge {
     pub base_offset: Offset,
@@ -26,7 +26,7 @@ impl SegmentAge {
     }
 }
 
-/// Why a segment may go.
+/// Why a segment may be deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeleteReason {
     /// All its records are older than `retention.ms`.
@@ -37,7 +37,7 @@ pub enum DeleteReason {
     LogStart { log_start_offset: Offset },
 }
 
-/// Why the oldest segment stays: what an operator asks when a disk fills.
+/// Why the oldest segment is kept. Operators ask this when a disk fills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeepReason {
     /// Not every record is below the high watermark (REPLICATION G9).
@@ -50,7 +50,7 @@ pub enum KeepReason {
     NotDeleting,
 }
 
-/// The oldest segments that go, in order, and why the next one stays (`None`: nothing is left).
+/// The oldest segments to delete, in order, and why the next one is kept (`None`: no segment is left).
 pub fn decide(
     segments: &[SegmentAge],
     now: Timestamp,
@@ -72,14 +72,14 @@ pub fn decide(
     (gone, None)
 }
 
-/// What becomes of one segment, and why.
+/// The verdict on one segment, with its reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The next look at retention deletes it.
+    /// The next retention check deletes it.
     Goes(DeleteReason),
     /// A rule holds it.
     Held(KeepReason),
-    /// It could go, but logs shrink only from the front, and an older one is held.
+    /// It could be deleted, but logs shrink only from the front, and an older one is held.
     Behind(DeleteReason),
 }
 

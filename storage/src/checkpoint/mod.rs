@@ -11,7 +11,7 @@ use std::path::Path;
 
 use thalweg_world::disk::{Disk, OpenMode};
 
-/// Up to where each partition of a log dir is known synced.
+/// For each partition of a log dir, the offset up to which it is known to be synced.
 pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
 /// High watermarks, a lower bound each (REPLICATION G6).
 pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
@@ -25,7 +25,7 @@ pub use crate::checkpoint::offsets::OffsetCheckpoint;
 /// Reads an offset checkpoint; `Ok(None)` if there is no such file.
 ///
 /// # Errors
-/// [`CheckpointError::Malformed`]: the file is there and says nothing that can be trusted.
+/// [`CheckpointError::Malformed`]: the file exists and is invalid.
 pub fn read_offsets(disk: &dyn Disk, path: &Path) -> Result<Option<OffsetCheckpoint>, CheckpointError> {
     match read_small(disk, path)? {
         Some(bytes) => OffsetCheckpoint::parse(bytes).map(Some),
@@ -36,7 +36,7 @@ pub fn read_offsets(disk: &dyn Disk, path: &Path) -> Result<Option<OffsetCheckpo
 /// Replaces an offset checkpoint; durable on return.
 ///
 /// # Errors
-/// Whatever the file system says; the old file is then still whole.
+/// The file system's error. The old file is then intact.
 pub fn write_offsets(disk: &dyn Disk, path: &Path, offsets: &OffsetCheckpoint) -> io::Result<()> {
     let mut text = format!("{VERSION}\n{}\n", offsets.iter().count());
     for (topic, partition, offset) in offsets.iter() {
@@ -45,11 +45,12 @@ pub fn write_offsets(disk: &dyn Disk, path: &Path, offsets: &OffsetCheckpoint) -
     replace(disk, path, text.as_bytes())
 }
 
-/// Reads the frame of a checkpoint file, gives each line to `line`, which answers `None` to refuse it.
+/// Checks the version and the count of a checkpoint file, and passes each line to `line`, which returns `None` to
+/// refuse it.
 pub(crate) fn parse_lines(bytes: &[u8], mut line: impl FnMut(&str) -> Option<()>) -> Result<(), CheckpointError> {
     let malformed = |number: usize| CheckpointError::Malformed { line: number };
     let text = std::str::from_utf8(bytes).map_err(|_| malformed(0))?;
-    // A text that was cut short must not pass for a shorter list.
+    // A truncated text must not be taken for a shorter list.
     let text = text.strip_suffix('\n').ok_or(malformed(0))?;
     let mut lines = text.split('\n');
     if lines.next() != Some(VERSION) {
@@ -77,7 +78,7 @@ pub(crate) fn number<T: std::str::FromStr>(word: &str) -> Option<T> {
 /// After a crash at any point the file is the old one or the new one.
 ///
 /// # Errors
-/// Whatever the file system says; the old file is then still whole.
+/// The file system's error. The old file is then intact.
 pub fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
@@ -119,7 +120,7 @@ pub enum CheckpointError {
     Io(#[from] io::Error),
 }
 
-/// Marks a file that was being written; left behind by a crash, overwritten by the next try.
+/// Marks a file that is being written. If a crash leaves it behind, the next attempt overwrites it.
 pub(crate) const TEMPORARY_SUFFIX: &str = ".tmp";
 const VERSION: &str = "0";
 /// Far above what a dir's checkpoints need: 100,000 partitions take about 27 MB at the longest names.

@@ -8,14 +8,14 @@ use thalweg_model::{Offset, PartitionIndex, TopicName, TopicPartition};
 
 use crate::checkpoint::{CheckpointError, number, parse_lines};
 
-/// Offsets by partition. What was read stays the text that it was: a line may have 6 bytes, and a map entry for it
-/// 16 times as long.
+/// Offsets by partition. The file's text is kept unparsed, because a line may have 6 bytes, and a map entry for it 16
+/// times as many.
 #[derive(Clone, Default)]
 pub struct OffsetCheckpoint {
     text: String,
     /// Where each line of `text` begins. Invariant: in the order of topic and partition, each of which is there once.
     lines: Vec<u32>,
-    /// What was changed since; `None`: removed.
+    /// The changes since the file was read; `None`: removed.
     changes: BTreeMap<TopicPartition, Option<Offset>>,
 }
 
@@ -69,7 +69,7 @@ impl OffsetCheckpoint {
         if self.find(tp).is_some() {
             self.changes.insert(tp.clone(), None);
         } else {
-            // Nothing of it stays: partitions come and go for as long as a broker lives.
+            // The entry leaves nothing behind, because partitions come and go for as long as a broker runs.
             self.changes.remove(tp);
         }
         was_there
@@ -89,7 +89,7 @@ impl OffsetCheckpoint {
         found.ok().map(|at| line_at(&self.text, self.lines[at]))
     }
 
-    /// Establishes the order; the number of a line whose partition is there before, if one is.
+    /// Sorts the lines. Returns the number of a line that repeats a partition, if there is one.
     fn sort(&mut self) -> Result<(), usize> {
         let OffsetCheckpoint { text, lines, .. } = self;
         let of = |start: &u32| key(line_at(text, *start));
@@ -97,7 +97,7 @@ impl OffsetCheckpoint {
         if lines.is_sorted_by(|a, b| of(a) < of(b)) {
             return Ok(());
         }
-        // By place where the key is the same, so that the later one is named.
+        // Equal keys sort by position, so that the error names the later line.
         lines.sort_unstable_by(|a, b| of(a).cmp(&of(b)).then(a.cmp(b)));
         let repeated = lines.windows(2).filter(|pair| of(&pair[0]) == of(&pair[1])).map(|pair| pair[1]).min();
         match repeated {
@@ -126,7 +126,7 @@ impl std::fmt::Debug for OffsetCheckpoint {
     }
 }
 
-/// The lines that were read, with what was changed in their place.
+/// The lines of the file, with the changes applied.
 struct Merged<'a, L: Iterator<Item = OffsetLine<'a>>> {
     lines: Peekable<L>,
     changes: Peekable<btree_map::Iter<'a, TopicPartition, Option<Offset>>>,

@@ -39,7 +39,7 @@ pub struct LogDir {
     incarnation: u64,
     clean_stop: Option<CleanStop>,
     registration: Option<Registration>,
-    /// Other dirs of the broker that failed, as this one was told.
+    /// The other dirs of the broker whose failure this one has recorded.
     failed_others: Vec<TopicId>,
     delete_count: AtomicU64,
 }
@@ -94,8 +94,8 @@ impl LogDir {
         let clean_stop = take_clean_stop(&*disk, path).map_err(io)?;
         let recovery_points = match read_checkpoint(&*disk, path, RECOVERY_POINT).map_err(io)? {
             Some(points) => points,
-            // Noted for each log: the file is written again before every log could be opened, and what is damaged must not pass for
-            // a torn end in the next run.
+            // Noted for each log, because the file may be rewritten before every log is open. The next run must not
+            // take damage for a torn tail.
             None => partition_names(&*disk, path).map_err(io)?.into_iter().map(|tp| (tp, POINT_UNKNOWN)).collect(),
         };
         let log_starts = read_checkpoint(&*disk, path, LOG_START).map_err(io)?;
@@ -140,7 +140,8 @@ impl LogDir {
         self.incarnation
     }
 
-    /// Stores a higher incarnation for the next opening to count on from. For a directory that was restored from an old copy.
+    /// Stores a higher incarnation for the next opening to continue from. For a directory that was restored from an old
+    /// copy.
     ///
     /// # Errors
     /// [`OpenError::LogDirOffline`].
@@ -178,28 +179,28 @@ impl LogDir {
         self.state.fail("checking the directory", cause);
     }
 
-    /// A write or sync failed; nothing is changed here any more.
+    /// Whether a write or sync has failed. The directory then accepts no more changes.
     pub fn is_offline(&self) -> bool {
         self.state.is_offline()
     }
 
-    /// Whether the disk failed in an earlier run and the coordinator has not been told yet. Records that were unsynced
-    /// then are unreliable, and opening a log writes them again (REPLICATION B2).
+    /// Whether the disk failed in an earlier run and the coordinator does not know yet. Records that were unsynced then
+    /// are unreliable, and opening a log writes them again (REPLICATION B2).
     pub fn is_doubtful(&self) -> bool {
         self.state.is_doubtful()
     }
 
-    /// Another dir remembers that this one failed. To be said before logs are opened.
+    /// Notes that another dir has recorded this one's failure. Call it before logs are opened.
     pub fn doubt(&self) {
         self.state.doubt();
     }
 
-    /// Other dirs that failed in an earlier run, as this one was told.
+    /// The other dirs whose failure in an earlier run this one has recorded.
     pub fn failed_others(&self) -> &[TopicId] {
         &self.failed_others
     }
 
-    /// Whether the next run will find out that this dir has failed, from this dir. Tries again to tell it.
+    /// Whether this dir has a mark of its failure for the next run. Tries again to write a missing one.
     pub fn notes_its_failure(&self) -> bool {
         self.state.is_marked() || self.state.mark_failed("see the log of the time").is_ok()
     }
@@ -231,7 +232,7 @@ impl LogDir {
     /// The partitions that are here, in order.
     ///
     /// # Errors
-    /// What the disk says.
+    /// An I/O error.
     pub fn partitions(&self) -> Result<Vec<FoundPartition>, LogDirError> {
         let disk = &*self.state.disk;
         let found = partition_names(disk, self.path()).map_err(|source| self.io(source))?.into_iter().map(|tp| {
@@ -269,8 +270,8 @@ impl LogDir {
     /// Opens a partition that is here, recovering it if need be.
     ///
     /// # Errors
-    /// [`OpenError::OtherTopicId`]: the directory is of another life of the topic.
-    /// [`OpenError::Corrupt`]: see recovery; the files stay as they are.
+    /// [`OpenError::OtherTopicId`]: the directory has another topic id. [`OpenError::Corrupt`]: see recovery; the files
+    /// stay as they are.
     pub fn open_partition(
         &self,
         tp: &TopicPartition,
@@ -300,7 +301,7 @@ impl LogDir {
         let recovery_point = match self.state.recovery_point(tp) {
             Some(POINT_UNKNOWN) => RecoveryPoint::Unknown,
             Some(point) => RecoveryPoint::Known(point),
-            // Not listed: it was made after the last checkpoint, all of it may be torn.
+            // A partition that is not listed was created after the last checkpoint, so all of it may be torn.
             None => RecoveryPoint::Known(Offset::ZERO),
         };
         let log_start_offset = self.state.log_start(tp).unwrap_or(Offset::ZERO);
@@ -323,7 +324,7 @@ impl LogDir {
     /// time.
     ///
     /// # Errors
-    /// What the disk says.
+    /// An I/O error.
     pub fn deleted(&self) -> Result<Vec<PathBuf>, LogDirError> {
         let entries = self.state.disk.list(self.path()).map_err(|source| self.io(source))?;
         let deleted = entries.iter().filter(|entry| entry.is_dir && entry.name.ends_with(DELETED_DIR_SUFFIX));
@@ -332,7 +333,7 @@ impl LogDir {
 
     /// Writes recovery points and log starts of the open logs, so that recovery begins there.
     ///
-    /// Each log's [`PartitionLog::prepare_checkpoint`] is to come first. Also what makes delete-records durable.
+    /// Call each log's [`PartitionLog::prepare_checkpoint`] first. This call also makes DeleteRecords durable.
     ///
     /// # Errors
     /// [`OpenError::LogDirOffline`].
@@ -416,7 +417,7 @@ pub fn is_damaged_topic_id(found: TopicId, expected: TopicId) -> bool {
     found.to_base64().bytes().zip(expected.to_base64().bytes()).filter(|(a, b)| a != b).count() == 1
 }
 
-/// Reads `partition.metadata`; `None` if it is missing or says nothing.
+/// Reads `partition.metadata`; `None` if it is missing or has no id.
 fn read_topic_id(disk: &dyn Disk, dir: &Path) -> io::Result<Option<TopicId>> {
     let Some(bytes) = checkpoint::read_small(disk, &dir.join(PARTITION_METADATA))? else { return Ok(None) };
     Ok(parse_topic_id(&bytes))
@@ -439,7 +440,7 @@ fn write_topic_id(disk: &dyn Disk, dir: &Path, topic_id: TopicId) -> io::Result<
     checkpoint::replace(disk, &dir.join(PARTITION_METADATA), text.as_bytes())
 }
 
-/// As Kafka names a directory that is to go: `topic-3.<32 hex digits>-delete`, cut to what a file name may have.
+/// Kafka's name for a directory that awaits deletion: `topic-3.<32 hex digits>-delete`, shortened to fit a file name.
 fn aside_name(tp: &TopicPartition, incarnation: u64, number: u64, kind: &str) -> PathBuf {
     let suffix = format!("-{}.{incarnation:016x}{number:016x}{kind}", tp.partition);
     let topic = tp.topic.as_str();

@@ -58,7 +58,7 @@ impl LogDir {
         Removal { renamed, result }
     }
 
-    /// Takes a partition out of sight, durably; its files are in one of [`LogDir::deleted`].
+    /// Renames a partition's directory for deletion, durably. It is then one of [`LogDir::deleted`].
     ///
     /// Its log must be dropped before. Readers that hold a slice keep it.
     ///
@@ -68,7 +68,8 @@ impl LogDir {
         self.remove_partition(tp, Disposal::Delete).map(drop)
     }
 
-    /// Takes a partition that no topic claims out of sight, durably, and keeps its files; returns their directory's name.
+    /// Sets aside the directory of a partition that no topic claims, durably, and keeps its files. Returns the
+    /// directory's new name.
     ///
     /// Its log must be dropped before.
     ///

@@ -1,7 +1,8 @@
 //! The file that records a disk failure for the next start (REPLICATION B2, G2).
 //!
-//! A restart forgets what a process knew, and pages that could not be written look as good as any other to it: without the
-//! mark it would promise records that a power cut takes. A dir that cannot be written to is named in the others of its broker.
+//! After a restart, pages that the kernel failed to write look like any others. Without the mark, the broker would
+//! count records as durable that a power cut can lose. A dir that cannot be written to is marked in the broker's other
+//! dirs.
 
 use std::io;
 use std::path::Path;
@@ -20,12 +21,12 @@ pub(crate) struct FailureMarks {
     pub others: Vec<TopicId>,
 }
 
-/// Reads the marks in a log dir. A mark counts by its name; what it says is for people.
+/// Reads the marks in a log dir. Only a mark's name counts; its text is for operators.
 pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<FailureMarks> {
     let mut marks = FailureMarks::default();
     for entry in disk.list(dir)?.iter().filter(|entry| !entry.is_dir) {
         let Some(rest) = entry.name.strip_prefix(NAME) else { continue };
-        // One that was being written when the process ended says the same.
+        // A mark that was still being written when the process ended counts too.
         let rest = rest.strip_suffix(checkpoint::TEMPORARY_SUFFIX).unwrap_or(rest);
         match rest.strip_prefix('.') {
             None if rest.is_empty() => marks.own = true,
@@ -36,7 +37,7 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<FailureMarks> {
     Ok(marks)
 }
 
-/// Marks the dir, or in it `other`; durable on return.
+/// Writes this dir's own mark, or with `other` a mark for that dir. Durable on return.
 pub(crate) fn write(disk: &dyn Disk, dir: &Path, other: Option<TopicId>, cause: &str) -> io::Result<()> {
     checkpoint::replace(disk, &dir.join(name(other)), format!("version=1\ncause={cause}\n").as_bytes())
 }
@@ -57,5 +58,5 @@ fn name(other: Option<TopicId>) -> String {
     other.map_or_else(|| NAME.to_owned(), |id| format!("{NAME}.{id}"))
 }
 
-/// Ours; Kafka has none.
+/// Thalweg's own file; Kafka has none.
 const NAME: &str = "thalweg.failed";

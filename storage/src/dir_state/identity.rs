@@ -26,7 +26,7 @@ pub struct CleanStop {
     pub broker_epoch: Option<i64>,
 }
 
-/// Makes the directory and what is missing above it, durably: also when another run made it and did not come to sync it.
+/// Creates the directory and its missing parents, durably, even if an earlier run created it without a sync.
 pub(crate) fn make_dir(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let is_missing = |dir: &Path| matches!(disk.list(dir), Err(error) if error.kind() == io::ErrorKind::NotFound);
     let above = path.ancestors().skip(1).filter(|dir| !dir.as_os_str().is_empty());
@@ -108,7 +108,7 @@ fn broker_epoch(bytes: &[u8]) -> Option<i64> {
     digits[..end].parse().ok().filter(|epoch| *epoch >= 0)
 }
 
-/// Counts this run, durably.
+/// Raises the incarnation for this run, durably.
 pub(crate) fn next_incarnation(disk: &dyn Disk, path: &Path) -> Result<u64, LogDirError> {
     let file = path.join(INCARNATION);
     let io = |source| LogDirError::Io { path: file.clone(), source };
@@ -133,5 +133,5 @@ pub(crate) fn write_incarnation(disk: &dyn Disk, path: &Path, incarnation: u64) 
 
 const META: &str = "meta.properties";
 pub(crate) const CLEAN_STOP: &str = ".kafka_cleanshutdown";
-/// Ours: Kafka counts a broker's runs in its controller.
+/// Thalweg's own file; Kafka counts a broker's runs in its controller.
 const INCARNATION: &str = "thalweg.properties";

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_is_told_from_nonsense() {
+    fn a_newer_version_is_distinguished_from_invalid_text() {
         assert_eq!(MetaProperties::parse(b"version=2\n"), Err(MetaError::NewerVersion("2".into())));
         for text in
             ["", "version=x\n", "version=0\nbroker.id=1\n", "version=1\n", "version=1\ncluster.id=a\nnode.id=b\n"]

@@ -38,9 +38,10 @@ pub(crate) struct DirState {
     pub cleaned: CleanerCheckpoint,
     /// Set by the first failed write or sync, for good (REPLICATION G2).
     offline: AtomicBool,
-    /// An earlier run's disk failed and the coordinator may not know: what was not flushed then is not to be believed.
+    /// The disk failed in an earlier run, and the coordinator may not know. Records that were unflushed then are
+    /// unreliable.
     doubtful: AtomicBool,
-    /// The next run will know of a failure. Held while the mark changes.
+    /// Whether a failure is recorded for the next run. Locked while the mark changes.
     marked: Mutex<bool>,
     checkpoints: Mutex<Checkpoints>,
     /// Released when the last log is gone.
@@ -128,7 +129,7 @@ impl DirState {
         *self.marked.lock()
     }
 
-    /// Tells the next run that the disk has failed. Only a small new file is written: nothing is tried again.
+    /// Records the disk failure for the next run. It writes only a small new file, and retries no failed operation.
     pub fn mark_failed(&self, cause: &str) -> io::Result<()> {
         let mut marked = self.marked.lock();
         if !*marked {
@@ -138,7 +139,7 @@ impl DirState {
         Ok(())
     }
 
-    /// Takes the mark of an earlier run away; that of this run stays.
+    /// Removes the failure mark of an earlier run. A mark of this run stays.
     pub fn forget_failure(&self) -> io::Result<()> {
         let mut marked = self.marked.lock();
         if self.is_offline() {
@@ -211,7 +212,7 @@ impl DirState {
         self.checkpoints().open.insert(tp.clone(), Arc::clone(view));
     }
 
-    /// Lets go of a log; the next checkpoint still knows how far it came.
+    /// Unregisters a log. The next checkpoint still has its offsets.
     pub fn unregister(&self, tp: &TopicPartition) {
         let mut checkpoints = self.checkpoints();
         if let Some(view) = checkpoints.open.remove(tp) {
@@ -259,7 +260,8 @@ impl DirState {
         self.write(&mut self.checkpoints())
     }
 
-    /// Before committed records are truncated: else those that replace them would pass for committed after a restart.
+    /// Call it before committed records are truncated. Otherwise the records that replace them would count as committed
+    /// after a restart.
     pub fn lower_high_watermark(&self, tp: &TopicPartition, offset: Offset) -> io::Result<()> {
         let mut checkpoints = self.checkpoints();
         if checkpoints.high_watermarks.get(tp).is_none_or(|high_watermark| high_watermark <= offset) {

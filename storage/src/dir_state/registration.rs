@@ -9,7 +9,7 @@ use tracing::warn;
 use crate::checkpoint;
 use crate::dir_state::meta_properties::property;
 
-/// The last registration of the broker, and how far the registries went at least.
+/// The broker's last registration, and the highest metadata index that it knew of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Registration {
     /// -1: it cannot be read.
@@ -40,5 +40,5 @@ impl Registration {
     }
 }
 
-/// Ours; Kafka has none.
+/// Thalweg's own file; Kafka has none.
 const NAME: &str = "thalweg.registration";

@@ -16,7 +16,7 @@ use crate::partition_dir::PartitionDir;
 #[derive(Debug)]
 pub(crate) struct EpochFile {
     partition_dir: Arc<PartitionDir>,
-    /// How often the log was cut; `None` once it is closed.
+    /// The number of truncations; `None` once the log is closed.
     cuts: Mutex<Option<u64>>,
 }
 
@@ -38,14 +38,14 @@ impl EpochFile {
         UnsavedEpochs { file: Arc::clone(self), epochs, cuts: *self.lock() }
     }
 
-    /// Keeps others from writing as long as it is held. What they have from before is out of date afterwards.
+    /// Blocks other writers while it is held. The epochs that they took earlier are outdated afterwards.
     pub fn cut(&self) -> MutexGuard<'_, Option<u64>> {
         let mut cuts = self.lock();
         *cuts = cuts.map(|cuts| cuts + 1);
         cuts
     }
 
-    /// Nothing is written any more: the directory may soon be another log's.
+    /// Stops all writes, because the directory may soon belong to another log.
     pub fn close(&self) {
         *self.lock() = None;
     }
@@ -57,7 +57,7 @@ impl EpochFile {
 }
 
 impl UnsavedEpochs {
-    /// Durable on return, unless the log was cut or closed meanwhile.
+    /// Durable on return, unless the log was truncated or closed meanwhile.
     pub fn save(&self) -> io::Result<()> {
         let cuts = self.file.lock();
         if cuts.is_none() || *cuts != self.cuts {

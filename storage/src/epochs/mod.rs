@@ -36,8 +36,8 @@ impl LeaderEpochs {
 
     /// Records that `epoch` begins at `start_offset`; returns whether anything changed.
     ///
-    /// Entries that claim offsets from there on, or an epoch not smaller, go first: they had no
-    /// records (REPLICATION L1). An epoch that is known already keeps its start.
+    /// Entries with that start offset or a later one, or with an epoch that is not smaller, are removed first: they had
+    /// no records (REPLICATION L1). A known epoch keeps its start.
     pub fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> bool {
         if epoch < LeaderEpoch(0) || self.latest().is_some_and(|last| last.epoch >= epoch) {
             return false;
@@ -80,16 +80,16 @@ impl LeaderEpochs {
         true
     }
 
-    /// Whether it says something of every offset from `start` on; an empty list, that none of the records has an epoch.
+    /// Whether the list covers every offset from `start` on. An empty list means that no record has an epoch.
     ///
-    /// Not so after a crash between the two files that a log's start is in: the list has moved up, the start has not. The epochs
-    /// in between would pass for ones that end where the list begins, and what a deposed leader wrote there for what was
-    /// committed.
+    /// A crash between the updates of the two files that store a log's start can leave a list that begins above the
+    /// start. The epochs in between would then seem to end where the list begins, and a deposed leader's records there
+    /// would be taken for committed ones.
     pub fn reaches(&self, start: Offset) -> bool {
         self.entries.first().is_none_or(|first| first.start_offset <= start)
     }
 
-    /// Gives back the room that growing left over: the list stays in memory as long as its log is open.
+    /// Frees the spare capacity, because the list stays in memory as long as its log is open.
     pub(crate) fn shrink(&mut self) {
         self.entries.shrink_to_fit();
     }
@@ -113,7 +113,7 @@ impl LeaderEpochs {
     }
 
     /// # Errors
-    /// [`CheckpointError::Malformed`]: the file is there and breaks a rule; the log itself knows better.
+    /// [`CheckpointError::Malformed`]: the file exists and is invalid; the epochs must come from the log.
     pub fn read(disk: &dyn Disk, path: &Path) -> Result<Option<LeaderEpochs>, CheckpointError> {
         match checkpoint::read_small(disk, path)? {
             Some(bytes) => LeaderEpochs::parse(&bytes).map(Some),
@@ -141,7 +141,7 @@ impl LeaderEpochs {
     /// Durable on return.
     ///
     /// # Errors
-    /// Whatever the file system says; the old file is then still whole.
+    /// The file system's error. The old file is then intact.
     pub fn write(&self, disk: &dyn Disk, path: &Path) -> std::io::Result<()> {
         let mut text = format!("0\n{}\n", self.entries.len());
         for entry in &self.entries {

@@ -6,7 +6,7 @@ use thalweg_model::Timestamp;
 use crate::index::offset_index::OffsetPosition;
 use crate::index::time_index::TimeOffset;
 
-/// Where the indexes of a growing segment stand. Entries fall where Kafka's `LogSegment` puts them.
+/// The state of a growing segment's indexes. Entries are placed as Kafka's `LogSegment` places them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct IndexBuilder {
     /// Position of the last indexed batch; 0 before one.
@@ -42,7 +42,7 @@ impl IndexBuilder {
         builder
     }
 
-    /// Takes in the batch at `position`, which ends at `relative_offset`.
+    /// Adds the batch at `position`, which ends at `relative_offset`.
     pub fn add(&mut self, position: u32, relative_offset: u32, max_timestamp: Timestamp, interval: u32) {
         if max_timestamp > self.max.timestamp {
             self.max = TimeOffset { timestamp: max_timestamp, relative_offset };

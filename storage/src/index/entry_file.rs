@@ -13,7 +13,7 @@ use thalweg_world::disk::{DiskFile, OpenMode};
 use crate::partition_dir::PartitionDir;
 use crate::partition_dir::segment_file::SegmentFile;
 
-/// See the module's page.
+/// See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct EntryFile {
     partition_dir: Arc<PartitionDir>,
@@ -102,7 +102,8 @@ impl EntryFile {
         if len == 0 && self.file.opened().is_none() {
             let open = |mode| self.partition_dir.open(self.base_offset, self.suffix, mode);
             let existed = open(OpenMode::Write).is_ok();
-            // Closed again: thousands of partitions without an entry would else have three files open instead of one.
+            // Closes the file again. Otherwise thousands of partitions without an entry would each have three open
+            // files instead of one.
             if open(OpenMode::CreateOrWrite)?.is_empty()? {
                 self.count.store(0, Ordering::Release);
                 return Ok(!existed);

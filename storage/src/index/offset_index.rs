@@ -43,8 +43,8 @@ impl OffsetIndex {
         Ok(self.last_where(near, |entry| entry.position <= position)?.map(|(_, entry)| entry))
     }
 
-    /// The number of the entry `part / whole` along the file: where a lookup does best to begin, as entries stand
-    /// about equally dense.
+    /// The number of the entry at `part / whole` of the file. It is the best start for a lookup, because entries are
+    /// about evenly spaced.
     pub fn number_at(&self, part: u32, whole: u32) -> io::Result<u32> {
         let count = self.0.count()?;
         let number = u64::from(count) * u64::from(part.min(whole)) / u64::from(whole.max(1));
@@ -63,9 +63,9 @@ impl OffsetIndex {
         self.0.append(&encode(entries))
     }
 
-    /// The last entry for which `holds`, which is true for a first part of the file and false after it.
+    /// The last entry for which `holds` is true. `holds` must be true for a prefix of the file, and false after it.
     ///
-    /// Reads a chunk around entry `near`, then halves what is left.
+    /// Reads a chunk around entry `near`, then does a binary search of the rest.
     fn last_where(
         &self,
         near: u32,

@@ -32,7 +32,7 @@ pub(crate) type Digests = BTreeMap<Offset, u64>;
 pub struct AbortedTxn {
     pub producer_id: ProducerId,
     pub first_offset: Offset,
-    /// Where the abort marker stands.
+    /// The offset of the abort marker.
     pub last_offset: Offset,
     /// The last stable offset right after the marker, exclusive.
     pub last_stable_offset: Offset,

@@ -37,7 +37,7 @@ pub(super) fn left(usage: Usage, segment_count: usize, age: Duration) -> usize {
     count.saturating_sub(by_time.max(by_bytes)) as usize
 }
 
-/// Between two looks at whether a checkpoint is due.
+/// The interval between two checks of whether a checkpoint is due.
 pub(super) fn period(usage: Usage) -> Duration {
     if usage.segment_count == 0 { IDLE_PERIOD } else { BUSY_PERIOD }
 }

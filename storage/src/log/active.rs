@@ -9,7 +9,7 @@ use crate::config::LogConfig;
 use crate::index::builder::IndexBuilder;
 use crate::segment::{Segment, SegmentEnd};
 
-/// The segment at the end of a log, with what is staged but not yet published.
+/// The segment at the end of a log, with the batches that are staged but not yet published.
 #[derive(Clone, Debug)]
 pub(super) struct ActiveSegment {
     pub segment: Arc<Segment>,
@@ -18,7 +18,8 @@ pub(super) struct ActiveSegment {
     pub next_offset: Offset,
     /// Entries of the offset index, staged ones included.
     pub index_count: u32,
-    /// From when `segment.ms` counts: when the first batch came, or after a restart its timestamp. `None` while there is none.
+    /// The start of `segment.ms`: the arrival of the first batch, or after a restart its timestamp. `None` while the
+    /// segment is empty.
     pub began: Option<Timestamp>,
     /// The first batch's timestamp, or when it came if that was earlier.
     first_timestamp: Option<Timestamp>,
@@ -37,7 +38,7 @@ pub(super) struct Savepoint {
 
 impl ActiveSegment {
     /// # Errors
-    /// What the disk says.
+    /// An I/O error.
     pub fn new(
         segment: Arc<Segment>,
         builder: IndexBuilder,
@@ -69,7 +70,7 @@ impl ActiveSegment {
         (self.builder.offset_entries, self.builder.time_entries) = (offsets, times);
     }
 
-    /// Takes in a batch that goes to the segment's end.
+    /// Accounts for a batch that is appended to the segment.
     pub fn add(
         &mut self,
         size_bytes: usize,

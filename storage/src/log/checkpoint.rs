@@ -15,7 +15,7 @@ use crate::recovery;
 impl PartitionLog {
     /// Readies the log for a recovery checkpoint: bounds what a restart would have to replay for producers.
     ///
-    /// To be called before [`crate::LogDir::write_checkpoints`]. Makes indexes again that a reader found wrong.
+    /// Call it before [`crate::LogDir::write_checkpoints`]. Rebuilds the indexes in which a reader found an error.
     ///
     /// # Errors
     /// [`LogError::LogDirOffline`].
@@ -46,7 +46,7 @@ impl PartitionLog {
         self.sync().map(drop)
     }
 
-    /// Makes indexes again that a reader found wrong. Readers under way keep the old files.
+    /// Rebuilds the indexes in which a reader found an error. Reads in progress keep the old files.
     fn rebuild_damaged(&mut self) -> Result<(), LogError> {
         for number in 0..self.segments.len() {
             if !self.segments[number].is_index_damaged() {

@@ -33,8 +33,8 @@ impl PartitionLog {
 
     /// Raises the log's start (delete-records, or a leader's start); records below can no longer be read.
     ///
-    /// The caller keeps to its high watermark (G9), and writes the log starts' checkpoint before it
-    /// answers. Returns the start, which never falls.
+    /// The caller must not exceed its high watermark (G9), and must write the checkpoint of log starts before it
+    /// responds. Returns the start, which never falls.
     ///
     /// # Errors
     /// [`LogError::OutOfRange`]: beyond the log's end.
@@ -52,10 +52,11 @@ impl PartitionLog {
         Ok(self.log_start_offset())
     }
 
-    /// Deletes the segments that are too old, too many, or below the log's start; none above `high_watermark` (G9).
+    /// Deletes the segments that exceed the retention by time or size, or lie below the log's start; none above
+    /// `high_watermark` (G9).
     ///
-    /// An active segment that must go is closed first, so a silent topic empties too. Readers that hold
-    /// a slice keep it. What takes long to remove is left to [`PartitionLog::take_retired`]. Records with future or missing
+    /// An expired active segment is closed first, so an idle topic becomes empty too. Readers that hold a slice keep
+    /// it. Files that take long to remove are left to [`PartitionLog::take_retired`]. Records with future or missing
     /// timestamps expire by [`PartitionLog::note_arrivals`].
     ///
     /// # Errors
@@ -147,7 +148,7 @@ impl PartitionLog {
         self.segments.take_retired()
     }
 
-    /// Why the oldest segment is still there; `None` if it is not to stay.
+    /// Why the oldest segment is kept; `None` if it is due for deletion.
     ///
     /// # Errors
     /// [`LogError::LogDirOffline`] if the disk cannot be asked.
@@ -163,7 +164,7 @@ impl PartitionLog {
         self.dated(segment, now).ok()?
     }
 
-    /// Every segment with what becomes of it, oldest first; the last is the active one.
+    /// Every segment with its retention verdict, oldest first; the last is the active one.
     ///
     /// # Errors
     /// As [`PartitionLog::why_kept`].
@@ -196,7 +197,7 @@ impl PartitionLog {
         unread: RangeFrom<Offset>,
     ) -> Result<(Vec<(SegmentAge, DeleteReason)>, Option<KeepReason>), LogError> {
         let mut ages: Vec<SegmentAge> = self.segments.iter().map(|segment| extent_of(segment)).collect();
-        // A segment's age costs a look at its files: only as far as it matters.
+        // Finding a segment's age reads its files, so it is done only where the age matters.
         for (number, segment) in self.segments.iter().enumerate() {
             ages[number].newest =
                 self.dated(segment, now).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;

@@ -189,7 +189,7 @@ impl PartitionLog {
         damage.applies_to(self.flush.generation(), self.segments.first_base())
     }
 
-    /// What opening had to do.
+    /// The work that recovery did when the log was opened.
     pub fn recovery_report(&self) -> RecoveryReport {
         self.report
     }
@@ -240,8 +240,8 @@ impl PartitionLog {
         first_base > Offset::ZERO && !self.snapshots.contains(first_base)
     }
 
-    /// Begins a leader's epoch at the log's end (REPLICATION L1), durable with the flush of its first records: without records it
-    /// says nothing that the next opening would need. A known epoch changes nothing.
+    /// Begins a leader epoch at the log's end (REPLICATION L1). It becomes durable with the flush of its first records;
+    /// without records, the next opening does not need it. A known epoch changes nothing.
     ///
     /// # Errors
     /// [`AppendError::LogDirOffline`].
@@ -253,8 +253,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Forgets epochs that begin at the log's end: led in, and nothing was written. Records of an older epoch may follow from
-    /// the next leader (REPLICATION F1). Durable with the flush of those.
+    /// Forgets the epochs that begin at the log's end, in which this replica led and wrote nothing. The next leader may
+    /// send records of an older epoch (REPLICATION F1). The change becomes durable with their flush.
     pub fn forget_empty_epochs(&mut self) {
         self.epochs.forget_from(self.active.next_offset);
     }
@@ -302,7 +302,7 @@ impl Drop for PartitionLog {
 
 fn active_of(segments: &[Arc<Segment>], builder: IndexBuilder, config: &LogConfig) -> io::Result<ActiveSegment> {
     let segment = segments.last().ok_or(io::ErrorKind::NotFound)?;
-    // The wall clock at the first append is gone; the first batch's own time is what Kafka takes.
+    // The time of the first append is no longer known, so the first batch's timestamp is used, as in Kafka.
     let began = segment.find(segment.base_offset, segment.end())?.map(|found| found.header.max_timestamp);
     ActiveSegment::new(Arc::clone(segment), builder, began, config)
 }

@@ -20,7 +20,8 @@ use crate::segment::Segment;
 use crate::segment::batch_reader;
 
 impl PartitionLog {
-    /// Removes every batch that reaches to `offset` or beyond, and all that follows from them, as one step (F2).
+    /// Removes, in one step, every batch that reaches `offset` or beyond, and all state derived from those batches
+    /// (F2).
     ///
     /// Returns the new log end, which may lie below `offset` if that is inside a batch, or in or after a gap. Durable on return.
     ///
@@ -70,7 +71,7 @@ impl PartitionLog {
             None => (u64::from(end.size), end.next_offset.min(offset)),
         };
         if new_end < log_start_offset {
-            // The cut takes the batch that the log's start lies in: nothing readable is left.
+            // The truncation removes the batch that holds the log's start, so nothing readable is left.
             self.truncate_fully_and_start_at(log_start_offset)?;
             return Ok(log_start_offset);
         }
@@ -143,7 +144,8 @@ impl PartitionLog {
         disk.sync_dir(to)
     }
 
-    /// Makes sure that neither a checkpoint nor the journal promises more than `end`, before the log is cut there.
+    /// Makes sure that neither a checkpoint nor the journal promises more than `end`, before the log is truncated
+    /// there.
     fn lower(&mut self, end: Offset) -> io::Result<()> {
         self.finish_eviction()?;
         self.flush.leave_journal(&self.partition_dir)?;
@@ -155,7 +157,7 @@ impl PartitionLog {
         self.dir.lower_recovery_point(&self.tp, end)
     }
 
-    /// Opens the log anew after a cut: everything derived is derived again.
+    /// Reopens the log after a truncation, and rebuilds all derived state.
     fn reload(&mut self, log_end_offset: Offset, log_start_offset: Offset) -> Result<(), LogError> {
         let point = RecoveryPoint::Known(log_end_offset);
         let recovered =

@@ -138,8 +138,8 @@ impl PartitionDir {
         self.sync_dir()
     }
 
-    /// As [`PartitionDir::remove_segment`], but the `.log` stays, under a name by which it is no part of the log: removing a large file takes long. Its
-    /// path, if it was there. The caller syncs the directory.
+    /// As [`PartitionDir::remove_segment`], but the `.log` stays, under a name by which it is no part of the log:
+    /// removing a large file takes long. Returns its path, if it existed. The caller syncs the directory.
     pub fn retire_segment(&self, base_offset: Offset) -> io::Result<Option<PathBuf>> {
         for suffix in DERIVED {
             self.remove(base_offset, suffix)?;
@@ -219,7 +219,7 @@ pub(crate) const CLEANED: &str = ".cleaned";
 /// What Kafka appends to a finished file of compaction that is to take its place.
 pub(crate) const SWAP: &str = ".swap";
 
-/// The files that belong to one segment and can be made again from its `.log`.
+/// The files that belong to one segment and can be rebuilt from its `.log`.
 pub(crate) const DERIVED: [&str; 3] = [OFFSET_INDEX, TIME_INDEX, TXN_INDEX];
 
 #[cfg(test)]

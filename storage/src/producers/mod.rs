@@ -431,7 +431,7 @@ mod tests {
             }
         }
 
-        /// The base offset that the producer is told.
+        /// The base offset that the producer gets.
         fn send(&mut self, batch: ProducedBatch) -> Result<i64, ProducerError> {
             match self.state.check(&batch)? {
                 Verdict::Duplicate(stored) => Ok(stored.base_offset().0),

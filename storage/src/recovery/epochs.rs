@@ -14,8 +14,8 @@ use crate::segment::Segment;
 use crate::segment::batch_walk::{BatchWalk, FoundBatch};
 
 impl Recovery<'_> {
-    /// The epoch file as far as it was flushed, and behind that what the records say; if the two do not fit, the epochs that the whole
-    /// log tells.
+    /// Takes the flushed epochs from the epoch file, and the later ones from the records. If the two conflict, reads
+    /// the epochs from the whole log.
     pub(super) fn recover_epochs(
         &mut self,
         segments: &[Arc<Segment>],
@@ -43,7 +43,8 @@ impl Recovery<'_> {
         }
         changed |= self.gaps.are_allowed() && epochs.extend_to(log_start_offset);
         changed |= epochs.truncate_from_start(log_start_offset);
-        // Last: an epoch that the line above let begin at the very end has no records either.
+        // This step comes last, because the line above may move an epoch's start to the log's end, where it has no
+        // records either.
         changed |= epochs.truncate_from_end(log_end_offset);
         // A log that starts with a batch without an epoch is rebuilt at each open, with the same result.
         if changed && stored.as_ref() != Some(&epochs) {
@@ -54,12 +55,12 @@ impl Recovery<'_> {
         Ok(epochs)
     }
 
-    /// The epochs that were saved, made to agree with the scanned batches' own (`starts`), and whether that took a change. `None`: not
-    /// even those of flushed records agree.
+    /// The saved epochs, corrected to agree with those of the scanned batches (`starts`), and whether they changed.
+    /// `None` if even the epochs of flushed records disagree.
     fn with_scanned(&self, stored: LeaderEpochs, starts: &[EpochEntry]) -> Option<(LeaderEpochs, bool)> {
         let Some(first) = starts.first() else { return Some((stored, false)) };
         let is_known = |entry: &EpochEntry| stored.epoch_for(entry.start_offset) == Some(entry.epoch);
-        // One that has no records, and was forgotten after the file was written.
+        // An epoch without records, which was dropped after the file was written.
         let is_empty = |entry: &EpochEntry| {
             entry.start_offset > first.start_offset && starts.iter().all(|start| start.epoch != entry.epoch)
         };
@@ -79,7 +80,7 @@ impl Recovery<'_> {
         Some((epochs, true))
     }
 
-    /// The epochs that batches carry. What was scanned is proven; headers before it must not contradict it.
+    /// The epochs in the log's batches. The scanned batches are verified, and earlier headers must not contradict them.
     fn epochs_of_log(&self, segments: &[Arc<Segment>], scanned: &[Scanned]) -> io::Result<LeaderEpochs> {
         let mut epochs = LeaderEpochs::default();
         let proven = || scanned.iter().flat_map(|found| &found.epoch_starts);

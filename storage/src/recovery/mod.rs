@@ -1,12 +1,12 @@
 //! Recovers a log after a shutdown of any kind (REPLICATION 3.7 G4, G5).
 //!
-//! The `.log` files are the truth; all else is derived, and verified or made again. The scan begins at
-//! the recovery point, so its cost is that of the unflushed tail. Damage at or beyond that point with
-//! nothing behind it is a torn write and is cut; any other damage is corruption and is left alone.
-//! A second run finds nothing to do.
+//! The `.log` files are authoritative. All other files are derived, and are verified or rebuilt. The scan begins at the
+//! recovery point, so it reads only the unflushed tail. Damage at or beyond that point with no valid batch after it is
+//! a torn write, and is truncated. Any other damage is corruption, and is left unchanged. A second run finds nothing to
+//! do.
 //!
-//! After a failure of the disk the kernel shows bytes that it has given up writing, and says that all is synced. Where a dir is
-//! in doubt the unflushed tail is written once more before it is synced.
+//! After a disk failure, the kernel may return bytes that it failed to write, and report them as synced. So in a
+//! doubtful dir, the unflushed tail is written again before it is synced.
 
 mod epochs;
 pub(crate) mod salvage;
@@ -42,15 +42,15 @@ use crate::segment::gaps::Gaps;
 use crate::segment::swap;
 use crate::segment::{Segment, SegmentEnd};
 
-/// Up to where a log is known synced.
+/// The offset up to which a log is known to be synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecoveryPoint {
     Known(Offset),
-    /// The checkpoint cannot be read: everything must verify, nothing may be cut (G4).
+    /// The checkpoint cannot be read, so every batch must be valid, and nothing may be truncated (G4).
     Unknown,
 }
 
-/// A log that is whole.
+/// A recovered, consistent log.
 #[derive(Debug)]
 pub(crate) struct Recovered {
     pub segments: Vec<Arc<Segment>>,
@@ -80,7 +80,7 @@ pub struct RecoveryReport {
     pub rebuilt_count: u32,
 }
 
-/// Opens what is in `place`, making a first segment if there is none.
+/// Opens the log in `place`, and creates a first segment if there is none.
 ///
 /// # Errors
 /// [`OpenError::Corrupt`]: data that was flushed is damaged or missing; nothing was changed.
@@ -158,7 +158,7 @@ impl Recovery<'_> {
         }
         self.check_order(&scanned)?;
 
-        // From here on the log's extent is settled; everything else follows from it.
+        // From here on the log's extent is final, and all other state is derived from it.
         if cut {
             self.cut(&files, begin, &scanned)?;
             files.logs.truncate(begin + scanned.len());
@@ -170,7 +170,7 @@ impl Recovery<'_> {
         }
         let log_start_offset = log_start_checkpoint.max(first_base);
         let epochs = self.recover_epochs(&segments, &scanned, log_start_offset)?;
-        // Nothing else of the scan is needed: the producers' state is to have its room.
+        // The rest of the scan is no longer needed. Dropping it frees memory for the producer state.
         let builder = scanned.into_iter().next_back().map_or_else(IndexBuilder::new, |last| last.builder);
         let (producers, snapshots) =
             self.recover_producers(&segments, files.snapshots, point, log_start_offset, start_marker.is_some())?;
@@ -265,7 +265,8 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Removes a torn tail: later segments from the last on, then the rest of this one. In place: a torn batch was never served.
+    /// Removes a torn tail: first the later segments, newest first, and then the rest of this one. Truncating in place
+    /// is safe, because a torn batch was never served.
     fn cut(&mut self, files: &Files, begin: usize, scanned: &[Scanned]) -> Result<(), OpenError> {
         let keep = begin + scanned.len();
         for (base, len) in files.logs[keep..].iter().rev() {
@@ -283,7 +284,7 @@ impl Recovery<'_> {
         self.synced(file.and_then(|file| file.set_len(u64::from(last.end.size)).and_then(|()| file.sync_data())))
     }
 
-    /// The segments with their ends, and the indexes of the scanned ones made right.
+    /// The segments with their ends. Repairs the indexes of the scanned ones.
     fn segments(
         &mut self,
         files: &Files,
@@ -354,7 +355,7 @@ impl Recovery<'_> {
         Ok((replayed.state, snapshots))
     }
 
-    /// Sealed segments below the recovery point are trusted, but an index that is not there is made.
+    /// Sealed segments below the recovery point are trusted, but a missing index is rebuilt.
     fn rebuild_sealed(&mut self, segments: &[Arc<Segment>], names: &BTreeSet<String>) -> Result<(), OpenError> {
         for segment in segments {
             let there = |suffix| names.contains(&partition_dir::file_name(segment.base_offset, suffix));
@@ -378,7 +379,7 @@ impl Recovery<'_> {
         self.synced(sync_all())
     }
 
-    /// Makes the kernel take the unflushed tail for changed again. The bytes are the same.
+    /// Rewrites the unflushed tail with the same bytes, so that the kernel marks its pages as dirty again.
     fn write_anew(&self, scanned: &[Arc<Segment>], point: Offset) -> Result<(), OpenError> {
         let write = |segment: &Segment| -> io::Result<()> {
             let end = segment.end();
@@ -390,12 +391,12 @@ impl Recovery<'_> {
         self.synced(scanned.iter().try_for_each(|segment| write(segment)))
     }
 
-    /// A sync that failed is not tried again, now or by the next opening: it would say "fine" (G2).
+    /// A failed sync is not retried, now or by the next opening, because the retry would report success (G2).
     fn synced(&self, result: io::Result<()>) -> Result<(), OpenError> {
         result.map_err(|cause| self.dir.open_error("making a recovered log durable", cause))
     }
 
-    /// Every record that is left lies below the log's start: nothing of it may be read or reused.
+    /// All remaining records lie below the log's start, so none may be read or reused.
     fn restart_at(mut self, log_start_offset: Offset, segments: &[Arc<Segment>]) -> Result<Recovered, OpenError> {
         for segment in segments.iter().rev() {
             self.synced(self.partition_dir.remove_segment(segment.base_offset))?;
@@ -413,7 +414,7 @@ impl Recovery<'_> {
     }
 }
 
-/// Makes both indexes of a segment again from its batches; `seal`s them if it is closed.
+/// Rebuilds both indexes of a segment from its batches, and seals them if `seal` is set.
 pub(crate) fn rebuild_indexes(segment: &Segment, config: &LogConfig, seal: bool) -> io::Result<IndexBuilder> {
     let mut builder = IndexBuilder::new();
     let mut walk = BatchWalk::new(&**segment.log()?, 0, u64::from(segment.end().size));

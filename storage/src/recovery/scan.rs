@@ -22,7 +22,7 @@ pub(super) struct Scanned {
     pub builder: IndexBuilder,
     pub end: SegmentEnd,
     pub epoch_starts: Vec<EpochEntry>,
-    /// Where it stops making sense, and why.
+    /// The position of the first damage, and its cause.
     pub damage: Option<Damage>,
     pub file_len: u64,
 }
@@ -98,7 +98,7 @@ impl Recovery<'_> {
         Ok(found)
     }
 
-    /// Begins the scan at the last index entry below `from`, if both indexes prove true up to there.
+    /// Begins the scan at the last index entry below `from`, if both indexes are verified up to there.
     fn resume_at_index(&self, segment: &Segment, from: Offset, found: &mut Scanned) -> io::Result<()> {
         let (offsets, times) = (&segment.offset_index, &segment.time_index);
         let Some((number, entry)) = offsets.lookup(segment.relative(from) - 1, offsets.file().count()?)? else {
@@ -128,7 +128,7 @@ impl Recovery<'_> {
     fn is_latest_time(&self, segment: &Segment, time: Option<TimeOffset>, end: u64) -> io::Result<bool> {
         let file = &**segment.log()?;
         let Some(time) = time else {
-            // No entry means that no batch has a timestamp: true only of the first ones, if at all.
+            // A missing entry means that no batch has a timestamp, which can hold only for the first batches.
             let first = BatchWalk::new(file, 0, end).next_batch()?;
             return Ok(first.is_some_and(|first| first.end() == end && first.header.max_timestamp < Timestamp(0)));
         };
@@ -147,7 +147,7 @@ impl Recovery<'_> {
         Ok(true)
     }
 
-    /// Decides between a torn tail, which may be cut, and corruption, which may not. Returns whether to cut.
+    /// Decides between a torn tail, which may be truncated, and corruption, which may not. Returns whether to truncate.
     pub(super) fn resolve_damage(
         &self,
         files: &Files,
@@ -175,7 +175,7 @@ impl Recovery<'_> {
         {
             return corrupt("a damaged batch stands before valid ones");
         }
-        // Segments are synced before the next begins (G3), so what follows would not be there.
+        // Each segment is synced before the next begins (G3), so a torn write could have no later segment.
         for (base, len) in &files.logs[begin + count..] {
             let file = open(*base).map_err(|error| self.io(error))?;
             if damage::next_valid_batch(&*file, 0, *len, found.offset).map_err(|error| self.io(error))?.is_some() {

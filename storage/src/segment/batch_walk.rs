@@ -18,10 +18,10 @@ pub(crate) struct BatchWalk<'a> {
     chunk: usize,
 }
 
-/// What stands at a position.
+/// The result of reading at one position.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Step {
-    /// A header that makes sense and whose batch ends within the file.
+    /// A header that is valid and whose batch ends within the file.
     Batch(FoundBatch),
     End,
     /// Bytes that are no batch, or a file that was shortened. Records may be missing here.
@@ -65,7 +65,7 @@ impl FoundBatch {
 }
 
 impl<'a> BatchWalk<'a> {
-    /// Begins at `position`, which must be a batch's; looks at nothing from `end` on.
+    /// Begins at `position`, which must be the start of a batch, and reads nothing from `end` on.
     pub fn new(file: &'a dyn DiskFile, position: u64, end: u64) -> BatchWalk<'a> {
         BatchWalk { file, position, end, buffer: Vec::new(), buffer_start: 0, chunk: CHUNK_MIN }
     }
@@ -80,7 +80,7 @@ impl<'a> BatchWalk<'a> {
     }
 
     /// # Errors
-    /// Only what the disk says; bytes that are no batch are a [`Step::Invalid`], again at each call.
+    /// Only I/O errors. Bytes that are not a batch give [`Step::Invalid`], again at each call.
     pub fn next(&mut self) -> io::Result<Step> {
         let position = self.position;
         if position >= self.end {
@@ -91,7 +91,7 @@ impl<'a> BatchWalk<'a> {
         match parse_header(bytes) {
             Some(header) if header.size_bytes() as u64 <= left => {
                 self.position += header.size_bytes() as u64;
-                // Large batches: reading on past a header would be for nothing.
+                // With large batches, reading beyond a header would be wasted.
                 let small = header.size_bytes() < CHUNK_MIN;
                 self.chunk = if small { (self.chunk * 2).min(CHUNK_MAX) } else { BATCH_HEADER_BYTES };
                 Ok(Step::Batch(FoundBatch { position, header }))
@@ -119,7 +119,7 @@ impl<'a> BatchWalk<'a> {
     }
 }
 
-/// A header that can stand in a log; the whole batch need not be in `bytes`.
+/// Parses a header that is valid in a log. `bytes` need not hold the whole batch.
 pub(crate) fn parse_header(bytes: &[u8]) -> Option<BatchHeader> {
     let header = BatchHeader::read_partial(bytes).ok()?;
     (header.base_offset >= Offset::ZERO && header.last_offset_delta >= 0).then_some(header)

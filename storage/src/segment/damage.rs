@@ -8,7 +8,7 @@ use thalweg_world::disk::DiskFile;
 
 use crate::segment::batch_walk::parse_header;
 
-/// Where a segment stops making sense.
+/// The first invalid position of a segment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Damage {
     pub position: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Expected {
 
 /// Reads and verifies the batch at `position`; the inner error says what is wrong with it.
 ///
-/// `bytes` is room that is used again from batch to batch; it never grows past the file.
+/// `bytes` is a buffer that is reused for each batch. It never grows beyond the file's size.
 pub(crate) fn check_batch(
     file: &dyn DiskFile,
     position: u64,
@@ -52,7 +52,7 @@ pub(crate) fn check_batch(
     if header.base_offset < expected.offset {
         return Ok(Err("the batch's offset was used before"));
     }
-    // No checksum covers the base offset: in a log without gaps the one before it does as well.
+    // No checksum covers the base offset. In a log without gaps, the previous batch's end verifies it.
     if header.base_offset > expected.offset && !expected.gaps {
         return Ok(Err("offsets are missing before the batch"));
     }
@@ -73,8 +73,9 @@ pub(crate) fn check_batch(
 
 /// The position of the first whole valid batch from `from` on that could follow offset `expected`.
 ///
-/// Looks at each byte, since damage may have eaten the length that would lead there. Checksums cost at
-/// most a few times the bytes looked at; bytes crafted to cost more count as a find, which cuts nothing.
+/// Tries each position, because the damage may have destroyed the length field that leads there. The checksums cover at
+/// most a few times the bytes searched. Bytes that are crafted to cost more count as a valid batch, so nothing is
+/// truncated.
 pub(crate) fn next_valid_batch(
     file: &dyn DiskFile,
     from: u64,
@@ -114,7 +115,8 @@ pub(crate) fn next_valid_batch(
     Ok(None)
 }
 
-/// Whether a sector between `from` and `to` is nothing but zeros from `from` on: written, but never on the medium.
+/// Whether a sector between `from` and `to` is nothing but zeros from `from` on: it was written, but never reached the
+/// disk.
 ///
 /// A power cut may lose any sector of an unsynced tail and keep later ones. A flipped bit looks different.
 pub(crate) fn has_lost_sector(file: &dyn DiskFile, from: u64, to: u64) -> io::Result<bool> {
@@ -138,7 +140,7 @@ fn has_valid_crc(file: &dyn DiskFile, position: u64, header: &BatchHeader, bytes
 }
 
 const SECTOR: usize = 512;
-/// A quick look before the whole header is read.
+/// Allows a quick check before the whole header is read.
 const MAGIC_POSITION: usize = 16;
 const MAGIC: u8 = 2;
 const WINDOW: usize = 32 * 1024;

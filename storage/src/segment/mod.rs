@@ -39,7 +39,7 @@ pub(crate) struct Segment {
     /// The ends before the last appends, oldest overwritten first. Consumers at the tail begin and stop at these.
     earlier_ends: [AtomicU64; EARLIER_ENDS],
     append_count: AtomicUsize,
-    /// A reader met an index entry that is not true.
+    /// A reader has found a wrong index entry.
     index_damaged: AtomicBool,
 }
 
@@ -110,7 +110,7 @@ impl Segment {
     /// Makes the `.log` file of a segment that begins now.
     ///
     /// # Errors
-    /// `AlreadyExists`: another log's bytes must not be taken for this one's.
+    /// `AlreadyExists`: the file exists, and may hold another log's bytes.
     pub fn create_log(&self) -> io::Result<()> {
         self.log.handle(&self.partition_dir, self.base_offset, LOG, OpenMode::CreateNew).map(drop)
     }
@@ -127,7 +127,7 @@ impl Segment {
         self.end.store(pack(relative(self.base_offset, end.next_offset), end.size), Ordering::Release);
     }
 
-    /// `offset` less the base; at the ends of the range if it lies outside.
+    /// `offset` relative to the base offset, clamped to the range of an index entry.
     pub fn relative(&self, offset: Offset) -> u32 {
         relative(self.base_offset, offset)
     }
@@ -152,7 +152,7 @@ impl Segment {
         loop {
             match walk.next()? {
                 Step::Batch(found) if found.header.last_offset() < offset => {}
-                // Beyond the segment's end no batch can reach: a changed bit would send a reader there.
+                // No batch reaches beyond the segment's end, but a flipped bit could send a reader there.
                 Step::Batch(found) if found.header.last_offset() >= end.next_offset => return Ok(Step::Invalid),
                 step => return Ok(step),
             }
@@ -170,25 +170,25 @@ impl Segment {
         Ok(below)
     }
 
-    /// The batch of the last index entry that is at most at `offset`. An entry that is not true counts as none.
+    /// The batch of the last index entry at or below `offset`. A wrong entry is ignored.
     pub fn indexed_before(&self, offset: Offset, end: SegmentEnd) -> io::Result<Option<FoundBatch>> {
         let Some(entry) = self.index_entry_before(offset, end)? else { return Ok(None) };
         self.verify(entry.relative_offset, entry.position, end)
     }
 
-    /// The last index entry that is at most at `offset`, true or not.
+    /// The last index entry at or below `offset`, unverified.
     pub fn index_entry_before(&self, offset: Offset, end: SegmentEnd) -> io::Result<Option<OffsetPosition>> {
         let relative = self.relative(offset);
         let near = self.offset_index.number_at(relative, self.relative(end.next_offset))?;
         Ok(self.offset_index.lookup(relative, near)?.map(|(_, entry)| entry))
     }
 
-    /// The batch that an index entry speaks of; `None` if there is no such batch.
+    /// The batch that an index entry points to; `None` if there is no such batch.
     pub fn verify(&self, relative_offset: u32, position: u32, end: SegmentEnd) -> io::Result<Option<FoundBatch>> {
         let found = BatchWalk::new(&**self.log()?, u64::from(position), u64::from(end.size)).next_batch()?;
         let true_entry = |found: &FoundBatch| self.relative(found.header.last_offset()) == relative_offset;
         let found = found.filter(true_entry);
-        // The writer publishes entries after the bytes and before the end: beyond the end is no damage.
+        // The writer publishes entries after the bytes and before the end, so an entry beyond the end is not damage.
         if found.is_none() && position < end.size {
             self.index_damaged.store(true, Ordering::Relaxed);
         }
@@ -197,7 +197,7 @@ impl Segment {
 
     /// The largest timestamp of any batch within `end`; `None` if there is none.
     pub fn max_timestamp(&self, end: SegmentEnd) -> io::Result<Option<Timestamp>> {
-        // The time index knows the largest up to the last offset index entry; look at the rest.
+        // The time index has the largest timestamp up to the last offset index entry. Read the batches after that.
         let indexed = self.indexed_before(Offset(end.next_offset.0 - 1), end)?;
         let mut largest = self.time_index.last()?.map(|entry| entry.timestamp);
         let mut walk = BatchWalk::new(&**self.log()?, indexed.map_or(0, |found| found.position), u64::from(end.size));

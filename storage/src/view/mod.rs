@@ -54,7 +54,7 @@ pub struct LogSlice {
     pub first_offset: Offset,
     /// Where to read on: the exclusive end of the last batch, or of a gap after it.
     pub next_offset: Offset,
-    /// It ends where its file did: only then may there be more within the same bounds, in the next file.
+    /// The slice ends at the end of its file. Only then may the next file have more within the same bounds.
     pub to_segment_end: bool,
 }
 
@@ -166,7 +166,7 @@ impl ReadView {
                 Step::Batch(first) if first.header.last_offset() >= upper_bound => break,
                 Step::Batch(first) => return slice(segment, end, &first, upper_bound, max_bytes, at_least_one),
                 Step::End => index += 1,
-                // A truncation under way has cut the file already; its segments are not these any more.
+                // A truncation in progress has already shortened the file, so this list of segments is outdated.
                 Step::Invalid if !Arc::ptr_eq(&segments, &self.segments.load()) => break,
                 Step::Invalid => return Err(ReadError::Corrupt { offset: from }),
             }
@@ -267,7 +267,7 @@ impl ReadView {
 
     /// The largest epoch not above `epoch`, and its exclusive end (REPLICATION L3).
     pub fn epoch_end_offset(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
-        // First the epochs: a later end belongs to them as well.
+        // Read the epochs first: they also apply to an end that is read later.
         let epochs = self.epochs.load();
         epochs.end_offset(epoch, self.log_end_offset())
     }
@@ -284,7 +284,7 @@ impl ReadView {
     /// Every aborted transaction that has records in `from..to`, in the order of their markers.
     ///
     /// # Errors
-    /// What the disk says.
+    /// An I/O error.
     pub fn aborted_transactions(&self, from: Offset, to: Offset) -> Result<Vec<AbortedTxn>, ReadError> {
         self.across_swaps(|| self.try_aborted_transactions(from, to))
     }
@@ -368,7 +368,7 @@ impl ReadView {
         Ok(())
     }
 
-    /// A segment that retention deleted before we opened it is a read below the log's start.
+    /// If retention deleted a segment before it was opened, the read counts as one below the log's start.
     fn lost_race<T>(&self, from: Offset, result: io::Result<T>) -> Result<T, ReadError> {
         match result {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -431,7 +431,7 @@ fn walk_to_stop(
         let by_offset = segment.index_entry_before(Offset(upper_bound.0 - 1), end)?;
         by_offset.zip(by_position).map(|(a, b)| if a.position < b.position { a } else { b })
     };
-    // Begin at the index entry, if it is true and beyond the first batch.
+    // Begin at the index entry, if it is correct and beyond the first batch.
     let begin = match nearest.filter(|entry| u64::from(entry.position) > first.position) {
         Some(entry) => segment.verify(entry.relative_offset, entry.position, end)?,
         None => None,
@@ -441,7 +441,8 @@ fn walk_to_stop(
     let mut walk = BatchWalk::new(&**segment.log()?, begin.end(), u64::from(end.size));
     let mut step = Step::Batch(begin);
     while let Step::Batch(found) = step {
-        // No checksum covers the base offset: where offsets fall, a reader that went on would come back for ever.
+        // No checksum covers the base offset. If offsets fell, a reader that continued would repeat the same batches
+        // for ever.
         let falls = found.header.base_offset < stop.1;
         if falls || found.end() > limit || found.header.last_offset() >= upper_bound {
             break;

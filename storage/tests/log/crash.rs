@@ -1,9 +1,9 @@
 //! Crash enumeration: whatever a power cut or a bad medium leaves, recovery gives back all that was
 //! flushed, or says that the log is corrupt and keeps its hands off.
 //!
-//! `damaged_bytes_*` change the bytes of a finished log;
-//! `power_cut_*` stops a life of a log after each of its disk operations and makes the states in
-//! which subsets of the unsynced ones reached the medium (4.4 b). Each test prints how many states it saw.
+//! `damaged_bytes_*` change the bytes of a finished log; `power_cut_*` stops a workload on a log after each of its disk
+//! operations and makes the states in which subsets of the unsynced ones reached the medium (4.4 b). Each test prints
+//! how many states it saw.
 
 #![expect(clippy::print_stdout, reason = "each test says how many states it saw")]
 
@@ -39,7 +39,7 @@ fn config() -> LogConfig {
     LogConfig { segment_bytes: 15_000, index_interval_bytes: 1000, ..LogConfig::default() }
 }
 
-/// Every file but the one that counts the lives of the dir.
+/// Every file but the one that counts the incarnations of the dir.
 fn files(disk: &SimDisk) -> BTreeMap<PathBuf, Arc<Vec<u8>>> {
     let mut files = disk.dump();
     files.retain(|path, _| !path.ends_with("thalweg.properties"));
@@ -57,7 +57,7 @@ fn is_derived(path: &std::path::Path) -> bool {
     [".index", ".timeindex", ".txnindex", ".snapshot", "leader-epoch-checkpoint"].iter().any(|s| name.ends_with(s))
 }
 
-/// What can be told of an open log.
+/// The observable state of an open log.
 fn describe(log: &PartitionLog) -> (Offset, Offset, String, String) {
     let view = log.view();
     let aborted = view.aborted_transactions(Offset(0), Offset::MAX).unwrap();
@@ -294,30 +294,30 @@ struct Promise {
     created: bool,
 }
 
-/// One life of a log, up to the point where the power goes.
-struct Life {
+/// A workload on one log, up to the power cut.
+struct Workload {
     disk: SimDisk,
     promise: Promise,
 }
 
 type Stop = Result<(), ()>;
 
-impl Life {
-    fn run(power_off_after: u64) -> (Life, bool) {
+impl Workload {
+    fn run(power_off_after: u64) -> (Workload, bool) {
         let disk = SimDisk::new();
         let dir = open_dir(&disk).unwrap();
         let start = disk.operation_count();
         disk.power_off_after(power_off_after);
-        let mut life = Life { disk, promise: Promise::default() };
-        let finished = life.live(&dir).is_ok();
+        let mut workload = Workload { disk, promise: Promise::default() };
+        let finished = workload.live(&dir).is_ok();
         if finished {
-            println!("{} operations", life.disk.operation_count() - start);
+            println!("{} operations", workload.disk.operation_count() - start);
         }
-        (life, finished)
+        (workload, finished)
     }
 
     fn live(&mut self, dir: &thalweg_storage::LogDir) -> Stop {
-        let config = life_config();
+        let config = workload_config();
         let mut log = dir.create_partition(&tp(), TOPIC_ID, config.clone()).map_err(drop)?;
         self.promise.created = true;
         log.begin_epoch(LeaderEpoch(1)).map_err(drop)?;
@@ -424,7 +424,7 @@ impl Life {
             let dir = open_dir(disk).unwrap();
             let stored = dir.high_watermark(&tp()).map_or(0, |offset| offset.0);
             assert!(stored >= promise.high_watermark);
-            match dir.open_partition(&tp(), TOPIC_ID, life_config()) {
+            match dir.open_partition(&tp(), TOPIC_ID, workload_config()) {
                 Ok(log) => assert!(log.log_start_offset().0 >= promise.log_start, "the log's start fell"),
                 Err(error) => {
                     assert!(matches!(error, OpenError::NotFound { .. }) && !promise.created, "{error}");
@@ -432,7 +432,8 @@ impl Life {
                 }
             }
         }
-        let (bytes, end) = recover(disk, &life_config(), Offset(0), rederive).expect("a power cut is not corruption");
+        let (bytes, end) =
+            recover(disk, &workload_config(), Offset(0), rederive).expect("a power cut is not corruption");
         let mut next = None;
         for found in Batches::new(&bytes) {
             let (header, batch) = found.unwrap();
@@ -447,7 +448,7 @@ impl Life {
     }
 }
 
-fn life_config() -> LogConfig {
+fn workload_config() -> LogConfig {
     LogConfig {
         segment_bytes: 2500,
         index_interval_bytes: 200,
@@ -467,8 +468,8 @@ fn power_cut_after_any_operation_loses_nothing_flushed() {
     let mut numbers = Numbers(0xc4a5);
     let mut states = 0u64;
     for stop in 0.. {
-        let (life, finished) = Life::run(stop);
-        let pending = life.disk.pending();
+        let (workload, finished) = Workload::run(stop);
+        let pending = workload.disk.pending();
         let exhaustive = pending.len() <= 6;
         let subsets = if exhaustive { 1u64 << pending.len() } else { 48 };
         for number in 0..subsets {
@@ -480,7 +481,7 @@ fn power_cut_after_any_operation_loses_nothing_flushed() {
             };
             let choose =
                 &mut |index: usize| if kept >> (index % 64) & 1 == 1 { Survival::Kept } else { Survival::Lost };
-            life.check(&life.disk.crash(choose), number % 16 == 3);
+            workload.check(&workload.disk.crash(choose), number % 16 == 3);
             states += 1;
         }
         // Writes may be torn as well.
@@ -491,7 +492,7 @@ fn power_cut_after_any_operation_loses_nothing_flushed() {
                 2 => Survival::Sectors(numbers.next()),
                 _ => Survival::Kept,
             };
-            life.check(&life.disk.crash(choose), false);
+            workload.check(&workload.disk.crash(choose), false);
             states += 1;
         }
         if finished {

@@ -326,7 +326,7 @@ fn a_log_that_was_set_aside_keeps_its_records() {
 }
 
 #[test]
-fn damage_is_told_from_a_torn_tail() {
+fn damage_is_distinguished_from_a_torn_tail() {
     let broker = Broker::journaling(2);
     let flipped = |at: usize| {
         let disk = broker.power_cut();

@@ -159,7 +159,7 @@ fn kafkas_producers_go_on_where_they_were() {
 }
 
 #[test]
-fn what_is_derived_from_kafkas_log_is_what_kafka_derived() {
+fn files_derived_from_kafkas_log_equal_kafkas_own() {
     let fixture = open();
     let before = open_log(&fixture);
     let state = (before.producer_state(), before.log_end_offset());

@@ -127,7 +127,7 @@ fn after_a_clean_close_nothing_is_scanned() {
 }
 
 #[test]
-fn what_an_unreadable_checkpoint_said_stays_unknown_until_the_log_is_open() {
+fn an_unreadable_recovery_point_stays_unknown_until_the_log_is_open() {
     let (disk, dir, mut log) = new_log(small_config());
     for i in 0..5 {
         append(&mut log, batch(i, 1)).unwrap();
@@ -211,10 +211,11 @@ fn a_failed_sync_or_write_stops_everything_for_good() {
     }
 }
 
-/// Goal: a restart does not forget that the disk failed, nor promise records that the kernel has given up writing (REPLICATION
-/// B2, G5). Method: a sync fails and the process ends; the next life takes what it reads for durable, then the power fails.
+/// Goal: a restart does not forget that the disk failed, nor promise records that the kernel has given up writing
+/// (REPLICATION B2, G5). Method: a sync fails and the process ends; the next run takes what it reads for durable, then
+/// the power fails.
 #[test]
-fn what_a_failed_sync_left_is_written_anew_by_the_next_life() {
+fn the_next_run_rewrites_the_bytes_of_a_failed_sync() {
     let (disk, dir, mut log) = new_log(small_config());
     append(&mut log, batch(1, 5)).unwrap();
     flush(&mut log);
@@ -546,7 +547,7 @@ fn a_log_dir_is_for_one_process_one_cluster_one_node_and_this_version() {
 }
 
 #[test]
-fn a_deleted_partition_leaves_room_for_its_next_life() {
+fn a_deleted_partitions_name_can_be_used_again() {
     let (disk, dir, mut log) = new_log(small_config());
     append(&mut log, batch(1, 1)).unwrap();
     assert!(matches!(dir.open_partition(&tp(), TOPIC_ID, small_config()), Err(OpenError::AlreadyOpen { .. })));
@@ -565,10 +566,10 @@ fn a_deleted_partition_leaves_room_for_its_next_life() {
     assert_eq!(dir.deleted().unwrap().len(), 0);
 }
 
-/// Goal: a name is free whatever its last life left behind. Method: the process is killed after each step of a deletion; then the
-/// name is used again, and that life is killed, too.
+/// Goal: a name is free whatever its last partition left behind. Method: the process is killed after each step of a
+/// deletion; then the name is used again, and that run is killed, too.
 #[test]
-fn what_a_deletion_that_was_cut_short_leaves_behind_is_not_taken_for_the_next_life() {
+fn a_new_partition_inherits_nothing_from_an_interrupted_deletion() {
     let mut cut_short = 0;
     for steps in 0..20 {
         let (disk, dir, mut log) = new_log(small_config());
@@ -649,8 +650,8 @@ fn a_flush_that_outlasts_its_deleted_partition_does_no_harm_but_a_name_that_vani
     assert!(!dir.is_offline(), "only that log is affected");
 }
 
-/// Goal: a directory that was made stays made. Method: several levels of it are new, and the power is cut at once; then again
-/// after a life that made it but died before it synced its name.
+/// Goal: a directory that was made stays made. Method: several levels of it are new, and the power is cut at once; then
+/// again after a run that made it but died before it synced its name.
 #[test]
 fn a_new_log_directory_survives_with_all_that_is_above_it() {
     let path = std::path::Path::new("/srv/disk-1/thalweg/logs");
