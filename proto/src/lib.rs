@@ -1,4 +1,4 @@
-//! gRPC contracts between brokers and coordinators, and the stored form of what coordinators keep.
+//! gRPC contracts between brokers and coordinators, and the stored form of the coordinators' state.
 
 mod clocks;
 mod codec;
@@ -33,11 +33,11 @@ pub mod v1 {
     tonic::include_proto!("servers/thalweg.v1");
 }
 
-/// The levels of the feature `thalweg.version` that this program can work at (REPLICATION R4). A new one comes with whatever is
-/// added to commands or records; none was given up yet.
+/// The levels of the feature `thalweg.version` that this program supports (REPLICATION R4). Each addition to commands
+/// or records needs a new level; none has been dropped yet.
 pub const LEVELS: RangeInclusive<u32> = 1..=16;
 
-/// The level at which brokers heed `log.durability`, since the coordinators do.
+/// The level from which brokers apply `log.durability`, because the coordinators do.
 pub const LEVEL_OF_ONE_DURABILITY: u32 = 6;
 
 /// The level of the `Replicas` service, of records of accepted losses, and of log start markers.
@@ -209,7 +209,7 @@ pub const SECURITY_CHANGES_MAX: usize = thalweg_model::limits::CHANGES_MAX;
 pub const RESTART_AFTER_RECOVERY: &str = "the registries were recovered; the broker must restart and report its logs";
 
 impl v1::Levels {
-    /// Those of this program.
+    /// The levels that this program supports.
     pub fn ours() -> v1::Levels {
         v1::Levels { min: *LEVELS.start(), max: *LEVELS.end() }
     }
