@@ -24,7 +24,7 @@ fn a_wrong_word_or_flag_names_the_near_one_and_exits_with_2() {
 }
 
 #[test]
-fn an_unreachable_broker_is_told_with_address_time_and_remedy() {
+fn an_unreachable_broker_is_reported_with_address_time_and_remedy() {
     let cli = Cli::nowhere();
     let gone = free_addr();
     let ran = cli.run(&format!("topic list -b {gone}"));

@@ -140,7 +140,7 @@ fn seek_moves_an_idle_group_to_any_place() {
 
 /// Goal: offsets move under a living member, which then goes on from there, and its old commits do not undo it.
 #[test]
-fn seek_refuses_living_members_unless_told_and_then_they_go_on_from_there() {
+fn seek_refuses_live_members_unless_forced_and_then_they_resume_from_there() {
     let Some((_node, cli)) = node_with(5) else { return };
     let mut member = cli.start("topic consume t -G g");
     let first: Vec<String> = (0..5).map(|_| member.line()).collect();

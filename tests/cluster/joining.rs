@@ -316,7 +316,7 @@ fn a_cluster_grows_from_one_node_by_tokens_and_outlives_that_node() {
     let joined: Vec<_> = tokens.as_array().expect("a list").iter().map(|token| &token["joined"]).collect();
     assert_eq!(joined, [1, 1]);
     until("three voters", || voters(&through) == 3);
-    // An election between the two questions is told by the second answer alone.
+    // An election between the two questions shows in the second answer alone.
     until("the same word of a follower", || {
         let of_a_follower = nowhere.json_if_answered(&format!("coordinator list --coordinators {}", third.coordinator));
         of_a_follower.is_some() && of_a_follower == through.json_if_answered("coordinator list")
@@ -376,7 +376,7 @@ fn a_spare_sends_a_joining_node_to_the_leader() {
 
 /// Each with its reason and the way out, and none of them is part of anything afterwards.
 #[test]
-fn a_machine_that_may_not_join_is_told_why_and_what_to_do() {
+fn a_refused_join_names_the_cause_and_the_remedy() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let [mut first, mut other, newcomer] = ["first", "other", "new"].map(|name| Machine::new(folder.path(), name));
     first.start("");

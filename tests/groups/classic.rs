@@ -224,7 +224,7 @@ fn a_member_that_never_syncs_is_dropped() {
     assert_eq!(mute.heartbeat(), ErrorCode::UnknownMemberId.code());
 }
 
-/// A member whose session ends without a beat is dropped, and the others are told to rejoin.
+/// A member whose session ends without a beat is dropped, and the others are asked to rejoin.
 #[test]
 fn a_silent_member_expires() {
     let group = unique("g");

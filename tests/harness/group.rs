@@ -78,7 +78,7 @@ impl Join {
     }
 }
 
-/// A member that has joined, with the connection it lives on.
+/// A member that has joined, with the connection that it uses.
 pub struct Member {
     pub conn: Conn,
     pub join: Join,

@@ -135,7 +135,7 @@ impl Node {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Everything the node logged, over all its lives.
+    /// Everything the node logged, over all its runs.
     pub fn log(&self) -> String {
         fs::read_to_string(log_file(&self.data_dir)).unwrap_or_default()
     }

@@ -1,6 +1,6 @@
-//! Hostile bytes, a full disk, a second process, data of a later version: one clear sentence each, and the node lives
-//! on or refuses to start. Garbage on the socket, foreign protocols and lengths are in `protocol/connection.rs`, malformed
-//! batches in `protocol/produce.rs`.
+//! Hostile bytes, a full disk, a second process, data of a later version: one clear sentence each, and the node keeps
+//! running or refuses to start. Garbage on the socket, foreign protocols and lengths are in `protocol/connection.rs`,
+//! malformed batches in `protocol/produce.rs`.
 
 #![allow(clippy::print_stdout, reason = "says which tests cannot run here")]
 

@@ -32,7 +32,7 @@ fn range(conn: &mut Conn, key: i16) -> (i16, i16) {
 /// Cases 1 and 3: a version above ours gets a v0 body with error 35 and the one entry for key 18, and the connection
 /// then serves every version we named.
 #[test]
-fn api_versions_above_ours_is_answered_in_v0_and_the_connection_lives() {
+fn api_versions_above_ours_is_answered_in_v0_and_the_connection_stays_open() {
     let target = target();
     let mut conn = target.conn();
     let (min, max) = range(&mut conn, API_VERSIONS);
@@ -198,7 +198,7 @@ fn a_bad_frame_length_closes() {
 
 /// Garbage, a TLS hello and an HTTP request on the plain port close; the node serves on.
 #[test]
-fn garbage_and_foreign_protocols_close_and_the_node_lives_on() {
+fn garbage_and_foreign_protocols_close_and_the_node_keeps_running() {
     let target = target();
     let tls_hello: &[u8] = &[
         0x16, 3, 1, 0, 0x2f, 1, 0, 0, 0x2b, 3, 3, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19,

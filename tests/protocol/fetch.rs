@@ -553,8 +553,8 @@ fn a_recreated_topic_is_not_read_under_its_old_id() {
     }
 }
 
-/// A record becomes visible to a consumer exactly when the high watermark passes it, and acks=all says that it did. With one
-/// replica acks=1 says the same here: readers are told before the producer is.
+/// A record becomes visible to a consumer exactly when the high watermark passes it, and acks=all says that it did.
+/// With one replica acks=1 says the same here: readers are notified before the producer is.
 #[test]
 fn an_acknowledged_record_is_visible_at_once() {
     let target = target();

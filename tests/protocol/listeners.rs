@@ -1,4 +1,4 @@
-//! Clients are told addresses that they reach: by listener, by the network that they came in on, by where they come from.
+//! Clients get addresses that they reach: by listener, by the network that they came in on, by where they come from.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -179,7 +179,8 @@ fn a_client_hears_of_every_broker_in_its_own_network() {
     assert_eq!(list("c3", "10.231.2.2:9092"), set(&["10.231.2.1:9092", "ruled.example:1"]), "told by itself");
     assert_eq!(list("b1", "127.0.0.1:9092"), set(&["127.0.0.1:9092", "10.231.1.2:9092"]), "on the machine itself");
 
-    // Followers reach their leader whatever clients are told, so a topic on both is written from either network.
+    // Followers reach their leader whatever is advertised to clients, so a topic on both is written from either
+    // network.
     let mut write = lab.on("c2", binary());
     write.args(["topic", "create", "t", "-p", "4", "-r", "2", "-b", "10.231.2.1:9092"]);
     assert!(write.output().expect("it runs").status.success());

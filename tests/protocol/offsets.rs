@@ -196,7 +196,7 @@ fn end_of_epoch(conn: &mut Conn, version: i16, topic: &str, replica: i32, curren
 /// Case 55: a consumer with replica_id -2 or -1 and no epoch of its own gets an answer; an epoch above the log's is
 /// (-1, -1); a wrong current epoch is fenced.
 #[test]
-fn the_end_of_an_epoch_is_told_to_consumers() {
+fn consumers_get_the_end_offset_of_an_epoch() {
     let target = target();
     let mut conn = target.conn();
     let topic = target.topic_with(&mut conn, 1, &KEEP);
@@ -243,14 +243,14 @@ fn an_epoch_between_known_ones_gets_the_one_below() {
     let mut conn = node.conn();
     assert_eq!(thalweg_tests::calls::create_topic(&mut conn, "t", 1, &[]).error_code, 0);
     let mut ends = Vec::new();
-    for life in 0..3 {
+    for run in 0..3 {
         append(&mut conn, "t", stamped(&[1, 2]).encode());
-        ends.push((list_offset(&mut conn, "t", 0, LATEST).3, (life + 1) * 2));
+        ends.push((list_offset(&mut conn, "t", 0, LATEST).3, (run + 1) * 2));
         node.kill();
         node.restart();
         conn = node.conn();
     }
-    // Records of one epoch may span lives; the end of an epoch is where the last of its lives ended.
+    // Records of one epoch may span process runs; the epoch ends where the last of those runs ended.
     let current = list_offset(&mut conn, "t", 0, LATEST).3;
     // The current one began when its leader took over, with or without records.
     ends.push((current, 6));

@@ -1,4 +1,4 @@
-//! What clients did and what they were told, as text: a file for each client, a line for each event.
+//! What clients did and the results that they got, as text: a file for each client, a line for each event.
 //!
 //! ```text
 //! client NAME [GROUP]               first line; GROUP if it reads and commits as one of a group

@@ -1,4 +1,5 @@
-//! Short lives of groups, topics, producers, connections and brokers. Each has names of its own, and leaves nothing that must be stored.
+//! Short lifecycles of groups, topics, producers, connections and brokers. Each has names of its own, and leaves
+//! nothing that must be stored.
 
 use bytes::BytesMut;
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
@@ -18,7 +19,7 @@ use thalweg_wire::messages::streams_group_heartbeat::{Subtopology, Topology};
 use thalweg_wire::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 /// Takes a new connection to the leader of [`TOPIC`], and a name that nothing else has.
-pub type Life = fn(Conn, &str);
+pub type Lifecycle = fn(Conn, &str);
 
 pub fn classic_group(conn: Conn, name: &str) {
     let mut member = stable_group_on(conn, name);

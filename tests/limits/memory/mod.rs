@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use churn::Life;
+use churn::Lifecycle;
 use thalweg_tests::calls::create_replicated_topic;
 use thalweg_tests::{Cluster, Conn, unique, until_value};
 
@@ -37,7 +37,7 @@ fn memory_levels_off() {
     let first = nodes.level("after one round");
 
     // These groups have 15,000 events.
-    GROUPS.iter().for_each(|life| nodes.repeat(*life, 1_500));
+    GROUPS.iter().for_each(|lifecycle| nodes.repeat(*lifecycle, 1_500));
     nodes.until_within("after 6,000 groups", first, GROUP_HISTORY_KIB);
 
     churn::topics_without_logs(&mut nodes.cluster, 30_000);
@@ -73,21 +73,21 @@ impl Churned {
     }
 
     fn round(&mut self) {
-        GROUPS.iter().for_each(|life| self.repeat(*life, 150));
+        GROUPS.iter().for_each(|lifecycle| self.repeat(*lifecycle, 150));
         self.repeat(churn::topic, 150);
         self.repeat(churn::producers, 200);
         self.repeat(churn::connection, 2_000);
         (0..2).for_each(|_| drop(churn::broker(&mut self.cluster)));
     }
 
-    /// Each life has a connection and a client id of its own.
-    fn repeat(&self, life: Life, count: usize) {
+    /// Each lifecycle has a connection and a client id of its own.
+    fn repeat(&self, lifecycle: Lifecycle, count: usize) {
         let (started_count, addr) = (AtomicUsize::new(0), &self.addr);
         let client = || {
             while started_count.fetch_add(1, Ordering::Relaxed) < count {
                 let (mut conn, name) = (Conn::open(addr), unique("short-lived"));
                 conn.client_id = Some(name.clone());
-                life(conn, &name);
+                lifecycle(conn, &name);
             }
         };
         thread::scope(|scope| (0..CLIENT_COUNT).for_each(|_| drop(scope.spawn(client))));
@@ -134,7 +134,7 @@ fn sockets(pid: u32) -> Vec<String> {
     targets.filter(|target| target.starts_with("socket:")).collect()
 }
 
-const GROUPS: [Life; 4] = [churn::share_group, churn::classic_group, churn::consumer_group, churn::streams_group];
+const GROUPS: [Lifecycle; 4] = [churn::share_group, churn::classic_group, churn::consumer_group, churn::streams_group];
 const CLIENT_COUNT: usize = 16;
 /// The timeline on every node. The coordinator also has the rebalances and the store's buffers.
 const GROUP_HISTORY_KIB: [u64; 3] = [(7 + 4 + 2) << 10, 7 << 10, 7 << 10];

@@ -127,7 +127,7 @@ fn a_broker_whose_listener_has_an_expired_certificate_gets_no_partitions() {
     };
     provide(3_600);
     let node = site.start("1", &format!("--listen SSL://{} --set ssl.keystore.location=listener.pem", free_addr()));
-    // A loaded machine may miss a short life.
+    // A loaded machine may miss a short validity.
     let mut provided_at: Option<Instant> = None;
     until("the reload", || {
         let is_reloaded = node.log().contains("tls_reloaded");

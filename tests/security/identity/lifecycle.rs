@@ -77,12 +77,12 @@ fn a_leader_whose_certificate_expires_gives_up_the_lead() {
     nodes.iter_mut().for_each(|(_, node)| node.until_ready());
     let transfer = |id| site.try_admin(&nodes[0].1, &format!("coordinator transfer {id}")).code == 0;
     until("node 3 leads", || transfer(3));
-    // A loaded machine may miss a short life.
-    let (life, mut provided_at) = (Duration::from_secs(4), None::<Instant>);
+    // A loaded machine may miss a short validity.
+    let (validity, mut provided_at) = (Duration::from_secs(4), None::<Instant>);
     until("the expiry", || {
         let expires_at = nodes[2].1.certificate().claims.not_after;
-        if expires_at > now() + 2 * life && provided_at.is_none_or(|at| at.elapsed() > life) {
-            site.provide("tls3", &site.ca.issue(&coordinator(3), &[], life).unwrap().certified().unwrap());
+        if expires_at > now() + 2 * validity && provided_at.is_none_or(|at| at.elapsed() > validity) {
+            site.provide("tls3", &site.ca.issue(&coordinator(3), &[], validity).unwrap().certified().unwrap());
             provided_at = Some(Instant::now());
         }
         expires_at + Duration::from_secs(1) < now()

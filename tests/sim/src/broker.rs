@@ -1,4 +1,4 @@
-//! A broker's life: it starts, registers, follows the feed, keeps its lease, and ends one way or another.
+//! A broker's process run: it starts, registers, follows the feed, keeps its lease, and ends one way or another.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::disk::{Disk, dir_id};
 use crate::hosting::{Hosted, Parked, Waiting};
 use crate::liveness::detectors::Detectors;
 use crate::log::SimLog;
-use crate::message::{Body, Event, Life, Message, Node, Timer};
+use crate::message::{Body, Event, Message, Node, ProcessRun, Timer};
 use crate::outage::grants::Grants;
 use crate::plan::MS;
 use crate::rng::Rng;
@@ -26,9 +26,9 @@ pub struct Broker {
     /// Its rack is gone.
     pub is_lost: bool,
     pub clock: LocalClock,
-    /// Lives below this number may have lost records that a later one has not told the coordinator of yet.
+    /// Incarnations below this one may have lost records, which no later one has reported to the coordinator yet.
     pub doubt: Option<Doubt>,
-    next_life: u64,
+    next_run: u64,
 }
 
 /// Records may be gone; the coordinator does not know yet.
@@ -36,14 +36,14 @@ pub struct Broker {
 pub struct Doubt {
     /// The first incarnation whose registration says so.
     pub incarnation: u64,
-    /// The first one that says that the disk is another, and what was flushed is gone, too. A loss of power after it is told of
-    /// later, and takes only what was not flushed.
+    /// The first one that says that the disk is another, and what was flushed is gone, too. A loss of power after it is
+    /// reported later, and takes only what was not flushed.
     pub wiped: Option<u64>,
 }
 
 /// A running process and what it keeps in memory.
 pub struct Process {
-    pub life: Life,
+    pub process_run: ProcessRun,
     pub image: Image,
     pub lease: Lease,
     pub grants: Grants,
@@ -93,7 +93,7 @@ impl Broker {
             is_lost: false,
             clock,
             doubt: None,
-            next_life: 0,
+            next_run: 0,
         }
     }
 
@@ -133,7 +133,7 @@ impl Broker {
         self.raise_doubt(false);
     }
 
-    /// Everything is gone, the number of lives with it.
+    /// Everything is gone, including the incarnation.
     pub fn wipe(&mut self, rng: &mut Rng) {
         self.process = None;
         self.disk.dir_id = dir_id(rng);
@@ -173,7 +173,7 @@ impl Broker {
             broker_id: self.id.0,
             incarnation: self.disk.incarnation,
             boot_id: self.disk.boot.to_string(),
-            process_id: self.next_life.to_be_bytes().to_vec().into(),
+            process_id: self.next_run.to_be_bytes().to_vec().into(),
             log_dirs: vec![v1::LogDir {
                 dir_id: self.disk.dir_id.to_vec().into(),
                 clean: self.disk.clean.is_some(),
@@ -201,11 +201,11 @@ impl World {
             this.disk.logs.iter_mut().for_each(SimLog::write_anew);
         }
         this.disk.logs.iter_mut().for_each(SimLog::recover);
-        let life = Life(this.next_life);
-        this.next_life += 1;
+        let process_run = ProcessRun(this.next_run);
+        this.next_run += 1;
         this.paused_until = 0;
         let process = Process {
-            life,
+            process_run,
             image: Image::default(),
             lease: Lease::default(),
             grants: Grants::default(),
@@ -270,7 +270,7 @@ impl World {
     }
 
     pub fn broker_received(&mut self, broker: usize, message: Message) {
-        let Some(current) = self.life(broker) else { return };
+        let Some(current) = self.process_run(broker) else { return };
         if let Body::Fetch { follower, .. } = &message.body {
             self.note_contact(broker, follower.id);
         }
@@ -278,23 +278,25 @@ impl World {
             return;
         }
         match message.body {
-            Body::Registered { life, answer } if life == current => self.registered(broker, &answer),
-            Body::HeartbeatAnswer { life, sent, broker_epoch, answer } if life == current => {
+            Body::Registered { process_run, answer } if process_run == current => self.registered(broker, &answer),
+            Body::HeartbeatAnswer { process_run, sent, broker_epoch, answer } if process_run == current => {
                 self.heartbeat_answered(broker, sent, BrokerEpoch(broker_epoch), &answer);
             }
-            Body::AlterIsrAnswer { life, partition, asked, answer } if life == current => {
+            Body::AlterIsrAnswer { process_run, partition, asked, answer } if process_run == current => {
                 self.proposal_answered(broker, partition, &asked, &answer);
             }
-            Body::FetchAnswer { life, partition, hosting, id, answer, records, high_watermark }
-                if life == current && self.hosting(broker, partition) == Some(hosting) =>
+            Body::FetchAnswer { process_run, partition, hosting, id, answer, records, high_watermark }
+                if process_run == current && self.hosting(broker, partition) == Some(hosting) =>
             {
                 self.fetch_answered(broker, partition, id, answer, &records, high_watermark);
             }
-            Body::Fetch { life, partition, hosting, follower, id, position } => {
-                self.follower_fetched(broker, partition, Parked { life, hosting, follower, id, position });
+            Body::Fetch { process_run, partition, hosting, follower, id, position } => {
+                self.follower_fetched(broker, partition, Parked { process_run, hosting, follower, id, position });
             }
-            Body::Claims { life, sent, claims } => self.claims_received(broker, message.from, life, sent, &claims),
-            Body::ClaimsAnswer { life, sent, reply } if life == current => {
+            Body::Claims { process_run, sent, claims } => {
+                self.claims_received(broker, message.from, process_run, sent, &claims)
+            }
+            Body::ClaimsAnswer { process_run, sent, reply } if process_run == current => {
                 self.claims_answered(broker, message.from, sent, reply);
             }
             Body::Produce { request, partition, acks, values, sequence } => {
@@ -308,7 +310,7 @@ impl World {
                 let body = Body::ConsumeAnswer { partition, request, result };
                 self.send(Node(broker + 1), message.from, body);
             }
-            // Answers to an earlier life, and what only others get.
+            // Responses to an earlier process run, and messages for other nodes.
             Body::Registered { .. }
             | Body::HeartbeatAnswer { .. }
             | Body::AlterIsrAnswer { .. }
@@ -401,12 +403,12 @@ impl World {
         self.note_heartbeat(broker);
         let sent = self.local(broker);
         let Some(process) = &self.brokers[broker].process else { return };
-        let life = process.life;
+        let process_run = process.process_run;
         let mut pause = self.plan.heartbeat;
         let body = match process.lease.epoch() {
             None => {
                 pause = pause.min(300 * MS);
-                Some(Body::Register { life, request: process.request.clone() })
+                Some(Body::Register { process_run, request: process.request.clone() })
             }
             Some(epoch) if process.is_caught_up => {
                 if !process.lease.may_lead(sent) || process.is_stopping {
@@ -432,7 +434,7 @@ impl World {
                     synced: process.hosted.iter().flatten().all(|hosted| hosted.replica.has_synced_counted()),
                     ..v1::BrokerHeartbeatRequest::default()
                 };
-                Some(Body::Heartbeat { life, sent, request })
+                Some(Body::Heartbeat { process_run, sent, request })
             }
             Some(_) => {
                 pause = 20 * MS;

@@ -27,8 +27,8 @@ pub struct Checker {
     violation: Option<Violation>,
     pub(crate) watched: Vec<Watched>,
     pub groups: GroupWatch,
-    /// Of each broker, the log directory and the life that were registered last.
-    pub(crate) lives: BTreeMap<usize, (Bytes, u64)>,
+    /// For each broker, the log directory and the incarnation that were registered last.
+    pub(crate) incarnations: BTreeMap<usize, (Bytes, u64)>,
     broker_count: usize,
     /// `min.insync.replicas` as the registries have it now.
     pub(crate) min_isr: usize,
@@ -71,14 +71,14 @@ impl Checker {
             violation: None,
             watched: Vec::new(),
             groups: GroupWatch::default(),
-            lives: BTreeMap::new(),
+            incarnations: BTreeMap::new(),
             broker_count: plan.broker_count,
             min_isr: plan.min_isr,
             durability: plan.durability,
         }
     }
 
-    /// There is one more partition. `damaged`: brokers that a disk event has hit and that have not told of it.
+    /// There is one more partition. `damaged`: brokers that a disk event has hit and that have not reported it.
     pub fn watch(&mut self, damaged: Vec<bool>) {
         self.watched.push(Watched {
             commit: Vec::new(),

@@ -19,7 +19,7 @@ use thalweg_proto::v1;
 use crate::deposed::Deposed;
 use crate::feed::Stream;
 use crate::groups::GroupAnswer;
-use crate::message::{Body, Event, Life, Message, Node};
+use crate::message::{Body, Event, Message, Node, ProcessRun};
 use crate::outage::faults::Step;
 use crate::plan::{MS, Plan};
 use crate::rng::Rng;
@@ -61,12 +61,12 @@ struct Entry {
 enum Origin {
     Nobody,
     Session { leadership: u64, proposal: ProposalId },
-    Isr { broker: Node, life: Life, partition: usize, asked: IsrProposal },
+    Isr { broker: Node, process_run: ProcessRun, partition: usize, asked: IsrProposal },
 }
 
 pub enum Asker {
-    Register { broker: Node, life: Life },
-    Heartbeat { broker: Node, life: Life, sent: MonoTime, broker_epoch: i64 },
+    Register { broker: Node, process_run: ProcessRun },
+    Heartbeat { broker: Node, process_run: ProcessRun, sent: MonoTime, broker_epoch: i64 },
     Member { node: Node, call: u64 },
 }
 
@@ -130,8 +130,8 @@ impl Coordinator {
         tickets
     }
 
-    pub fn has_stream(&self, broker: usize, life: Life) -> bool {
-        self.streams[broker].as_ref().is_some_and(|stream| stream.life == life)
+    pub fn has_stream(&self, broker: usize, process_run: ProcessRun) -> bool {
+        self.streams[broker].as_ref().is_some_and(|stream| stream.process_run == process_run)
     }
 }
 
@@ -178,18 +178,18 @@ impl World {
         }
         let broker = message.from;
         match message.body {
-            Body::Register { life, request } => {
-                let ticket = self.ticket(Asker::Register { broker, life });
+            Body::Register { process_run, request } => {
+                let ticket = self.ticket(Asker::Register { broker, process_run });
                 self.session_event(session::events::Event::Call(ticket, Call::RegisterBroker(request)));
             }
-            Body::Heartbeat { life, sent, request } => {
+            Body::Heartbeat { process_run, sent, request } => {
                 let broker_epoch = request.broker_epoch;
-                let ticket = self.ticket(Asker::Heartbeat { broker, life, sent, broker_epoch });
+                let ticket = self.ticket(Asker::Heartbeat { broker, process_run, sent, broker_epoch });
                 self.session_event(session::events::Event::Call(ticket, Call::BrokerHeartbeat(request)));
             }
             Body::AlterIsr { .. } if self.now < self.handovers.proposals_lost_until => {}
-            Body::AlterIsr { life, partition, asked, request } => {
-                let origin = Origin::Isr { broker, life, partition, asked };
+            Body::AlterIsr { process_run, partition, asked, request } => {
+                let origin = Origin::Isr { broker, process_run, partition, asked };
                 self.propose(features::command(Kind::AlterIsr(request)), origin);
             }
             Body::Group { call, request } => self.group_asked(broker, call, request),
@@ -324,17 +324,17 @@ impl World {
         let is_cut = self.links.is_cut(Node(broker + 1), Node::COORDINATOR);
         if let Some(BrokerEpoch(epoch)) = epoch.filter(|_| !is_cut) {
             let delay = self.rng.between(self.plan.network.delay_min, self.plan.network.delay_max);
-            let life = session::Life { id: NodeId(broker as i32 + 1), epoch };
-            self.after(delay, Event::ConnectionLost { life });
+            let registered = session::Life { id: NodeId(broker as i32 + 1), epoch };
+            self.after(delay, Event::ConnectionLost { registered });
         }
     }
 
     /// The probe is refused if the broker's process is not running. On a cut link it gets no answer either way.
-    pub fn probe(&mut self, life: session::Life) {
-        let broker = (life.id.0 - 1) as usize;
+    pub fn probe(&mut self, registered: session::Life) {
+        let broker = (registered.id.0 - 1) as usize;
         let is_reached = self.links.connects(Node::COORDINATOR, Node(broker + 1)) && !self.brokers[broker].is_lost;
         if is_reached && !self.brokers[broker].is_up() {
-            self.session_event(session::events::Event::ConnectionRefused(life));
+            self.session_event(session::events::Event::ConnectionRefused(registered));
         }
     }
 
@@ -347,9 +347,9 @@ impl World {
         for effect in effects {
             match effect {
                 Effect::Reply(ticket, reply) => self.reply(ticket, reply),
-                Effect::Probe(life, _) => {
+                Effect::Probe(registered, _) => {
                     let delay = self.rng.between(self.plan.network.delay_min, self.plan.network.delay_max);
-                    self.after(delay, Event::Probe { life });
+                    self.after(delay, Event::Probe { registered });
                 }
                 Effect::Propose(proposal, command) => self.propose(command, Origin::Session { leadership, proposal }),
             }
@@ -359,11 +359,11 @@ impl World {
 
     fn reply(&mut self, ticket: Ticket, reply: Reply) {
         let (to, body) = match (self.coordinator.askers.remove(&ticket), reply) {
-            (Some(Asker::Register { broker, life }), Reply::RegisterBroker(answer)) => {
-                (broker, Body::Registered { life, answer })
+            (Some(Asker::Register { broker, process_run }), Reply::RegisterBroker(answer)) => {
+                (broker, Body::Registered { process_run, answer })
             }
-            (Some(Asker::Heartbeat { broker, life, sent, broker_epoch }), Reply::BrokerHeartbeat(answer)) => {
-                (broker, Body::HeartbeatAnswer { life, sent, broker_epoch, answer })
+            (Some(Asker::Heartbeat { broker, process_run, sent, broker_epoch }), Reply::BrokerHeartbeat(answer)) => {
+                (broker, Body::HeartbeatAnswer { process_run, sent, broker_epoch, answer })
             }
             (Some(Asker::Member { node, call }), reply) => {
                 (node, Body::GroupAnswer { call, answer: GroupAnswer::Session(reply) })
@@ -417,10 +417,10 @@ impl World {
                         self.session_event(session::events::Event::Settled { proposal, outcome, feed_index });
                     }
                 }
-                (Origin::Isr { broker, life, partition, asked }, Outcome::AlteredIsr(mut answer)) => {
+                (Origin::Isr { broker, process_run, partition, asked }, Outcome::AlteredIsr(mut answer)) => {
                     answer.index = feed_index;
                     if self.coordinator.session.is_some() {
-                        let body = Body::AlterIsrAnswer { life, partition, asked, answer };
+                        let body = Body::AlterIsrAnswer { process_run, partition, asked, answer };
                         self.send(Node::COORDINATOR, broker, body);
                     }
                 }
@@ -448,8 +448,8 @@ impl World {
             self.tell(|_| format!("coordinator: broker {} is fenced", fence.broker_id));
         }
         if let Some(Kind::UnfenceBroker(unfence)) = &command.kind {
-            self.tell(|_| format!("coordinator: broker {} is let in", unfence.broker_id));
-            self.let_in();
+            self.tell(|_| format!("coordinator: broker {} is unfenced", unfence.broker_id));
+            self.broker_unfenced();
         }
         self.check_registrations();
     }

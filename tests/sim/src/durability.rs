@@ -73,8 +73,8 @@ impl World {
         true
     }
 
-    /// Whether its next registration may tell of a loss of power. One that had stopped cleanly before lost nothing, but only its first
-    /// life since can say so.
+    /// Whether its next registration may report a loss of power. One that had stopped cleanly before lost nothing, but
+    /// only its first process run since can say so.
     fn is_doubted(&self, broker: usize) -> bool {
         let this = &self.brokers[broker];
         let stored = self.coordinator.machine.state().broker(this.id);

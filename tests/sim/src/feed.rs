@@ -7,7 +7,7 @@ use thalweg_coordinator::registry::state::is_for_brokers;
 use thalweg_proto::metadata::Record;
 use thalweg_proto::v1;
 
-use crate::message::{Event, Life, Node};
+use crate::message::{Event, Node, ProcessRun};
 use crate::plan::MS;
 use crate::rng::Rng;
 use crate::world::{Phase, World};
@@ -15,7 +15,7 @@ use crate::world::{Phase, World};
 /// A broker's way to the feed, and what is on it.
 pub struct Stream {
     pub id: u64,
-    pub life: Life,
+    pub process_run: ProcessRun,
     pub queue: VecDeque<v1::FeedItem>,
     is_due: bool,
 }
@@ -24,14 +24,14 @@ impl World {
     /// A broker whose feed does not flow asks for it from where it stands.
     pub fn open_stream(&mut self, broker: usize) {
         let Some(process) = &self.brokers[broker].process else { return };
-        let (life, from_index, node) = (process.life, process.image.index, Node(broker + 1));
+        let (process_run, from_index, node) = (process.process_run, process.image.index, Node(broker + 1));
         let is_cut = !self.links.connects(node, Node::COORDINATOR);
         if self.is_for_deposed() {
             // It accepts no subscriber before it has confirmed its lead.
             return;
         }
         let coordinator = &mut self.coordinator;
-        if coordinator.session.is_none() || is_cut || coordinator.has_stream(broker, life) {
+        if coordinator.session.is_none() || is_cut || coordinator.has_stream(broker, process_run) {
             return;
         }
         let machine = &coordinator.machine;
@@ -43,17 +43,17 @@ impl World {
         };
         let id = coordinator.next_stream;
         coordinator.next_stream += 1;
-        coordinator.streams[broker] = Some(Stream { id, life, queue, is_due: false });
+        coordinator.streams[broker] = Some(Stream { id, process_run, queue, is_due: false });
         self.feed_later(broker);
     }
 
     /// Items reach the broker, in order; on a link that is cut they wait, or the stream breaks.
     pub fn feed(&mut self, broker: usize, stream: u64) {
-        let life = self.life(broker);
+        let process_run = self.process_run(broker);
         let node = Node(broker + 1);
         let is_cut = self.links.is_cut(Node::COORDINATOR, node) || self.links.is_closed(node, Node::COORDINATOR);
         let Some(open) = self.coordinator.streams[broker].as_mut().filter(|open| open.id == stream) else { return };
-        if life != Some(open.life) || (is_cut && self.rng.chance(100)) {
+        if process_run != Some(open.process_run) || (is_cut && self.rng.chance(100)) {
             self.coordinator.streams[broker] = None;
             return;
         }

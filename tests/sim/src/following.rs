@@ -44,9 +44,9 @@ impl World {
         };
         let broker_epoch = process.lease.epoch().unwrap_or(BrokerEpoch::NONE);
         let follower = FollowerId { id: this.id, broker_epoch };
-        let (life, to) = (process.life, Node(leader.leader().0 as usize));
+        let (process_run, to) = (process.process_run, Node(leader.leader().0 as usize));
         let Some(hosting) = self.hosting(broker, partition) else { return };
-        self.send(Node(broker + 1), to, Body::Fetch { life, partition, hosting, follower, id, position });
+        self.send(Node(broker + 1), to, Body::Fetch { process_run, partition, hosting, follower, id, position });
     }
 
     /// A follower's fetch has come.
@@ -111,8 +111,8 @@ impl World {
         let high_watermark =
             self.hosted(broker, partition).map_or(Offset::ZERO, |(hosted, _)| hosted.replica.high_watermark());
         let to = Node(fetch.follower.id.0 as usize);
-        let (life, hosting, id) = (fetch.life, fetch.hosting, fetch.id);
-        let body = Body::FetchAnswer { life, partition, hosting, id, answer, records, high_watermark };
+        let (process_run, hosting, id) = (fetch.process_run, fetch.hosting, fetch.id);
+        let body = Body::FetchAnswer { process_run, partition, hosting, id, answer, records, high_watermark };
         self.send(Node(broker + 1), to, body);
     }
 

@@ -15,7 +15,7 @@ use crate::broker::{code, no_defaults};
 use crate::coordinator::TOPIC;
 use crate::handover::HeldBatch;
 use crate::log::SimLog;
-use crate::message::{Body, Life, Node, Timer};
+use crate::message::{Body, Node, ProcessRun, Timer};
 use crate::parts::Part;
 use crate::plan::{Acks, MS};
 use crate::world::World;
@@ -39,7 +39,7 @@ pub struct Hosted {
 /// A follower's fetch that is answered when there is news.
 #[derive(Clone, Copy, Debug)]
 pub struct Parked {
-    pub life: Life,
+    pub process_run: ProcessRun,
     /// See [`Hosted::number`].
     pub hosting: u64,
     pub follower: FollowerId,
@@ -192,7 +192,7 @@ impl World {
         }
     }
 
-    /// The feed says that a life of the topic is over.
+    /// The feed reports that this topic id was deleted.
     pub fn topic_removed(&mut self, broker: usize, topic: TopicId) {
         for partition in 0..self.parts.count() {
             if self.parts.get(partition).topic == topic {
@@ -294,11 +294,11 @@ impl World {
             return;
         };
         hosted.asked = Some(proposal.clone());
-        let life = process.life;
+        let process_run = process.process_run;
         let request = alter_isr(this.id.0, part, &proposal);
         self.tell(|_| format!("broker {}: partition {partition}: proposes {:?}", broker + 1, proposal.isr));
         self.proposed(partition, &proposal);
-        let body = Body::AlterIsr { life, partition, asked: proposal, request };
+        let body = Body::AlterIsr { process_run, partition, asked: proposal, request };
         self.send(Node(broker + 1), Node::COORDINATOR, body);
         let patience = self.rng.between(200, 800) * MS;
         self.timer(broker, patience, Timer::IsrTimeout { partition });

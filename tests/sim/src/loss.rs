@@ -40,7 +40,7 @@ impl Losses {
             !candidates.any(|id| *id == leader)
         });
         if begins && !(self.is_open && now.recovering) {
-            return Err("somebody leads who may lack records, and nothing was lost");
+            return Err("the leader may lack records, and nothing was lost");
         }
         if begins {
             self.is_recovered = true;

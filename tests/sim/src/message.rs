@@ -24,9 +24,9 @@ impl Node {
     pub const JUDGE: Node = Node(usize::MAX);
 }
 
-/// One start of a broker's process. Answers belong to one, as those on a connection do.
+/// One run of a broker's process. A response belongs to one run, as it does to one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Life(pub u64);
+pub struct ProcessRun(pub u64);
 
 #[derive(Clone, Debug)]
 pub struct Message {
@@ -38,38 +38,38 @@ pub struct Message {
 #[derive(Clone, Debug)]
 pub enum Body {
     Register {
-        life: Life,
+        process_run: ProcessRun,
         request: v1::RegisterBrokerRequest,
     },
     Registered {
-        life: Life,
+        process_run: ProcessRun,
         answer: v1::RegisterBrokerResponse,
     },
     Heartbeat {
-        life: Life,
+        process_run: ProcessRun,
         sent: MonoTime,
         request: v1::BrokerHeartbeatRequest,
     },
     HeartbeatAnswer {
-        life: Life,
+        process_run: ProcessRun,
         sent: MonoTime,
         broker_epoch: i64,
         answer: v1::BrokerHeartbeatResponse,
     },
     AlterIsr {
-        life: Life,
+        process_run: ProcessRun,
         partition: usize,
         asked: IsrProposal,
         request: v1::AlterIsrRequest,
     },
     AlterIsrAnswer {
-        life: Life,
+        process_run: ProcessRun,
         partition: usize,
         asked: IsrProposal,
         answer: v1::AlterIsrResponse,
     },
     Fetch {
-        life: Life,
+        process_run: ProcessRun,
         partition: usize,
         /// Which of the follower's replicas asks: one may be given up and made anew.
         hosting: u64,
@@ -78,7 +78,7 @@ pub enum Body {
         position: FetchPosition,
     },
     FetchAnswer {
-        life: Life,
+        process_run: ProcessRun,
         partition: usize,
         hosting: u64,
         id: FetchId,
@@ -88,12 +88,12 @@ pub enum Body {
         high_watermark: Offset,
     },
     Claims {
-        life: Life,
+        process_run: ProcessRun,
         sent: MonoTime,
         claims: Vec<Claim>,
     },
     ClaimsAnswer {
-        life: Life,
+        process_run: ProcessRun,
         sent: MonoTime,
         reply: Reply,
     },
@@ -144,7 +144,7 @@ pub enum Event {
     /// Something that a broker's process has set itself.
     Broker {
         broker: usize,
-        life: Life,
+        process_run: ProcessRun,
         timer: Timer,
     },
     /// The coordinators' log has grown.
@@ -157,11 +157,11 @@ pub enum Event {
     Elected,
     /// The coordinators see that their connection to a broker's process has ended.
     ConnectionLost {
-        life: session::Life,
+        registered: session::Life,
     },
     /// The coordinators knock at a broker's listener.
     Probe {
-        life: session::Life,
+        registered: session::Life,
     },
     /// Feed items reach a broker.
     Feed {

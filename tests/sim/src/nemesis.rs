@@ -55,8 +55,9 @@ pub enum Fault {
     Lose,
     /// A broker's disk has no room for a while: nothing is appended (REPLICATION G8).
     DiskFull,
-    /// The coordinators fence a broker that lives, some when it is about to enter an ISR, and copies of calls come when they do
-    /// most harm: of proposals once a broker is let in, of an earlier life's fetches once a broker is in sync.
+    /// The coordinators fence a live broker, some when it is about to enter an ISR, and copies of calls come when they
+    /// do most harm: of proposals once a broker is unfenced, of an earlier process run's fetches once a broker is in
+    /// sync.
     Untimely,
     /// An operator sets durability.
     Durability,

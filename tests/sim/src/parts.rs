@@ -1,5 +1,5 @@
-//! Partitions of a topic that comes and goes. Each life of the topic has partitions of its own, numbered through all lives:
-//! what is meant for one life reaches no other, as with topic ids on the wire (KIP-516).
+//! Partitions of a topic that is deleted and created again. Each topic id has partitions of its own, numbered across
+//! all ids, so a message for one id never reaches another, as on the wire (KIP-516).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use crate::coordinator::TOPIC;
 use crate::log::SimLog;
 use crate::world::World;
 
-/// A partition of one life of the topic.
+/// A partition under one topic id.
 #[derive(Clone, Copy, Debug)]
 pub struct Part {
     pub topic: TopicId,
@@ -23,7 +23,7 @@ pub struct Part {
 pub struct Parts {
     all: Vec<Part>,
     numbers: BTreeMap<(TopicId, PartitionIndex), usize>,
-    /// Of the life that the coordinators know; empty while there is no topic.
+    /// Those of the current topic id; empty while there is no topic.
     live: Range<usize>,
 }
 

@@ -9,14 +9,15 @@ use crate::checker::node;
 use crate::world::World;
 
 impl World {
-    /// 6: lives are registered in order. 11: what a registration says about lost records is settled in the same command.
+    /// 6: incarnations are registered in order. 11: what a registration says about lost records is settled in the same
+    /// command.
     pub fn check_registered(&mut self, broker: usize, request: &RegisterBrokerRequest) {
         for dir in &request.log_dirs {
-            // A disk that was replaced may come back; its lives count for nothing beside those of the other.
-            let life = (dir.dir_id.clone(), request.incarnation);
-            let (last_dir, last) = self.checker.lives.insert(broker, life).unwrap_or_default();
+            // A disk that was replaced may come back; its incarnations are not comparable with the other disk's.
+            let process_run = (dir.dir_id.clone(), request.incarnation);
+            let (last_dir, last) = self.checker.incarnations.insert(broker, process_run).unwrap_or_default();
             if last_dir == dir.dir_id && request.incarnation < last {
-                let what = format!("life {} is registered after life {last}", request.incarnation);
+                let what = format!("incarnation {} is registered after {last}", request.incarnation);
                 self.checker.fail(6, format!("broker {}: {what}", broker + 1));
             }
         }
@@ -84,8 +85,8 @@ impl World {
             }
             for broker in 0..self.brokers.len() {
                 let this = &self.brokers[broker];
-                // In sync again, in a life that has told of its losses and has no more to come.
-                // Nor does it matter what became of a replica that was moved away, unless it is to come.
+                // In sync again, in a process run that has reported its losses and has no more to come. Nor does it
+                // matter what became of a replica that was moved away, unless it is to come.
                 if (now.isr.contains(&this.id) || !now.replicas.contains(&this.id)) && !this.is_in_trouble() {
                     self.checker.watched[partition].damaged[broker] = false;
                 }
@@ -107,9 +108,9 @@ impl World {
         } else if partition.elr.iter().any(is_in_isr) {
             Some("a replica is both in sync and merely eligible")
         } else if partition.isr.iter().chain(&partition.elr).any(|id| !partition.replicas.contains(id)) {
-            Some("who is no replica may be elected")
+            Some("a broker without a replica may be elected")
         } else if partition.isr.iter().any(is_fenced) {
-            Some("who is fenced is in sync")
+            Some("a fenced broker is in sync")
         } else if partition.isr.len() >= self.checker.min_isr.min(partition.factor()) && !partition.elr.is_empty() {
             Some("there are merely eligible replicas beside enough that are in sync")
         } else {
@@ -126,9 +127,9 @@ fn broken_move(before: &Partition, now: &Partition, min_isr: usize) -> Option<&'
     let is_arrival = before.is_moving() && !now.is_moving() && now.replicas == before.target();
     let factor = if is_arrival { before.factor() } else { now.factor() };
     if is_arrival && before.adding.iter().any(|id| !before.removing.contains(id) && !now.isr.contains(id)) {
-        Some("a move is over before everybody who comes is in sync")
+        Some("a move is over before all added replicas are in sync")
     } else if gone.iter().any(|id| held(&id)) && now.isr.len() < min_isr.min(factor) {
-        Some("replicas go, and of those who stay too few are in sync")
+        Some("replicas are removed, and too few of the rest are in sync")
     } else {
         None
     }

@@ -57,7 +57,7 @@ struct Scenario {
     start: i64,
     end: i64,
     named: Vec<String>,
-    /// What each group was last told is stored.
+    /// Each group's last acknowledged commit.
     positions: BTreeMap<&'static str, i64>,
     /// How far all named groups had read, after each step.
     read_ends: Vec<(MonoTime, i64)>,

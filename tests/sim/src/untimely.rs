@@ -17,9 +17,9 @@ use crate::world::{Phase, World};
 pub struct HeldBack {
     /// The last proposal of each partition.
     proposals: BTreeMap<usize, Message>,
-    /// The last fetch of each replica, and what its broker's earlier lives had fetched last.
+    /// The last fetch of each replica, and what its broker's earlier process runs had fetched last.
     fetches: BTreeMap<(Node, usize), Message>,
-    of_earlier_lives: BTreeMap<(Node, usize), Message>,
+    of_earlier_runs: BTreeMap<(Node, usize), Message>,
 }
 
 impl World {
@@ -27,7 +27,7 @@ impl World {
         matches!(self.phase, Phase::Faults { .. }) && self.plan.faults.contains(&Fault::Untimely)
     }
 
-    /// Fences a broker that may be well. It is let in again by its next heartbeats.
+    /// Fences a broker that may be well. It is unfenced again by its next heartbeats.
     pub fn fence_early(&mut self, broker: usize) -> bool {
         let Some(epoch) = self.brokers[broker].process.as_ref().and_then(|process| process.lease.epoch()) else {
             return false;
@@ -62,20 +62,20 @@ impl World {
         let message = || Message { from, to, body: body.clone() };
         match body {
             Body::AlterIsr { partition, .. } => drop(self.held_back.proposals.insert(*partition, message())),
-            Body::Fetch { life, partition, .. } => {
+            Body::Fetch { process_run, partition, .. } => {
                 let before = self.held_back.fetches.insert((from, *partition), message());
                 if let Some(before) = before
-                    && matches!(before.body, Body::Fetch { life: earlier, .. } if earlier != *life)
+                    && matches!(before.body, Body::Fetch { process_run: earlier, .. } if earlier != *process_run)
                 {
-                    self.held_back.of_earlier_lives.insert((from, *partition), before);
+                    self.held_back.of_earlier_runs.insert((from, *partition), before);
                 }
             }
             _ => {}
         }
     }
 
-    /// A broker was let in: proposals that were refused for its sake come once more.
-    pub fn let_in(&mut self) {
+    /// A broker was unfenced: proposals that were refused for its sake come once more.
+    pub fn broker_unfenced(&mut self) {
         if !self.is_untimely() || !self.rng.chance(500) {
             return;
         }
@@ -84,12 +84,12 @@ impl World {
         }
     }
 
-    /// A replica is in sync again: what its broker's earlier lives asked for comes once more.
+    /// A replica is in sync again: what its broker's earlier process runs asked for comes once more.
     pub fn in_sync(&mut self, partition: usize, broker: usize) {
         if !self.is_untimely() || !self.rng.chance(500) {
             return;
         }
-        if let Some(message) = self.held_back.of_earlier_lives.remove(&(Node(broker + 1), partition)) {
+        if let Some(message) = self.held_back.of_earlier_runs.remove(&(Node(broker + 1), partition)) {
             self.deliver_copy(message);
         }
     }

@@ -9,8 +9,8 @@ impl World {
     pub fn is_well(&self) -> Result<(), String> {
         for (broker, this) in self.brokers.iter().enumerate() {
             let stored = self.coordinator.machine.state().broker(this.id);
-            let is_let_in = stored.is_some_and(|stored| !stored.fenced && !stored.shutting_down);
-            if !this.is_up() || !is_let_in || !self.may_lead(broker) {
+            let is_eligible = stored.is_some_and(|stored| !stored.fenced && !stored.shutting_down);
+            if !this.is_up() || !is_eligible || !self.may_lead(broker) {
                 return Err(format!("broker {} is not back", broker + 1));
             }
         }

@@ -13,7 +13,7 @@ use crate::coordinator::Coordinator;
 use crate::handover::Handovers;
 use crate::liveness::Liveness;
 use crate::members::Member;
-use crate::message::{Event, Life, Message, Node, Timer};
+use crate::message::{Event, Message, Node, ProcessRun, Timer};
 use crate::nemesis::Fault;
 use crate::net::Links;
 use crate::outage::{Outage, Reached};
@@ -107,16 +107,16 @@ struct Due {
 }
 
 impl World {
-    pub fn new(seed: u64, is_told: bool) -> World {
+    pub fn new(seed: u64, is_traced: bool) -> World {
         let mut rng = Rng::new(seed);
         let mut plan = Plan::draw(&mut rng);
         plan.faults.extend(Fault::draw_later(seed));
-        // A producer whose records are lost is told that a batch is missing.
+        // A producer whose records are lost gets the error that a batch is missing.
         plan.is_idempotent &= !plan.faults.contains(&Fault::Lose);
-        World::with_plan(plan, rng, is_told)
+        World::with_plan(plan, rng, is_traced)
     }
 
-    pub fn with_plan(plan: Plan, mut rng: Rng, is_told: bool) -> World {
+    pub fn with_plan(plan: Plan, mut rng: Rng, is_traced: bool) -> World {
         let brokers = (1..=plan.broker_count).map(|id| Broker::new(id, &mut rng)).collect();
         let coordinator = Coordinator::new(&plan, &mut rng);
         let producers = plan.producers.iter().enumerate();
@@ -152,7 +152,7 @@ impl World {
             rejoin: None,
             handovers: Handovers::default(),
             counts: Counts::default(),
-            story: is_told.then(Vec::new),
+            story: is_traced.then(Vec::new),
             events: BinaryHeap::new(),
             next_event: 0,
         };
@@ -202,10 +202,10 @@ impl World {
     /// Sets a timer of the broker's running process.
     pub fn timer(&mut self, broker: usize, delay: u64, timer: Timer) {
         if let Some(process) = &self.brokers[broker].process {
-            let life = process.life;
+            let process_run = process.process_run;
             // The broker counts by its own clock.
             let delay = self.brokers[broker].clock.to_world(delay);
-            self.after(delay, Event::Broker { broker, life, timer });
+            self.after(delay, Event::Broker { broker, process_run, timer });
         }
     }
 
@@ -214,8 +214,8 @@ impl World {
         self.brokers[broker].clock.read(self.now)
     }
 
-    pub fn life(&self, broker: usize) -> Option<Life> {
-        self.brokers[broker].process.as_ref().map(|process| process.life)
+    pub fn process_run(&self, broker: usize) -> Option<ProcessRun> {
+        self.brokers[broker].process.as_ref().map(|process| process.process_run)
     }
 
     pub fn tell(&mut self, line: impl FnOnce(&World) -> String) {
@@ -230,20 +230,22 @@ impl World {
     fn happen(&mut self, event: Event) {
         match event {
             Event::Deliver(message) => self.deliver(message),
-            Event::Broker { broker, life, timer } => {
-                if self.life(broker) != Some(life) {
+            Event::Broker { broker, process_run, timer } => {
+                if self.process_run(broker) != Some(process_run) {
                     return;
                 }
                 match self.paused_until(broker) {
-                    Some(until) => self.at(until, Event::Broker { broker, life, timer }),
+                    Some(until) => self.at(until, Event::Broker { broker, process_run, timer }),
                     None => self.broker_timer(broker, timer),
                 }
             }
             Event::Commit => self.commit(),
             Event::SessionTick { leadership } => self.session_tick(leadership),
             Event::Elected => self.begin_leadership(),
-            Event::ConnectionLost { life } => self.session_event(session::events::Event::ConnectionLost(life)),
-            Event::Probe { life } => self.probe(life),
+            Event::ConnectionLost { registered } => {
+                self.session_event(session::events::Event::ConnectionLost(registered));
+            }
+            Event::Probe { registered } => self.probe(registered),
             Event::Feed { broker, stream } => match self.paused_until(broker) {
                 Some(until) => self.at(until, Event::Feed { broker, stream }),
                 None => self.feed(broker, stream),

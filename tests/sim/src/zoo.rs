@@ -62,10 +62,10 @@ pub const ZOO: &[Mutant] = &[
     one(&["maximal-isr"], "proposed members count for the watermark (L7)", Seed(Replication)).breaks(&[2, 3]),
     one(
         &["epoch-start-at-join"],
-        "who joins holds all from before the epoch (L6)",
+        "a new ISR member has all from before the epoch (L6)",
         Script(replica::follower_joins_only_from_the_epoch_start),
     ),
-    one(&["watermark-at-join"], "who joins holds all that is committed (L6)", Seed(Replication)).breaks(&[2]),
+    one(&["watermark-at-join"], "a new ISR member has all that is committed (L6)", Seed(Replication)).breaks(&[2]),
     one(&["epoch-start-at-join", "watermark-at-join"], "both of the above", Seed(Replication)),
     one(&["strict-min-isr"], "the watermark stands still below min ISR (L4)", Seed(Replication)).breaks(&[2, 9]),
     one(&["truncation-by-epoch"], "a follower cuts where its epoch ends (L3, F2)", Seed(Replication)).breaks(&[1, 2]),
@@ -79,10 +79,10 @@ pub const ZOO: &[Mutant] = &[
     one(&["partition-epoch-cas", "leader-epoch-in-proposal"], "both of the above", Seed(Replication)),
     one(
         &["broker-epoch-at-join"],
-        "who joins is in the life that fetched (L6, KIP-903)",
+        "a new ISR member has the broker epoch that fetched (L6, KIP-903)",
         Script(registry::broker_that_registered_again_does_not_join),
     ),
-    one(&["fenced-at-join"], "who joins is not fenced (3.4)", Script(registry::fenced_broker_does_not_join)),
+    one(&["fenced-at-join"], "a new ISR member is not fenced (3.4)", Script(registry::fenced_broker_does_not_join)),
     one(
         &["identical-retry"],
         "a repeated proposal is the same proposal (L7)",
@@ -90,25 +90,26 @@ pub const ZOO: &[Mutant] = &[
     ),
     one(&["partition-epoch-on-refusal"], "a refusal uses the proposal up (3.4)", Seed(Replication)).breaks(&[2, 3]),
     one(&["wiped-check"], "an empty disk is noticed (B2)", Seed(Replication)).breaks(&[11]),
-    one(&["lives-per-storage"], "a replaced disk counts lives anew (B2)", Seed(Replication)).breaks(&[21]),
+    one(&["lives-per-storage"], "a replaced disk counts incarnations anew (B2)", Seed(Replication)).breaks(&[21]),
     one(
         &["replacement-is-aware"],
-        "who takes a disk's place knows whose it is (B2)",
+        "a new disk knows the registration that it replaces (B2)",
         Script(registry::late_registration_of_a_replaced_disk_is_refused),
     ),
     one(&["lossy-check"], "a power cut is noticed (B2)", Seed(Replication)).breaks(&[11]),
-    one(&["doubtful-excluded"], "who may have lost records is not elected (B3)", Seed(Replication)).breaks(&[11]),
+    one(&["doubtful-excluded"], "a replica that may have lost records is not elected (B3)", Seed(Replication))
+        .breaks(&[11]),
     one(
         &["synced-since-change"],
-        "a topic that became flushed counts on who has synced it since (B3)",
+        "a topic that became flushed relies only on brokers that have synced it since (B3)",
         Seed(Replication),
     )
     .breaks(&[2]),
-    one(&["synced-before-said"], "who says so has synced what it let count (B3)", Seed(Replication)).breaks(&[2]),
-    one(&["incarnation-order"], "lives of a broker register in order (B2)", Seed(Replication)).breaks(&[6]),
+    one(&["synced-before-said"], "a broker syncs before it reports a sync (B3)", Seed(Replication)).breaks(&[2]),
+    one(&["incarnation-order"], "incarnations of a broker register in order (B2)", Seed(Replication)).breaks(&[6]),
     one(&["elect-the-unfenced"], "a leader is not fenced (3.4)", Seed(Replication)).breaks(&[7, 10]),
     one(&["elect-the-eligible"], "a leader comes from ISR or ELR (3.4)", Seed(Replication)).breaks(&[2, 4]),
-    one(&["elr-kept"], "who leaves below min ISR stays eligible (3.4)", Seed(Replication)).breaks(&[21]),
+    one(&["elr-kept"], "a replica that leaves below min ISR enters the ELR (3.4)", Seed(Replication)).breaks(&[21]),
     one(&["flush-gate"], "only what is synced counts (3.1, F4)", Seed(Replication)).breaks(&[2, 12]),
     one(
         &["journal-commit"],
@@ -140,7 +141,7 @@ pub const ZOO: &[Mutant] = &[
     ),
     one(
         &["stale-life-fetch"],
-        "a fetch from an earlier life is refused (L3)",
+        "a fetch from an earlier broker epoch is refused (L3)",
         Script(replica::fetch_of_an_earlier_broker_epoch_is_refused),
     ),
     one(&["fetch-matches"], "only the standing fetch is answered (F1)", Seed(Replication)).breaks(&[2, 7, 15]),
@@ -157,7 +158,7 @@ pub const ZOO: &[Mutant] = &[
     ),
     one(
         &["place-of-candidates"],
-        "only who may be elected keeps the place of an emptied log (L3)",
+        "only an electable replica keeps the place of an emptied log (L3)",
         Script(replica::empty_log_keeps_its_place_only_if_electable),
     ),
     one(
@@ -183,18 +184,19 @@ pub const ZOO: &[Mutant] = &[
     ),
     one(&["own-registration-first"], "a broker takes no registration older than its own (3.3)", Seed(Replication))
         .breaks(&[2, 4]),
-    one(&["move-awaits-all"], "a move ends when everybody who comes is in sync (3.4)", Seed(Replication)).breaks(&[10]),
-    one(&["move-keeps-min-isr"], "a move ends with min ISR of those who stay (3.4)", Seed(Replication)).breaks(&[10]),
+    one(&["move-awaits-all"], "a move ends when all added replicas are in sync (3.4)", Seed(Replication)).breaks(&[10]),
+    one(&["move-keeps-min-isr"], "a move ends with min ISR among the remaining replicas (3.4)", Seed(Replication))
+        .breaks(&[10]),
     one(
         &["cancel-keeps-min-isr"],
-        "a move is called off with min ISR of those who stay (3.4)",
+        "a move is called off with min ISR among the remaining replicas (3.4)",
         Script(registry::move_is_not_cancelled_below_min_isr),
     ),
-    one(&["topic-id-on-disk"], "a log belongs to one life of its topic (KIP-516)", Seed(Replication)).breaks(&[1, 2]),
+    one(&["topic-id-on-disk"], "a log belongs to one topic id (KIP-516)", Seed(Replication)).breaks(&[1, 2]),
     one(&["fresh-evidence"], "a follower is in the ISR only while it fetches (L5, L6)", Seed(Liveness)),
     one(
         &["epoch-start-at-join", "fresh-evidence"],
-        "the same, and who joins holds all from before the epoch (L6)",
+        "the same, and a new ISR member has all from before the epoch (L6)",
         Seed(Replication),
     )
     .breaks(&[2]),
@@ -235,7 +237,7 @@ pub const ZOO: &[Mutant] = &[
         "the cleaner removes no tombstone or marker that a replica may need (C1)",
         Script(cleaner::expired_tombstone_stays_while_a_replica_may_need_it),
     ),
-    one(&["read-index"], "who answers makes sure that it leads (R6)", Seed(Replication)),
+    one(&["read-index"], "a coordinator confirms its lead before it answers (R6)", Seed(Replication)),
     one(
         &["generation-follows"],
         "generations follow each other (Q3)",
@@ -243,7 +245,7 @@ pub const ZOO: &[Mutant] = &[
     ),
     one(
         &["commit-generation", "session-generation"],
-        "who commits is in the group's generation (Q1)",
+        "a committing member is in the group's generation (Q1)",
         Seed(Replication),
     )
     .breaks(&[18]),

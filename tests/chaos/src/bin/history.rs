@@ -59,7 +59,7 @@ fn main() -> Result<ExitCode> {
         histories.push(history.with_context(|| path.display().to_string())?);
     }
     let report = check(&histories);
-    write!(out, "{}", told(&report, &options))?;
+    write!(out, "{}", report_text(&report, &options))?;
     let is_good = report.breaches(&options.allow) == 0 && report.figures.acknowledged > 0;
     Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -88,17 +88,17 @@ fn check_transactions(options: &Options, out: &mut impl Write) -> Result<ExitCod
     Ok(if report.anomalies.is_empty() && report.committed_count > 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn told(report: &Report, options: &Options) -> String {
-    let mut told = String::new();
+fn report_text(report: &Report, options: &Options) -> String {
+    let mut output = String::new();
     let figures = &report.figures;
     for (kind, found) in &report.anomalies {
         let verdict = if options.allow.contains(kind) { "allowed" } else { "FAILED" };
-        told += &format!("{verdict}: {kind}: {} ({})\n", found.len(), kind.rule());
+        output += &format!("{verdict}: {kind}: {} ({})\n", found.len(), kind.rule());
         for story in found.iter().take(options.show) {
-            told += &format!("    {story}\n");
+            output += &format!("    {story}\n");
         }
     }
-    told += &format!(
+    output += &format!(
         "{} records sent, {} acknowledged, {} unknown, {} refused; {} read, {} commits; \
          visible after p50 {} ms, p99 {} ms, at most {} ms; longest time without an acknowledgement {} ms; {} anomalies\n",
         figures.sent,
@@ -114,9 +114,9 @@ fn told(report: &Report, options: &Options) -> String {
         report.breaches(&options.allow),
     );
     if figures.acknowledged == 0 {
-        told += "FAILED: nothing was acknowledged, so nothing was shown\n";
+        output += "FAILED: nothing was acknowledged, so nothing was shown\n";
     }
-    told
+    output
 }
 
 /// A percentile of sorted times.

@@ -1,4 +1,4 @@
-//! Our own client under test: writes, reads or is a member of a group, and writes down what it did and was told.
+//! Our own client under test: writes, reads or is a member of a group, and writes down what it did and the results.
 //!
 //! Ends in order at SIGTERM: a writer waits for its last answers first.
 
@@ -290,7 +290,7 @@ impl Notes {
         Ok(notes)
     }
 
-    /// One or more whole lines, told the time.
+    /// One or more whole lines, given the time.
     fn line(&self, of: impl FnOnce(u64) -> String) {
         let mut file = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // A full disk under the history would make the run worthless: better to stop than to leave lines out.

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::{Kind, Place, Report, at};
 use crate::history::{ClientHistory, Event, Micros};
 
-/// One record's life.
+/// The history of one record.
 struct Sent {
     place: Place,
     at: Micros,

@@ -15,7 +15,7 @@ pub(super) struct Ledger {
 #[derive(Debug, Default)]
 pub(super) struct Transaction {
     pub(super) commit_requested_at: Option<Micros>,
-    /// Whether it committed, if the producer was told.
+    /// Whether it committed, if the producer learned the outcome.
     reported: Option<bool>,
     is_fenced: bool,
     pub(super) has_offsets: bool,

@@ -126,5 +126,5 @@ fn node(id: NodeId) -> Node {
 
 const INTERVAL: u64 = 150 * MS;
 const ACK_GAP_MAX: u64 = 600 * MS;
-/// A broker that was told to stop just before the phase is back after this time.
+/// A broker that was asked to stop just before the phase is back after this time.
 const AFTERMATH: u64 = 6_000 * MS;

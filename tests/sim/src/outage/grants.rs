@@ -8,7 +8,7 @@ use thalweg_broker::machine::replication::follower_lease::{Claim, FollowerLease,
 use thalweg_model::{MonoTime, NodeId, Offset, mutant};
 
 use crate::checker::node;
-use crate::message::{Body, Life, Node, Timer};
+use crate::message::{Body, Node, ProcessRun, Timer};
 use crate::world::World;
 
 /// A process's machine, and the checker's own record of its inputs.
@@ -74,18 +74,25 @@ impl World {
 
         let Some(process) = &self.brokers[broker].process else { return };
         let led = (0..self.parts.count()).filter_map(|partition| self.claim(broker, partition));
-        let (life, claims) = (process.life, FollowerLease::claims(node(broker), &process.image, led));
+        let (process_run, claims) = (process.process_run, FollowerLease::claims(node(broker), &process.image, led));
         for (to, claims) in claims {
-            self.send(Node(broker + 1), Node(to.0 as usize), Body::Claims { life, sent, claims });
+            self.send(Node(broker + 1), Node(to.0 as usize), Body::Claims { process_run, sent, claims });
         }
         (0..self.parts.count()).for_each(|partition| self.query_latest(broker, partition));
     }
 
-    pub fn claims_received(&mut self, broker: usize, from: Node, life: Life, sent: MonoTime, claims: &[Claim]) {
+    pub fn claims_received(
+        &mut self,
+        broker: usize,
+        from: Node,
+        process_run: ProcessRun,
+        sent: MonoTime,
+        claims: &[Claim],
+    ) {
         self.note_following(broker, claims);
         let Some(process) = &self.brokers[broker].process else { return };
         if let Some(reply) = process.grants.lease.reply(self.local(broker), &process.image, claims) {
-            self.send(Node(broker + 1), from, Body::ClaimsAnswer { life, sent, reply });
+            self.send(Node(broker + 1), from, Body::ClaimsAnswer { process_run, sent, reply });
         }
     }
 

@@ -189,7 +189,7 @@ impl World {
     fn restore(&mut self) {
         let Some(mut registry) = self.backups.last().cloned() else { return };
         let (life, old) = (self.now_ms, &self.clusters[self.clusters.len() - 1]);
-        let owner = self.store.claim(life).expect("lives rise");
+        let owner = self.store.claim(life).expect("recovery indexes rise");
         let found = self.store.discover(|_| false);
         let stale = registry.head.clone().or(found.as_ref().map(|_| BucketHead::default()));
         let head = stale.map(|stale| roll_forward(&stale, found.as_ref()));

@@ -26,7 +26,7 @@ pub(super) struct Store {
     /// The number of the highest owner object.
     pub owner: u64,
     /// The recovery that this object names.
-    owner_life: Option<u64>,
+    owner_recovery_index: Option<u64>,
 }
 
 pub(super) type Snapshot = BTreeMap<Name, Rc<Stored>>;
@@ -137,11 +137,11 @@ impl Store {
     }
 
     /// Returns the owner number, unless a later recovery owns the bucket.
-    pub fn claim(&mut self, life: u64) -> Option<u64> {
-        if self.owner_life < Some(life) {
-            (self.owner, self.owner_life) = (self.owner + 1, Some(life));
+    pub fn claim(&mut self, recovery_index: u64) -> Option<u64> {
+        if self.owner_recovery_index < Some(recovery_index) {
+            (self.owner, self.owner_recovery_index) = (self.owner + 1, Some(recovery_index));
         }
-        (self.owner_life == Some(life)).then_some(self.owner)
+        (self.owner_recovery_index == Some(recovery_index)).then_some(self.owner)
     }
 
     /// Runs the production search on a copy of the folder in memory, where no request waits.

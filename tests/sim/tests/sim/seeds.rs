@@ -20,7 +20,7 @@ fn kept_seeds_and_a_few_hundred_others_hold_every_invariant() {
     assert!([outages.replaced_uncleanly, outages.moved, outages.deleted].iter().all(|count| *count > 0), "{outages:?}");
 }
 
-/// Goal: a seed can be replayed. Method: the same seed twice, once with its story told, gives the same counts to the event.
+/// Goal: a seed can be replayed. Method: the same seed twice, once with a trace, gives the same counts to the event.
 #[test]
 fn a_seed_gives_the_same_history_every_time() {
     for seed in 1..=5 {

@@ -18,7 +18,7 @@ struct World {
     min_isr: usize,
     /// The brokers that hold every committed record.
     holders: Set,
-    /// Whose disk was wiped and has not told the coordinator.
+    /// The brokers whose wiped disk is not reported to the coordinator yet.
     in_doubt: Set,
     /// The brokers whose disks were wiped and that have not been in sync since. The budget counts these
     /// (REPLICATION 3.8).
@@ -34,8 +34,8 @@ type Key = ([(bool, bool); 3], [Set; 3], i32, [Set; 3]);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Fence(i32),
-    LetIn(i32),
-    /// A new life of the broker registers; it says so if its disk was wiped.
+    Unfence(i32),
+    /// A new incarnation of the broker registers; it says so if its disk was wiped.
     Register(i32),
     BeginStop(i32),
     Wipe(i32),
@@ -49,7 +49,7 @@ enum Step {
 /// shape, epochs count, and there is a leader once all brokers are back. Method: breadth first over all commands, for
 /// each `min.insync.replicas`; wipes within the budget of REPLICATION 3.8.
 #[test]
-fn in_every_reachable_state_whoever_may_be_elected_holds_all_that_is_committed() {
+fn in_every_reachable_state_each_electable_replica_has_all_committed_records() {
     let mut total = 0;
     // Stops and wipes apart: together they are a hundred times as many states.
     for (min_isr, trouble) in
@@ -63,7 +63,7 @@ fn in_every_reachable_state_whoever_may_be_elected_holds_all_that_is_committed()
     println!("{total} states");
 }
 
-/// Goal: the search can see. Method: records of a broker whose wiped disk was not told of count as held.
+/// Goal: the search can see. Method: records of a broker whose wiped disk was not reported count as held.
 #[test]
 #[should_panic(expected = "may be elected")]
 fn a_broker_that_conceals_its_wiped_disk_is_found() {
@@ -73,7 +73,7 @@ fn a_broker_that_conceals_its_wiped_disk_is_found() {
     world.check("concealed");
 }
 
-/// What happens beside fences, new lives and other ISRs.
+/// What happens beside fences, new registrations and other ISRs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Trouble {
     Stops,
@@ -114,7 +114,7 @@ impl World {
         world.apply(features::founding_command([1; 16]));
         for id in 1..=3 {
             world.register(id);
-            world.let_in(id);
+            world.unfence(id);
         }
         let config = v1::ConfigEntry { key: "min.insync.replicas".to_owned(), value: Some(min_isr.to_string()) };
         let topic = v1::NewTopic {
@@ -137,9 +137,9 @@ impl World {
             let broker = self.machine.state().broker(NodeId(id)).unwrap();
             steps.push(Step::Register(id));
             if broker.fenced {
-                // Only a life that has told of its disk is let in.
+                // Only an incarnation that has reported its disk is unfenced.
                 if self.in_doubt & bit(id) == 0 && !broker.shutting_down {
-                    steps.push(Step::LetIn(id));
+                    steps.push(Step::Unfence(id));
                 }
             } else {
                 steps.push(Step::Fence(id));
@@ -173,7 +173,7 @@ impl World {
                 let broker_epoch = self.epoch(id);
                 self.apply(Kind::FenceBroker(v1::FenceBroker { broker_id: id, broker_epoch }));
             }
-            Step::LetIn(id) => self.let_in(id),
+            Step::Unfence(id) => self.unfence(id),
             Step::Register(id) => self.register(id),
             Step::BeginStop(id) => {
                 let broker_epoch = self.epoch(id);
@@ -191,7 +191,7 @@ impl World {
         self.damaged &= !(set(&self.partition().isr) & !self.in_doubt);
     }
 
-    fn let_in(&mut self, id: i32) {
+    fn unfence(&mut self, id: i32) {
         let broker_epoch = self.epoch(id);
         self.apply(Kind::UnfenceBroker(v1::UnfenceBroker { broker_id: id, broker_epoch }));
     }
@@ -279,7 +279,7 @@ impl World {
         let mut back = self.clone();
         for id in 1..=3 {
             back.register(id);
-            back.let_in(id);
+            back.unfence(id);
         }
         assert!(back.partition().leader.is_some(), "{story}: all are back, nobody leads: {:?}", back.partition());
         back.check(story);
