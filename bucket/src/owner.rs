@@ -26,7 +26,7 @@ pub async fn current_with_time(bucket: &Bucket) -> Result<Option<(u64, BucketOwn
 /// Makes `claimant` the owner, and returns its number. Repeating a claim changes nothing.
 ///
 /// # Errors
-/// [`BucketError::NotOwner`] if the bucket belongs to another cluster id, or to a later life of this one.
+/// [`BucketError::NotOwner`] if the bucket belongs to another cluster id, or to a later recovery of this one.
 pub async fn claim(bucket: &Bucket, claimant: &BucketOwner) -> Result<u64, BucketError> {
     let (mut number, mut holder) = match current(bucket).await? {
         Some((number, holder)) => (number, Some(holder)),

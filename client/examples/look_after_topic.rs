@@ -1,4 +1,5 @@
-//! The life of a topic through the admin: create, configure, look at, read from a time on, move a group, trim, delete.
+//! The lifecycle of a topic through the admin: create, configure, look at, read from a time on, move a group, trim,
+//! delete.
 //!
 //! ```text
 //! cargo run -p thalweg-client --example look_after_topic -- 127.0.0.1:9092 measurements

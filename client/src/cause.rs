@@ -110,7 +110,7 @@ mod tests {
 
     /// Goal: an upgrade of rustls that changes its messages is noticed.
     #[test]
-    fn the_errors_of_rustls_are_told_apart() {
+    fn the_errors_of_rustls_are_distinguished() {
         let expected = ServerName::try_from("lookup").unwrap();
         let other_name = CertificateError::NotValidForNameContext { expected, presented: Vec::new() };
         for (error, fault) in [

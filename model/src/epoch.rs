@@ -15,7 +15,7 @@ impl LeaderEpoch {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionEpoch(pub i32);
 
-/// Names one life of a broker: the Raft index of its registration (REPLICATION B2).
+/// A broker epoch: the Raft index of the broker's registration (REPLICATION B2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BrokerEpoch(pub i64);
 

@@ -1,4 +1,4 @@
-//! Kafka's error codes: the one list of what a client can be told.
+//! Kafka's error codes: the one list of the errors that a client can get.
 
 use std::fmt;
 

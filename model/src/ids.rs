@@ -17,7 +17,7 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// Names one life of a topic; a topic that is deleted and created again gets another (KIP-516).
+/// Identifies a topic; a topic that is deleted and created again gets another (KIP-516).
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicId(pub [u8; 16]);
 
@@ -93,7 +93,7 @@ impl fmt::Display for ProducerId {
     }
 }
 
-/// Which life of a producer id; a larger one fences a smaller one (KIP-98).
+/// The epoch of a producer id; a larger one fences a smaller one (KIP-98).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProducerEpoch(pub i16);
 

@@ -148,7 +148,7 @@ impl Api {
         self.versions().contains(&version)
     }
 
-    /// Whether Kafka does not know it: then only our own client is told of it.
+    /// Whether Kafka does not know it: then only our own client sees it.
     pub fn is_private(self) -> bool {
         self == Api::Inspect
     }

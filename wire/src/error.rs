@@ -7,7 +7,7 @@ use crate::codec::{DecodeError, EncodeError};
 use crate::compression::CompressionError;
 use crate::message_set::MessageSetError;
 
-/// What a client is told. Kafka 4.4 was watched for each.
+/// The error code for the client. Each was observed with Kafka 4.4.
 pub trait ToErrorCode {
     fn error_code(&self) -> ErrorCode;
 }

@@ -176,13 +176,13 @@ pub struct EndpointReport {
     pub listener: String,
     /// host:port.
     pub address: String,
-    /// The network whose clients are told this; `None`: all.
+    /// The network whose clients get this address; `None`: all.
     pub clients: Option<String>,
     /// The network of the interface that has this address; `None`: an address that the operator gave.
     pub network: Option<String>,
 }
 
-/// Connections that came in the same way, and what their clients are told.
+/// Connections that came in the same way, and the addresses that their clients get.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub struct ArrivalReport {
@@ -195,7 +195,7 @@ pub struct ArrivalReport {
     pub told: Vec<ToldReport>,
 }
 
-/// Where a client is told that a broker is.
+/// The address of a broker as a client gets it.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub struct ToldReport {
@@ -210,9 +210,9 @@ pub struct ListenerReport {
     pub name: String,
     /// What it is bound to.
     pub address: String,
-    /// What clients are told; `None`: the address that they came in on.
+    /// The advertised address; `None`: the address that the client came in on.
     pub advertised: Option<String>,
-    /// What clients of single networks are told instead.
+    /// The addresses that clients of single networks get instead.
     pub advertised_to: Vec<AdvertisedReport>,
 }
 

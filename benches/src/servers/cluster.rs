@@ -17,7 +17,7 @@ pub struct Cluster {
     nodes: Vec<Spawned>,
     addresses: Vec<SocketAddr>,
     is_thalweg: bool,
-    /// From just before the first spawn until the last broker told a client of all of them.
+    /// From just before the first spawn until the last broker listed all of them to a client.
     pub ready_after: Duration,
 }
 

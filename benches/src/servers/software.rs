@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_system_that_cannot_be_had_is_told_with_its_reason() {
+    fn an_unavailable_system_is_reported_with_its_reason() {
         assert_eq!(fetching("echo working; echo 'no JDK'; exit 77"), Err("no JDK".to_owned()));
         assert!(fetching("exit 77").is_err() && fetching("echo one-word").is_err());
         let found = Found { place: "/a b/c".to_owned(), version: "4.4.0".to_owned() };

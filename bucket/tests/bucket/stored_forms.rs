@@ -99,7 +99,7 @@ fn cluster(id: &str, life: u64) -> BucketOwner {
 }
 
 #[tokio::test]
-async fn a_later_life_fences_the_earlier_one_and_another_cluster_is_refused() {
+async fn a_recovered_cluster_fences_the_earlier_owner_and_another_cluster_is_refused() {
     let bucket = Bucket::in_memory();
     let (first, restored) = (cluster("a", 0), cluster("a", 70));
     assert!(matches!(owner::confirm(&bucket, 1, &first).await, Err(BucketError::Missing { .. })));

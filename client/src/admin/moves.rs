@@ -83,7 +83,7 @@ impl Admin {
     /// Forgets a broker that is gone for good.
     ///
     /// # Errors
-    /// It lives, or holds replicas.
+    /// The broker is running, or holds replicas.
     pub async fn unregister_broker(&self, node: NodeId) -> Result<()> {
         let request = UnregisterBrokerRequest { broker_id: node.0 };
         let answer = self.change(&request, |response| Some(response.error_code)).await?;

@@ -44,7 +44,7 @@ pub struct ConsumerConfig {
     pub fetch_bytes_max: i32,
     /// Of one partition in one answer.
     pub partition_bytes_max: i32,
-    /// Told when partitions come and go.
+    /// Called when partitions are assigned or revoked.
     pub on_rebalance: Option<RebalanceListener>,
 }
 

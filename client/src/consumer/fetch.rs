@@ -8,7 +8,7 @@ use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset, ProducerId, TopicId,
 use thalweg_wire::messages::fetch::PartitionData;
 use thalweg_wire::messages::{FetchRequest, FetchResponse};
 
-use super::partition::Life;
+use super::partition::PositionVersion;
 use super::records::Fetched;
 use super::route::RouteEvent;
 use crate::client::{Client, Lane};
@@ -19,7 +19,7 @@ use crate::error::{ClientError, Result};
 pub(super) struct ToFetch {
     pub(super) tp: TopicPartition,
     pub(super) topic_id: TopicId,
-    pub(super) life: Life,
+    pub(super) position_version: PositionVersion,
     pub(super) offset: Offset,
     pub(super) leader_epoch: LeaderEpoch,
     /// No response has given its high watermark yet.

@@ -9,7 +9,7 @@ use thalweg_wire::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, 
 use thalweg_wire::messages::{ListOffsetsRequest, OffsetForLeaderEpochRequest};
 
 use super::committed::fetch_committed;
-use super::partition::Life;
+use super::partition::PositionVersion;
 use super::topic_partition;
 use crate::client::{Client, Lane};
 use crate::error::{ClientError, Result};
@@ -19,7 +19,7 @@ use crate::offsets::{Isolation, OffsetSpec};
 #[derive(Debug)]
 pub(super) struct Lookup {
     pub(super) tp: TopicPartition,
-    pub(super) life: Life,
+    pub(super) position_version: PositionVersion,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) question: Question,
 }

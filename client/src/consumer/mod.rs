@@ -62,7 +62,7 @@ pub struct Consumer {
     events: Option<VecDeque<ConsumerEvent>>,
     /// Until when a poll waits for new positions. The first poll after an assignment or a seek sets it.
     start_deadline: Option<MonoTime>,
-    /// When a static member was last told that it is fenced.
+    /// When a static member last learned that it is fenced.
     fenced_at: Option<MonoTime>,
 }
 

@@ -31,7 +31,7 @@ use crate::offsets::OffsetSpec;
 pub(super) struct Partition {
     state: State,
     /// Changes whenever buffered records and requests in flight become void.
-    pub(super) life: Life,
+    pub(super) position_version: PositionVersion,
     /// Zero until it is known.
     pub(super) topic_id: TopicId,
     /// The coordinator named the id, and will assign a successor of the topic by itself.
@@ -59,8 +59,9 @@ pub(super) struct Partition {
     handed_end: Option<Offset>,
 }
 
+/// Changes when the partition is assigned again or its reading restarts, which makes earlier responses outdated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Life {
+pub(super) struct PositionVersion {
     assignment_number: u64,
     restart_count: u64,
 }
@@ -103,7 +104,7 @@ impl Partition {
     ) -> Partition {
         let mut partition = Partition {
             state: State::Committed,
-            life: Life { assignment_number, restart_count: 0 },
+            position_version: PositionVersion { assignment_number, restart_count: 0 },
             topic_id: assigned_id.unwrap_or_default(),
             is_id_assigned: assigned_id.is_some_and(|id| !id.is_zero()),
             start: Some(start),
@@ -180,7 +181,7 @@ impl Partition {
 
     /// Voids what is buffered or in flight.
     pub(super) fn refetch(&mut self) {
-        self.life.restart_count += 1;
+        self.position_version.restart_count += 1;
         (self.is_in_flight, self.retry_at) = (false, MonoTime::ZERO);
         if let State::At { position, fetched } = &mut self.state {
             fetched.move_to(*position);
@@ -267,7 +268,12 @@ impl Partition {
                 Question::EpochEnd(leader, epoch)
             }
         };
-        Some(Need::Lookup(Lookup { tp: self.tp().clone(), life: self.life, leader_epoch: self.leader_epoch, question }))
+        Some(Need::Lookup(Lookup {
+            tp: self.tp().clone(),
+            position_version: self.position_version,
+            leader_epoch: self.leader_epoch,
+            question,
+        }))
     }
 
     fn await_leader(&mut self, metadata: &Metadata, context: &mut Context, now: MonoTime) -> Option<Need> {
@@ -286,7 +292,7 @@ impl Partition {
         let fetch = ToFetch {
             tp: self.tp().clone(),
             topic_id: self.topic_id,
-            life: self.life,
+            position_version: self.position_version,
             offset,
             leader_epoch: self.leader_epoch,
             is_first: self.high_watermark.is_none(),

@@ -9,7 +9,7 @@ use super::added::AddedPartitions;
 use super::budget::Charge;
 use super::fetch::{FetchResult, ToFetch};
 use super::lookup::{Found, Lookup};
-use super::partition::{Context, Life, Need, Partition};
+use super::partition::{Context, Need, Partition, PositionVersion};
 use super::progress::Progress;
 use super::{ConsumerRecord, ConsumerStats, OffsetReset, RETRY_PAUSE, RecordSet, StartAt};
 use crate::error::Result;
@@ -41,7 +41,7 @@ pub(super) struct Positions {
 #[derive(Debug)]
 struct Buffered {
     set: RecordSet,
-    life: Life,
+    position_version: PositionVersion,
     marks: Arc<Progress>,
     charge: Arc<Charge>,
 }
@@ -115,7 +115,7 @@ impl Positions {
     /// The next record for the application; `None` until it is known.
     pub(super) fn offset(&self, tp: &TopicPartition) -> Option<Offset> {
         let partition = self.partitions.get(tp)?;
-        let reading = self.ready.front().filter(|buffered| buffered.life == partition.life);
+        let reading = self.ready.front().filter(|buffered| buffered.position_version == partition.position_version);
         reading.and_then(|buffered| buffered.set.taken_end()).or(partition.offset())
     }
 
@@ -184,7 +184,7 @@ impl Positions {
         }
 
         for buffered in std::mem::take(&mut self.held).into_iter().chain(std::mem::take(&mut self.ready)) {
-            match living(&mut self.partitions, &buffered.set.tp, buffered.life) {
+            match if_current(&mut self.partitions, &buffered.set.tp, buffered.position_version) {
                 Some(partition) if partition.is_held_back() => self.held.push_back(buffered),
                 Some(_) => self.ready.push_back(buffered),
                 None => {}
@@ -198,7 +198,7 @@ impl Positions {
     pub(super) fn drop_held(&mut self) -> bool {
         let held = std::mem::take(&mut self.held);
         for buffered in &held {
-            if let Some(partition) = living(&mut self.partitions, &buffered.set.tp, buffered.life) {
+            if let Some(partition) = if_current(&mut self.partitions, &buffered.set.tp, buffered.position_version) {
                 partition.refetch();
             }
         }
@@ -206,7 +206,7 @@ impl Positions {
     }
 
     pub(super) fn on_sent(&mut self, fetch: &ToFetch) {
-        if let Some(partition) = living(&mut self.partitions, &fetch.tp, fetch.life) {
+        if let Some(partition) = if_current(&mut self.partitions, &fetch.tp, fetch.position_version) {
             partition.is_in_flight = true;
         }
     }
@@ -214,7 +214,7 @@ impl Positions {
     pub(super) fn on_lookups(&mut self, results: Vec<(Lookup, Result<Found>)>, now: MonoTime) {
         self.edit();
         for (lookup, found) in results {
-            if let Some(partition) = living(&mut self.partitions, &lookup.tp, lookup.life) {
+            if let Some(partition) = if_current(&mut self.partitions, &lookup.tp, lookup.position_version) {
                 partition.on_lookup(lookup.question, found, &mut self.context, now);
             }
         }
@@ -222,15 +222,15 @@ impl Positions {
 
     pub(super) fn on_fetch(&mut self, results: Vec<(ToFetch, FetchResult)>, charge: &Arc<Charge>, now: MonoTime) {
         self.edit();
-        for (ToFetch { tp, topic_id, life, .. }, result) in results {
-            let Some(partition) = living(&mut self.partitions, &tp, life) else { continue };
+        for (ToFetch { tp, topic_id, position_version, .. }, result) in results {
+            let Some(partition) = if_current(&mut self.partitions, &tp, position_version) else { continue };
             if let Some(set) = partition.on_fetch(result, &mut self.context, now) {
                 let ids = self.read_ids.entry(tp.topic).or_insert([topic_id; 2]);
                 if ids[0] != topic_id {
                     *ids = [topic_id, ids[0]];
                 }
                 let (marks, charge) = (Arc::clone(&partition.marks), Arc::clone(charge));
-                self.ready.push_back(Buffered { set, life, marks, charge });
+                self.ready.push_back(Buffered { set, position_version, marks, charge });
             }
         }
     }
@@ -275,19 +275,19 @@ impl Positions {
 
     /// Tells the partition that is being read how far it has come. Doing so for each record would cost a lookup.
     fn settle(&mut self) {
-        if let Some(Buffered { set, life, .. }) = self.ready.front()
+        if let Some(Buffered { set, position_version, .. }) = self.ready.front()
             && let Some(end) = set.taken_end()
-            && let Some(partition) = living(&mut self.partitions, &set.tp, *life)
+            && let Some(partition) = if_current(&mut self.partitions, &set.tp, *position_version)
         {
             partition.on_handed(end);
         }
     }
 }
 
-fn living<'a>(
+fn if_current<'a>(
     partitions: &'a mut BTreeMap<TopicPartition, Partition>,
     tp: &TopicPartition,
-    life: Life,
+    position_version: PositionVersion,
 ) -> Option<&'a mut Partition> {
-    partitions.get_mut(tp).filter(|partition| partition.life == life)
+    partitions.get_mut(tp).filter(|partition| partition.position_version == position_version)
 }

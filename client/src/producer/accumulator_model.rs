@@ -199,10 +199,10 @@ impl World {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
-    /// Goal: under any losses a record is written at most once, order is kept, and what the application is told is
-    /// true. Method: a scripted history, then the network heals and every record must get its fate.
+    /// Goal: under any losses a record is written at most once, order is kept, and the results that the application
+    /// gets are true. Method: a scripted history, then the network heals and every record must get a result.
     #[test]
-    fn records_are_written_once_in_order_and_told_of_truly(events in prop::collection::vec(event(), 0..60)) {
+    fn records_are_written_once_in_order_and_reported_correctly(events in prop::collection::vec(event(), 0..60)) {
         let mut world = World::new();
         for event in events {
             world.happen(event);

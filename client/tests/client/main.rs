@@ -344,7 +344,7 @@ async fn a_moved_leader_is_looked_for_and_the_record_sent_again() {
 /// Goal: a client does not stay with a broker that is cut off from the others. Method: two brokers, of which
 /// only the second knows the leader; the client's first address is the other's.
 #[tokio::test]
-async fn who_does_not_know_the_leader_is_not_asked_again_while_another_does() {
+async fn a_node_that_knows_no_leader_is_not_asked_again_while_another_knows_one() {
     let knows = Fake::start(|fake, header, body| match header.api {
         Api::Produce => produced(header, body, ErrorCode::None, 5),
         Api::Metadata => {

@@ -1,4 +1,5 @@
-//! Inspect (key 1000): Thalweg's own, for its command line. Kafka has no such API, and no Kafka client is told of it.
+//! Inspect (key 1000): Thalweg's own, for its command line. Kafka has no such API, and it is not advertised to Kafka
+//! clients.
 //!
 //! `kind` is the code of a `crate::Question`, which says what `subject` and `document` hold.
 

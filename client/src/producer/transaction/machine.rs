@@ -126,7 +126,7 @@ impl Machine {
         }
     }
 
-    /// A record or an offset was not written. Returns what the application is told; the first cause stays.
+    /// A record or an offset was not written. Returns the error for the application; the first cause stays.
     pub(super) fn fail(&mut self, cause: ClientError) -> TransactionError {
         if matches!(self.phase, Phase::Open) {
             self.has_failed = true;

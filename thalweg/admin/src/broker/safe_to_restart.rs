@@ -225,13 +225,13 @@ fn judge_partitions(
 
 /// In-sync replicas on other brokers that live.
 fn others(cluster: &Metadata, partition: &PartitionInfo, id: NodeId) -> usize {
-    let lives = |node: &&NodeId| {
+    let is_running = |node: &&NodeId| {
         **node != id
             && cluster.brokers.contains_key(node)
             && !partition.offline.contains(node)
             && replacement(cluster, **node).is_none()
     };
-    partition.isr.iter().filter(lives).count()
+    partition.isr.iter().filter(is_running).count()
 }
 
 const SHOWN_MAX: usize = 5;

@@ -13,7 +13,7 @@ use thalweg_model::collect::CollectTree;
 
 use crate::failure::Failure;
 
-/// What became of an attempt to reach a broker where clients are told to.
+/// What became of an attempt to reach a broker at its advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Attempt {
     Works {
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_keeps_this_client_from_working_is_told_with_the_way_out() {
+    fn an_obstacle_for_this_client_is_reported_with_its_remedy() {
         assert!(findings(Some("h:1"), Attempt::Works { ms: 1 }).wrong().is_empty());
         let fails = findings(Some("h:1"), Attempt::Fails("refused".into())).wrong();
         assert!(fails[0].contains("\"host@203.0.113.9/32://HOST:PORT\""), "{fails:?}");
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn whom_an_address_is_for_is_said() {
+    fn the_clients_of_an_address_are_named() {
         let findings = findings(None, Attempt::Works { ms: 1 });
         let who: Vec<String> = findings.endpoints().map(|(node, endpoint)| findings.who(node, endpoint)).collect();
         assert_eq!(who, ["all others", "clients from 10.0.0.0/8", "others that connect through 172.16.0.0/12"]);

@@ -108,7 +108,7 @@ async fn examine_tiering(admin: &Admin, cluster: &Metadata, commands: &Commands)
     }))
 }
 
-/// What a broker says of itself, and whether it can be reached where clients are told to.
+/// What a broker says of itself, and whether it can be reached at its advertised address.
 async fn examine_broker(admin: &Admin, broker: &BrokerInfo, commands: &Commands) -> Result<Vec<Finding>, Failure> {
     let about = format!("broker {}", broker.node);
     let sent_at = time::now();

@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_reads_no_faster_than_others_write_never_catches_up() {
+    fn a_reader_that_is_no_faster_than_the_writers_never_catches_up() {
         assert_eq!(drain_ms(0, 0.0, 5.0), Some(0));
         assert_eq!(drain_ms(100, 30.0, 10.0), Some(5_000));
         assert_eq!(drain_ms(100, 10.0, 10.0), None);

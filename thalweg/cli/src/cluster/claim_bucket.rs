@@ -48,7 +48,8 @@ impl ClaimBucket {
             own.cluster_id, self.url
         ));
         self.confirm.ask()?;
-        // A recovery has reset the number. Its life lies above all earlier numbers, and so new objects outrank the old ones.
+        // A recovery has reset the number. Its index lies above all earlier numbers, and so new objects outrank the old
+        // ones.
         let number = if owner == 0 { life } else { owner };
         owner::reinstate(&store, number, &own).await.map_err(failed)?;
         note("The bucket has this cluster's owner object. If its URL is new, set remote.storage.url now.");

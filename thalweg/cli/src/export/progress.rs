@@ -31,7 +31,7 @@ pub struct Counts {
 #[derive(Debug)]
 pub struct Progress {
     started: Instant,
-    told: Instant,
+    reported_at: Instant,
     is_terminal: bool,
 }
 
@@ -58,7 +58,7 @@ impl Counts {
 impl Progress {
     pub fn start() -> Progress {
         let now = Instant::now();
-        Progress { started: now, told: now, is_terminal: io::stderr().is_terminal() }
+        Progress { started: now, reported_at: now, is_terminal: io::stderr().is_terminal() }
     }
 
     /// Shows how it stands, if it is time for that.
@@ -66,8 +66,8 @@ impl Progress {
         let elapsed = self.started.elapsed();
         if self.is_terminal {
             redraw(&line(counts, elapsed, true));
-        } else if self.told.elapsed() >= TOLD_EVERY {
-            self.told = Instant::now();
+        } else if self.reported_at.elapsed() >= REPORT_INTERVAL {
+            self.reported_at = Instant::now();
             note(&line(counts, elapsed, false));
         }
     }
@@ -112,7 +112,7 @@ fn line(counts: &Counts, elapsed: Duration, with_bar: bool) -> String {
     )
 }
 
-const TOLD_EVERY: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const BAR_WIDTH: usize = 24;
 
 #[cfg(test)]

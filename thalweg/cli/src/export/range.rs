@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_are_gone_are_told_of_and_not_skipped() {
+    fn records_that_are_gone_are_reported_and_not_skipped() {
         let at = |start, end, stored: Option<(Offset, &str)>| {
             task(&Known { log_start: Offset(start), log_end: Offset(end), stored, files: &[] }, &WANTED)
         };

@@ -120,7 +120,7 @@ async fn after_election<T>(attempt: impl AsyncFn() -> Result<T, Failure>) -> Res
 
 /// Outlasts elections and restarts. A failure that persists is shown once, and returned after `patience`.
 async fn retrying<T>(patience: Duration, attempt: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
-    let (mut failing_since, mut is_told) = (None, false);
+    let (mut failing_since, mut is_reported) = (None, false);
     loop {
         let failure = match attempt().await {
             Err(failure) if !failure.error_code().is_some_and(is_denial) => failure,
@@ -131,9 +131,9 @@ async fn retrying<T>(patience: Duration, attempt: impl AsyncFn() -> Result<T, Fa
         if elapsed >= patience {
             return Err(failure);
         }
-        if !is_told && elapsed >= QUIET_TIME {
+        if !is_reported && elapsed >= QUIET_TIME {
             note(&format!("trying again for up to {}: {}", duration(patience.as_secs()), failure.message()));
-            is_told = true;
+            is_reported = true;
         }
         sleep(PAUSE).await;
     }

@@ -62,7 +62,7 @@ impl Move {
         for (tp, result) in admin.reassign(&wanted).await? {
             match result {
                 Ok(()) => begun.push(tp),
-                // The last one is told as what the verb ends with.
+                // The last one is printed as the command's final error.
                 Err(error) => refused.replace(error).iter().for_each(|earlier| note(&earlier.to_string())),
             }
         }

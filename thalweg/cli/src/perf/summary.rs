@@ -13,7 +13,7 @@ use crate::shared::output::{Format, Table, print_line, print_value};
 #[derive(Debug)]
 pub struct Latencies(Histogram<u64>);
 
-/// What is told in the end.
+/// The final summary.
 #[derive(Debug)]
 pub struct Summary {
     pub record_count: u64,

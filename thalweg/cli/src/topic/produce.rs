@@ -160,7 +160,7 @@ impl Produce {
         let tally = tokio::spawn(count(queue, is_shown.then_some(started)));
         let mut records = self.records(input, encoder, &client).await?;
         let mut stop = Stop::listen()?;
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         // At the console producer's prompt, Ctrl-C is the usual end.
         let is_typed = self.console.as_ref().is_some_and(|reader| reader.is_typed);
         // Biased, so that a key that was pressed ends it however fast lines come.
@@ -168,7 +168,7 @@ impl Produce {
             biased;
             () = stop.asked() => if is_typed { Ok(()) } else { Err(End::Interrupted) },
             sent = self.send_all(&producer, &client, &mut records, &deliveries) => sent,
-            never = tell_retries(&producer, &mut told) => match never {},
+            never = tell_retries(&producer, &mut reported) => match never {},
         };
         if matches!(sent, Err(End::Interrupted)) {
             note("waiting for records in flight; press Ctrl-C again to exit immediately");
@@ -180,7 +180,7 @@ impl Produce {
                 return Err(Failure::interrupted("stopped at once; records without an acknowledgement may or may not be written"));
             }
             () = producer.flush() => {}
-            never = tell_retries(&producer, &mut told) => match never {},
+            never = tell_retries(&producer, &mut reported) => match never {},
         }
         producer.close().await;
         drop(deliveries);
@@ -394,15 +394,15 @@ impl Produce {
     }
 }
 
-/// Says why records are being retried, once for each error code that is not in `told`.
-async fn tell_retries(producer: &Producer, told: &mut Vec<Option<ErrorCode>>) -> Infallible {
+/// Says why records are being retried, once for each error code that is not in `reported`.
+async fn tell_retries(producer: &Producer, reported: &mut Vec<Option<ErrorCode>>) -> Infallible {
     loop {
         tokio::time::sleep(SHOW_EVERY).await;
         if let Some((error, age)) = producer.retry_cause()
             && (error.code() == Some(ErrorCode::NotEnoughReplicas) || age >= QUIET_RETRIES)
-            && !told.contains(&error.code())
+            && !reported.contains(&error.code())
         {
-            told.push(error.code());
+            reported.push(error.code());
             let limit_s = ProducerConfig::default().delivery_timeout.as_secs();
             note(&printable(&format!("retrying for up to {limit_s} s: {error}")));
         }

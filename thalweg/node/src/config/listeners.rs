@@ -18,7 +18,7 @@ pub struct Listen {
     pub address: SocketAddr,
 }
 
-/// What clients are told: `[NAME[@NETWORK]://]HOST:PORT`.
+/// An advertised listener: `[NAME[@NETWORK]://]HOST:PORT`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advertise {
     /// `None`: the first listener.
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_words_mean_the_first_listener_and_brokers_meet_where_they_are_told() {
+    fn plain_words_mean_the_first_listener_and_brokers_connect_as_configured() {
         let listen = ["127.0.0.1:9092", "127.0.0.1:9093"];
         let named = |made: &[ListenerConfig]| made.iter().map(|one| one.name.clone()).collect::<Vec<_>>();
         let plain = made(&listen, &["a.example:9092"], None).unwrap();

@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn coordinators_are_told_apart_by_id_and_address() {
+    fn coordinators_are_distinguished_by_id_and_address() {
         let with = |peers: &str| checked(&format!("data_dir = '/d'\n[coordinator]\nid = 2\npeers = {peers}\n"));
         let config = with("['1@a:1', '2@b:1']").unwrap();
         assert_eq!(config.coordinator.parsed_peers().unwrap()[1], CoordinatorPeer { id: 2, address: "b:1".into() });

@@ -13,7 +13,7 @@ use thalweg_world::disk::create_dir_durable;
 use thalweg_world::fs::{self, PinnedDir};
 use tracing::warn;
 
-/// Held for the life of the process; the kernel lets go of it however the process ends.
+/// Held for the lifetime of the process; the kernel lets go of it however the process ends.
 #[derive(Debug)]
 pub struct DataDirLock {
     _lock: File,

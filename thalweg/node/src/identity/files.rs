@@ -188,7 +188,7 @@ impl Wanted {
         Ok(trust.verify(certified)?)
     }
 
-    /// Whether a third of its life has passed, it lacks a host, or its CA no longer issues.
+    /// Whether a third of its lifetime has passed, it lacks a host, or its CA no longer issues.
     pub fn is_due(&self, trust: &Trust, certified: &Certified) -> bool {
         certified.claims.after_thirds(1) <= now()
             || self.hosts.iter().any(|host| !certified.claims.hosts.contains(host))

@@ -91,7 +91,7 @@ impl Renewal {
 
     /// Whether the certificate is up to date now. Files that do not load leave the previous ones in use.
     async fn refresh(self: &Arc<Self>, has_changed: bool) -> Result<bool> {
-        // A client is told the address at which it arrived, and the machine may have gained that since the start.
+        // A client gets the address at which it arrived, and the machine may have gained that since the start.
         let wanted =
             self.on_disk(|this| Ok(Wanted { hosts: super::hosts(&this.config)?, ..this.wanted.clone() })).await?;
         let to_load = wanted.clone();

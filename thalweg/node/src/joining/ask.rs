@@ -137,7 +137,7 @@ async fn ask_once(address: &str, application: &Application) -> Result<Result<Enr
             bail!(
                 "{address} is not a coordinator with the CA that the token pins ({}); check the address, or create another \
                  token there",
-                told(&status)
+                status_text(&status)
             );
         }
         if status.code() == Code::Unimplemented {
@@ -147,7 +147,7 @@ async fn ask_once(address: &str, application: &Application) -> Result<Result<Enr
             );
         }
         left.extend(named_leader(status.metadata()));
-        cause = format!("{address}: {}", told(&status));
+        cause = format!("{address}: {}", status_text(&status));
     }
     Ok(Err(cause))
 }
@@ -168,7 +168,7 @@ async fn call(endpoint: Endpoint, application: &Application) -> Result<EnrollRes
 }
 
 /// The innermost cause, which is what the machine said.
-fn told(status: &Status) -> String {
+fn status_text(status: &Status) -> String {
     let innermost = successors(status.source(), |cause: &&(dyn Error + 'static)| (*cause).source()).last();
     innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
 }

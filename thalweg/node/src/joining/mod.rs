@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_cannot_join_is_told_why_before_anybody_is_asked() {
+    fn a_node_that_cannot_join_fails_with_the_reason_before_any_request() {
         let folder = tempfile::tempdir().unwrap();
         let token = JoinToken::new("AAAAAAAAAAAAAAAAAAAAAA", 1, [1; 16]).to_string();
         let other = JoinToken::new("BAAAAAAAAAAAAAAAAAAAAA", 1, [1; 16]).to_string();

@@ -32,7 +32,7 @@ pub(super) async fn compare_all(
     let wanted = all.filter(|tp| selected.is_none_or(|selected| selected.contains(tp)));
     let mut results = first.compare(admin, wanted.collect()).await;
 
-    let (mut progressed_at, mut is_told, mut deleted) = (Instant::now(), false, BTreeSet::<String>::new());
+    let (mut progressed_at, mut is_reported, mut deleted) = (Instant::now(), false, BTreeSet::<String>::new());
     while results.values().any(|result| !result.problems.is_empty()) {
         let now = Layout::read(admin).await?;
         let is_deleted =
@@ -43,7 +43,7 @@ pub(super) async fn compare_all(
 
         let open = Vec::from_iter(results.iter().filter(|(_, result)| result.may_pass()));
         let Some((tp, result)) = open.first().filter(|_| progressed_at.elapsed() < patience) else { break };
-        if progressed_at.elapsed() >= QUIET_TIME && !std::mem::replace(&mut is_told, true) {
+        if progressed_at.elapsed() >= QUIET_TIME && !std::mem::replace(&mut is_reported, true) {
             note(&format!("waiting for up to --timeout: {tp}: {}", result.problem_texts().join("; ")));
         }
 

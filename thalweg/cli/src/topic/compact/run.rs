@@ -51,7 +51,7 @@ impl Run {
 
     /// Returns the present replicas, and none if the topic was deleted.
     pub async fn finish(mut self) -> Vec<Target> {
-        let (mut pause, mut is_told) = (PAUSE_MIN, false);
+        let (mut pause, mut is_reported) = (PAUSE_MIN, false);
         while self.targets.values().flatten().any(|target| !target.is_settled) {
             let (client, name) = (&self.client, self.topic.name.as_str());
             join_all(self.targets.iter_mut().map(|(node, targets)| advance(client, *node, name, targets, pause))).await;
@@ -70,7 +70,7 @@ impl Run {
 
             let mut waiting = self.targets.values().flatten().filter(|target| !target.is_settled);
             if let Some(problem) = waiting.find(|target| target.stalled >= QUIET_TIME).and_then(Target::named_problem)
-                && !std::mem::replace(&mut is_told, true)
+                && !std::mem::replace(&mut is_reported, true)
             {
                 note(&suggest::complete(&format!("waiting for up to --timeout: {problem}")));
             }

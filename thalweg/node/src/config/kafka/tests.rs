@@ -394,7 +394,7 @@ fn a_volume_with_kafkas_data_is_refused() {
 }
 
 #[test]
-fn a_lone_zookeeper_broker_starts_and_one_of_several_is_told_what_to_add() {
+fn a_lone_zookeeper_broker_starts_and_one_of_several_is_refused_with_advice() {
     let with = |variables: &str| format!("KAFKA_ZOOKEEPER_CONNECT=z:2181 {variables}");
     let lone = with("KAFKA_ADVERTISED_HOST_NAME=a KAFKA_ADVERTISED_PORT=1 KAFKA_CREATE_TOPICS=t:3:1:compact,u");
     let (config, warnings) = Container::new(&[]).start(&lone).unwrap();
@@ -465,7 +465,7 @@ fn three_numbered_zookeeper_brokers_find_each_other() {
 }
 
 #[test]
-fn numbered_brokers_without_zookeeper_connect_are_told_what_to_add() {
+fn numbered_brokers_without_zookeeper_connect_get_advice_on_what_to_add() {
     let voters = "1@kafka1:9190,2@kafka2:9190,3@kafka3:9190";
     let broker = |id: u8, more: &str| {
         format!(
