@@ -38,6 +38,7 @@ class Teams(unittest.TestCase):
             "viewers --operation describe --topic shop. --group shop. --prefixed",
             "on-call --operation describe,describe-configs --topic * --group * --cluster",
             "on-call --operation describe --transactional-id *",
+            "auditors --operation describe --topic shop.orders --cluster",
         ]:
             node.cli(*f"acl add --principal Group:{grant}".split())
         for team in ["shop", "bank"]:
@@ -98,6 +99,12 @@ class Teams(unittest.TestCase):
             offered.update(self.visit(page, path, text))
         self.assertEqual(offered & {"Edit", "Delete", "Drain", "Apply plan", "Create user", "Add ACLs", "Add quota"}, set())
         self.assert_no_denial("eve")
+
+    def test_describe_on_the_cluster_leads_to_no_request_for_hidden_groups_and_settings(self):
+        page = self.sign_on("dan", "auditors")
+        for path, text in {"": "checks pass", "groups": "bank.billing", "topics/shop.orders/consumers": "left out"}.items():
+            self.visit(page, path, text)
+        self.assert_no_denial("dan")
 
     def test_an_expired_token_ends_the_visit(self):
         page = self.sign_on("cy", "shop")

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use thalweg_client::admin::Admin;
+use thalweg_client::admin::{AccessRequest, Admin};
 use thalweg_common::format;
-use thalweg_common::text::shell_word;
-use thalweg_model::acl::{Acl, AclFilter, Hosts, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use thalweg_common::text::{printable, shell_word};
+use thalweg_model::acl::{
+    Acl, AclFilter, CLUSTER_NAME, GROUP_PREFIX, Hosts, Operation, PatternType, Permission, ResourceType, WILDCARD,
+};
 use thalweg_proto::SECURITY_CHANGES_MAX;
 
 use crate::commands::Commands;
@@ -124,6 +126,19 @@ pub async fn delete(admin: &Admin, acls: &[Acl]) -> Result<usize, Failure> {
     Ok(count)
 }
 
+/// Leaves out the names on which the brokers say that the user lacks `right`. Asking for those would be audited as denials.
+pub(crate) async fn with_right(
+    admin: &Admin,
+    right: &str,
+    resource_type: ResourceType,
+    names: impl IntoIterator<Item = String>,
+) -> thalweg_client::Result<BTreeSet<String>> {
+    let names = Vec::from_iter(names);
+    let rights = admin.rights(resource_type, &names).await?;
+    let kept = names.into_iter().zip(rights).filter(|(_, rights)| rights.get(right) != Some(&false));
+    Ok(kept.map(|(name, _)| name).collect())
+}
+
 pub fn principal(text: &str) -> Result<String, String> {
     match text.split_once(':') {
         None if !text.is_empty() => Ok(format!("User:{text}")),
@@ -169,6 +184,26 @@ pub fn lockouts(acls: &[Acl]) -> Vec<String> {
         )
     };
     acls.iter().filter(|acl| acl.permission == Permission::Deny && acl.principal == "User:*").map(sentence).collect()
+}
+
+/// A sentence if some of `acls` are for groups, and the broker says that it reads no groups from access tokens.
+pub async fn unread_groups(admin: &Admin, acls: &[Acl]) -> Option<String> {
+    let group = &acls.iter().find(|acl| acl.principal.starts_with(GROUP_PREFIX))?.principal;
+    let request = AccessRequest {
+        principal: group.clone(),
+        host: None,
+        operation: Operation::Describe.code(),
+        resource_type: ResourceType::Cluster.code(),
+        name: CLUSTER_NAME.to_owned(),
+    };
+    let (key, report) = ("sasl.oauthbearer.groups.claim.name", admin.explain_access(&request).await.ok()?);
+    report.reason.contains(key).then(|| {
+        format!(
+            "ACLs name {}, but {key} is not set: an Allow for a group has no effect, and a Deny applies to every \
+             access token",
+            printable(group)
+        )
+    })
 }
 
 #[derive(Serialize)]

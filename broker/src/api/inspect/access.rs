@@ -1,6 +1,6 @@
 //! The Inspect requests that explain a principal's rights.
 
-use thalweg_model::acl::{CLUSTER_NAME, Operation, ResourceType};
+use thalweg_model::acl::{CLUSTER_NAME, GROUP_PREFIX, Operation, ResourceType};
 use thalweg_wire::Api;
 use thalweg_wire::access::{AccessReport, AccessRequest, CallerReport, Membership, Rights, RightsRequest};
 
@@ -8,14 +8,20 @@ use crate::api::access::Access;
 use crate::api::access::table::{Action, TABLE};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
-use crate::machine::api::authorizer::{Groups, Query};
+use crate::config::keys;
+use crate::machine::api::authorizer::{Decision, Groups, Query};
 
 /// `None` if the subject is malformed.
 pub fn explain(services: &Services, cx: &RequestContext, subject: &str) -> Option<AccessReport> {
     let request: AccessRequest = serde_json::from_str(subject).ok()?;
-    let groups = Groups::of_token(Some(serde_json::from_str::<Membership>(subject).ok()?.groups));
+    let mut names = serde_json::from_str::<Membership>(subject).ok()?.groups;
+    // A group stands for a member who has no ACLs of its own.
+    let group = request.principal.strip_prefix(GROUP_PREFIX);
+    names.extend(group.map(str::to_owned));
+    let is_unread = !names.is_empty() && !services.token_validators().iter().any(|tokens| tokens.reads_groups());
+    let groups = Groups::of_token((!is_unread).then_some(names));
     let query = Query {
-        principal: &request.principal,
+        principal: if group.is_some() { "User:*" } else { &request.principal },
         groups: &groups,
         host: request.host.unwrap_or(cx.connection.peer.ip()).to_canonical(),
         operation: Operation::from_code(request.operation)?,
@@ -37,6 +43,10 @@ pub fn explain(services: &Services, cx: &RequestContext, subject: &str) -> Optio
         if decision.is_allowed() {
             reason = format!("for the topic as a whole, the permission on the cluster is enough: {decision}");
         }
+    }
+    if is_unread && !matches!(decision, Decision::UnknownGroups(_)) {
+        reason =
+            format!("{reason}; the broker reads no groups until {} is set", keys::SASL_OAUTHBEARER_GROUPS_CLAIM_NAME);
     }
     Some(AccessReport { allowed: decision.is_allowed(), host: query.host.to_string(), reason })
 }
@@ -75,7 +85,7 @@ pub fn rights(services: &Services, cx: &RequestContext, subject: &str) -> Option
 }
 
 /// The name of each right, and an action that needs it. `create_topic` and `register_schema` hold if they do for any topic.
-const RIGHTS: [(ResourceType, &str, Action); 17] = [
+const RIGHTS: [(ResourceType, &str, Action); 18] = [
     (ResourceType::Cluster, "describe", Action::Inspect("node")),
     (ResourceType::Cluster, "describe_configs", Action::Api(Api::DescribeConfigs)),
     (ResourceType::Cluster, "alter", Action::Api(Api::CreateAcls)),
@@ -90,6 +100,7 @@ const RIGHTS: [(ResourceType, &str, Action); 17] = [
     (ResourceType::Topic, "delete", Action::Api(Api::DeleteTopics)),
     (ResourceType::Topic, "describe_configs", Action::Api(Api::DescribeConfigs)),
     (ResourceType::Topic, "alter_configs", Action::Api(Api::AlterConfigs)),
+    (ResourceType::Group, "describe", Action::Api(Api::DescribeGroups)),
     (ResourceType::Group, "read", Action::Api(Api::OffsetCommit)),
     (ResourceType::Group, "delete", Action::Api(Api::DeleteGroups)),
     (ResourceType::Group, "pause", Action::Inspect("group-pause")),

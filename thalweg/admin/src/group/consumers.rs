@@ -8,12 +8,14 @@ use serde::Serialize;
 use thalweg_client::admin::{GroupKind, GroupListing, GroupMember};
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Client, ErrorCode, Isolation, OffsetSpec};
+use thalweg_model::acl::ResourceType;
 use tokio::time::{Instant, timeout_at};
 
 use super::ListingView;
 use super::lag::Lag;
 use super::progress::Progress;
 use crate::Notes;
+use crate::acl::with_right;
 use crate::failure::Failure;
 use crate::gaps::Gaps;
 
@@ -67,7 +69,14 @@ pub async fn of_topic(
 ) -> Result<Vec<TopicConsumer>, Failure> {
     let deadline = Instant::now() + time_max;
     let info = client.admin().topic(topic).await?;
-    let groups = gaps.groups(&client.admin()).await?;
+    let mut groups = gaps.groups(&client.admin()).await?;
+    // Describe on the cluster lists groups that the user may not describe.
+    let ids = groups.iter().map(|group| group.group_id.clone());
+    let (visible, listed_count) =
+        (with_right(&client.admin(), "describe", ResourceType::Group, ids).await?, groups.len());
+    groups.retain(|group| visible.contains(&group.group_id));
+    let hidden = "groups that you may not describe are left out";
+    let mut all_notes = BTreeSet::from_iter((groups.len() < listed_count).then(|| hidden.to_owned()));
 
     // Find the missing partitions first, or each group would wait for them.
     let partitions = info.partitions.iter().map(|one| topic_partition(topic, one.index)).collect::<Result<_, _>>()?;
@@ -75,7 +84,7 @@ pub async fn of_topic(
     let known = gaps.clone();
     gaps.partitions.clear();
 
-    let (mut left_count, mut found, mut all_notes) = (groups.len(), BTreeMap::new(), BTreeSet::new());
+    let (mut left_count, mut found) = (groups.len(), BTreeMap::new());
     let examinations = futures_util::stream::iter(groups).map(|group| examine(client, topic, group, known.clone()));
     let mut results = examinations.buffer_unordered(GROUPS_AT_ONCE);
     while let Ok(Some(result)) = timeout_at(deadline, results.next()).await {
@@ -87,9 +96,8 @@ pub async fn of_topic(
                 found.insert(consumer.group.group_id.clone(), consumer);
             }
             Err(failure) if failure.error_code() == Some(ErrorCode::GroupIdNotFound) => {}
-            // Describe on the cluster lists groups that the user may not describe.
             Err(failure) if failure.error_code() == Some(ErrorCode::GroupAuthorizationFailed) => {
-                all_notes.insert("groups that you may not describe are left out".to_owned());
+                all_notes.insert(hidden.to_owned());
             }
             Err(failure) => return Err(failure),
         }

@@ -9,8 +9,10 @@ use std::time::{Duration, Instant};
 use thalweg_client::admin::Admin;
 use thalweg_client::{Client, ClientError, Consumer, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, StartAt};
 use thalweg_common::time;
+use thalweg_model::acl::ResourceType;
 use thalweg_model::{ErrorCode, Offset, Timestamp, TopicPartition};
 
+use crate::acl::with_right;
 use crate::failure::Failure;
 use crate::gaps::Gaps;
 
@@ -95,6 +97,10 @@ async fn record_times(
     client: &Client,
     mut wanted: BTreeMap<TopicPartition, Offset>,
 ) -> Result<BTreeMap<TopicPartition, Option<Timestamp>>, Failure> {
+    let topics = BTreeSet::from_iter(wanted.keys().map(|tp| tp.topic.to_string()));
+    let readable = with_right(&client.admin(), "read", ResourceType::Topic, topics).await?;
+    wanted.retain(|tp, _| readable.contains(tp.topic.as_str()));
+
     let config = ConsumerConfig {
         // One batch a partition is all that is needed.
         partition_bytes_max: 1,

@@ -21,6 +21,7 @@ use futures_util::future::join_all;
 use thalweg_client::admin::Admin;
 use thalweg_client::{ClientError, Metadata};
 use thalweg_common::format::list;
+use thalweg_model::acl::ResourceType;
 use thalweg_model::{ErrorCode, NodeId};
 use tokio::time::timeout;
 
@@ -28,6 +29,7 @@ pub use self::causes::Problem;
 use self::obstacles::Survey;
 pub use self::partitions::without_arriving_replicas;
 use self::quorum::survey_quorum;
+use crate::acl::with_right;
 use crate::commands::Commands;
 use crate::failure::Failure;
 
@@ -183,7 +185,8 @@ pub async fn examine(admin: &Admin, commands: &Commands) -> Result<Examination, 
         found.checks.push(rest.unknown("a broker that has stopped serving refuses the requests"));
         return Ok(found);
     }
-    let names = cluster.topics.keys().map(String::as_str);
+    let visible = with_right(admin, "describe_configs", ResourceType::Topic, cluster.topics.keys().cloned()).await;
+    let names = visible.iter().flatten().map(String::as_str);
     let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await.unwrap_or_default();
     let registered = match admin.explain_any_broker().await {
         Err(ClientError::UnsupportedApi { .. }) => None,

@@ -9,6 +9,7 @@ use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
 
 use super::Check;
 use super::obstacles::Survey;
+use crate::acl::with_right;
 use crate::commands::Commands;
 
 /// Leaves out the replicas that a move adds and that are not in sync yet. They stay if the moves cannot be read.
@@ -17,9 +18,8 @@ pub async fn without_arriving_replicas(admin: &Admin, cluster: &Metadata) -> Met
     if !cluster.topics.values().flat_map(|topic| &topic.partitions).any(lacks_replica) {
         return settled;
     }
-    // A denial would be a line in the audit log, and a warning of `doctor`.
-    let rights = admin.rights(ResourceType::Cluster, &[CLUSTER_NAME.to_owned()]).await.unwrap_or_default();
-    if rights.iter().any(|rights| rights.get("describe") == Some(&false)) {
+    let described = with_right(admin, "describe", ResourceType::Cluster, [CLUSTER_NAME.to_owned()]).await;
+    if described.is_ok_and(|names| names.is_empty()) {
         return settled;
     }
     let nodes = |ids: Vec<i32>| ids.into_iter().map(NodeId).collect::<Vec<_>>();

@@ -7,12 +7,14 @@ use serde::Serialize;
 use thalweg_client::admin::{ConfigEntry, ConfigResource};
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Client, ClientError, Isolation, PartitionInfo, TopicInfo};
+use thalweg_model::acl::ResourceType;
 use thalweg_model::{ErrorCode, Offset};
 use thalweg_wire::link::{LinkedState, TopicLink};
 use thalweg_wire::tiering::PartitionTier;
 
 use super::tiers::Tiers;
 use crate::Notes;
+use crate::acl::with_right;
 use crate::configs::ConfigView;
 use crate::failure::Failure;
 use crate::gaps::Gaps;
@@ -37,13 +39,14 @@ impl TopicDetails {
     ) -> Result<TopicDetails, Failure> {
         let admin = &client.admin();
         let topic = admin.topic(name).await?;
-        let configs = match super::policies::with_visible_configs(admin, vec![name.to_owned()]).await?.pop() {
-            Some(name) => match admin.describe_configs(&ConfigResource::Topic(name)).await {
-                Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => None,
-                configs => Some(configs?),
-            },
-            None => None,
-        };
+        let configs =
+            match with_right(admin, "describe_configs", ResourceType::Topic, [name.to_owned()]).await?.pop_first() {
+                Some(name) => match admin.describe_configs(&ConfigResource::Topic(name)).await {
+                    Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => None,
+                    configs => Some(configs?),
+                },
+                None => None,
+            };
         let configs = configs.unwrap_or_else(|| {
             notes.push(format!("the configuration is not shown: it needs DescribeConfigs on topic {name}"));
             Vec::new()

@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use thalweg_client::admin::Admin;
 use thalweg_model::acl::ResourceType;
 
+use crate::acl::with_right;
 use crate::failure::Failure;
 
 pub type Policy = BTreeMap<&'static str, Option<String>>;
 
 /// By topic. Leaves out the topics whose configuration the user may not see.
 pub async fn policies(admin: &Admin) -> Result<BTreeMap<String, Policy>, Failure> {
-    let mut names = with_visible_configs(admin, admin.topics().await?.into_keys().collect()).await?;
+    let all = admin.topics().await?.into_keys();
+    let mut names = Vec::from_iter(with_right(admin, "describe_configs", ResourceType::Topic, all).await?);
     let mut policies: BTreeMap<String, Policy> = BTreeMap::new();
     for key in POLICY_KEYS {
         for some in names.chunks(TOPICS_AT_ONCE) {
@@ -23,13 +25,6 @@ pub async fn policies(admin: &Admin) -> Result<BTreeMap<String, Policy>, Failure
         names.retain(|name| policies.contains_key(name));
     }
     Ok(policies)
-}
-
-/// Leaves out the topics for which DescribeConfigs would be denied, if the brokers tell.
-pub(super) async fn with_visible_configs(admin: &Admin, topics: Vec<String>) -> Result<Vec<String>, Failure> {
-    let rights = admin.rights(ResourceType::Topic, &topics).await?;
-    let visible = topics.into_iter().zip(rights).filter(|(_, rights)| rights.get("describe_configs") != Some(&false));
-    Ok(visible.map(|(topic, _)| topic).collect())
 }
 
 const POLICY_KEYS: [&str; 4] = ["cleanup.policy", "retention.ms", "retention.bytes", "retention.groups"];
