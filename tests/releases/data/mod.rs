@@ -232,6 +232,35 @@ fn a_topic_of_97cc81f6_passes_its_leader_epochs_on_after_finalize() {
 }
 
 #[test]
+fn a_deny_for_a_group_waits_until_no_broker_of_97cc81f6_can_ignore_it() {
+    let mut cluster = Released::unpack(SIXTH, "one-node-stopped");
+    // With ACLs, a registry would need TLS.
+    cluster.expected.as_object_mut().unwrap().remove("link_source");
+    cluster.expected["nodes"][0].as_array_mut().unwrap().retain(|flag| !string(flag).starts_with("--schema-registry"));
+    cluster.flags.extend(["--set=authorizer.enable=true", "--set=super.users=User:ANONYMOUS"].map(str::to_owned));
+    cluster.start();
+    let add = "acl add --principal Group:guests --operation read --topic t";
+    cluster.until_ok(add);
+    assert!(cluster.cli.run(&format!("{add} --deny")).err.contains("thalweg cluster upgrade finalize"));
+
+    cluster.until_ok("cluster upgrade finalize");
+    cluster.until_ok(&format!("{add} --deny"));
+}
+
+#[test]
+fn a_limit_waits_until_no_node_of_97cc81f6_can_ignore_it() {
+    let mut cluster = Released::unpack(SIXTH, "three-nodes-stopped");
+    cluster.start();
+    let set = "limit set shop --prefix shop. --partitions 1";
+    cluster.until_ok("limit list");
+    assert!(cluster.cli.run(set).err.contains("thalweg cluster upgrade finalize"));
+
+    cluster.until_ok("cluster upgrade finalize");
+    cluster.until_ok(set);
+    assert!(cluster.cli.run("topic create shop.a -p 2").err.contains("limit 'shop'"));
+}
+
+#[test]
 fn transactions_are_refused_with_the_remedy_until_finalize() {
     let mut cluster = Released::unpack(FIRST, "one-node-stopped");
     cluster.start();
