@@ -27,7 +27,7 @@ pub enum ClientError {
     #[error("answer from {address} to {what} is malformed: {detail}; is it a Kafka listener?")]
     Malformed { what: &'static str, address: String, detail: String },
     /// The broker said no.
-    #[error("{subject}: {} ({}){}", code.message(), code.name(), detail_of(detail))]
+    #[error("{subject}: {}", refusal_text(*code, detail))]
     Broker { code: ErrorCode, subject: String, detail: Option<String> },
     /// An error code that this version does not know.
     #[error("{subject}: the broker answered with unknown error {code}{}", detail_of(detail))]
@@ -155,6 +155,14 @@ impl ClientError {
 /// What every call of this crate gives.
 pub type Result<T, E = ClientError> = std::result::Result<T, E>;
 
+fn refusal_text(code: ErrorCode, detail: &Option<String>) -> String {
+    match detail {
+        // The code also stands for a full disk and a full limit, which its own message would call a failed disk.
+        Some(cause) if code == ErrorCode::KafkaStorageError => format!("{cause} ({})", code.name()),
+        _ => format!("{} ({}){}", code.message(), code.name(), detail_of(detail)),
+    }
+}
+
 fn detail_of(detail: &Option<String>) -> String {
     detail.as_ref().map(|text| format!(": {text}")).unwrap_or_default()
 }
@@ -171,6 +179,13 @@ mod tests {
             assert!(text.contains(part), "{text}");
         }
         assert!(!error.is_retriable());
+    }
+
+    #[test]
+    fn a_storage_error_blames_the_disk_only_if_the_broker_names_no_cause() {
+        let text = |detail: &str| ClientError::from_code(56, "t-0", Some(detail.into())).to_string();
+        assert_eq!(text("limit 'a' is full"), "t-0: limit 'a' is full (KAFKA_STORAGE_ERROR)");
+        assert_eq!(text(""), "t-0: the disk of this log failed (KAFKA_STORAGE_ERROR)");
     }
 
     #[test]
