@@ -84,6 +84,35 @@ fn a_full_limit_stops_only_its_own_writes_until_there_is_room() {
 }
 
 #[test]
+fn tiny_segments_count_with_the_blocks_of_their_files() {
+    let Some(node) = Node::own(&[]) else { return };
+    let (cli, conn) = (Cli::at(node.addr()), &mut node.conn());
+    cli.ok("topic create t -c segment.ms=1");
+    cli.ok("limit set team --prefix t --bytes 64KiB");
+    let mut count = 0;
+    while usage(&cli)["is_full"] == false {
+        count += usize::from(calls::produce(conn, "t", Batch::values(&["a"]).encode()).error_code == 0);
+        assert!(count < 800, "the records alone would soon fill the limit");
+    }
+}
+
+#[test]
+fn a_tiered_topic_makes_room_without_waiting_for_the_intervals_of_uploads_and_retention() {
+    let bucket = tempfile::tempdir().unwrap();
+    let Some(node) = Node::own(&["log.retention.check.interval.ms=86400000"]) else { return };
+    let (cli, conn) = (Cli::at(node.addr()), &mut node.conn());
+    cli.ok(&format!("cluster config set remote.storage.url=file://{}/a", bucket.path().display()));
+    cli.ok("topic create t -c remote.storage.enable=true -c remote.upload.interval.ms=3600000");
+    assert_eq!([write(conn, "t"), write(conn, "t")], [0; 2]);
+    cli.ok("limit set team --prefix t --bytes 15KiB");
+    until("the limit is full", || usage(&cli)["is_full"] == true);
+
+    cli.ok("topic alter t --set local.retention.ms=1");
+    until("there is room", || write(conn, "t") == 0);
+    assert_eq!(cli.ok("topic consume t --from-beginning -n 3").out.lines().count(), 3);
+}
+
+#[test]
 fn one_copy_counts_and_a_full_limit_outlasts_failovers_and_lets_replicas_move() {
     let mut cluster = Cluster::start_with(3, 3, &[]);
     let cli = cluster.cli();

@@ -12,6 +12,7 @@ use tracing::debug;
 use crate::api::services::Services;
 use crate::cluster::coordinator_client::Lane;
 use crate::cluster::rpc::in_time;
+use crate::partition::partitions::Partition;
 
 /// Runs until it is dropped. Without limits it sends nothing.
 pub(super) async fn run(services: Arc<Services>) {
@@ -40,12 +41,20 @@ fn measure(services: &Services) -> Option<SizeReport> {
         let led = local.partitions().filter(|partition| partition.leader_epoch().is_some());
         topics.entry(topic.id).or_insert_with(|| TopicSizes {
             topic_id: Bytes::copy_from_slice(&topic.id.0),
-            bytes: led.map(|partition| (partition.index.0, partition.view().size_bytes())).collect(),
+            bytes: led.map(|partition| (partition.index.0, counted_bytes(partition))).collect(),
         });
     }
     let topics = topics.into_values().filter(|topic| !topic.bytes.is_empty()).collect();
     Some(SizeReport { broker_id: services.node_id().0, topics })
 }
 
+/// With a short `segment.ms` or a small index, each record gets files of its own, which take a hundred times its size.
+fn counted_bytes(partition: &Partition) -> u64 {
+    let view = partition.view();
+    view.size_bytes().max(view.segment_count().saturating_sub(1) as u64 * SEGMENT_BYTES_MIN)
+}
+
+/// One block for each of a sealed segment's files.
+const SEGMENT_BYTES_MIN: u64 = 16 * 1024;
 const PERIOD: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -98,25 +98,36 @@ pub(crate) struct CappedLogs(BTreeMap<u64, Offset>);
 impl CappedLogs {
     /// Checks those whose limit is full or whose start has moved. Followers need the second, because the limit may be open by then.
     pub async fn check(&mut self, manager: &ReplicaManager) {
-        let (image, before, mut due) = (Arc::clone(&*manager.image()), std::mem::take(&mut self.0), BTreeMap::new());
-        for limit in image.limits.values().filter(|limit| limit.bytes.is_some()) {
-            for topic in image.limited_topics(limit).filter_map(|topic| manager.partitions.topic_by_id(topic.id)) {
-                for partition in topic.partitions() {
-                    let start = partition.view().log_start_offset();
-                    self.0.insert(partition.number, start);
-                    if limit.is_full || start != before.get(&partition.number).copied().unwrap_or(Offset::ZERO) {
-                        due.insert(partition.number, Arc::clone(partition));
-                    }
-                }
+        let (before, began) = (std::mem::take(&mut self.0), manager.clock.mono());
+        for (number, Capped { partition, is_full }) in capped(manager) {
+            let start = partition.view().log_start_offset();
+            self.0.insert(number, start);
+            if is_full || start != before.get(&number).copied().unwrap_or(Offset::ZERO) {
+                check(manager, &partition, began, Offset::ZERO).await;
             }
         }
-        drop(image);
+    }
+}
 
-        let began = manager.clock.mono();
-        for partition in due.values() {
-            check(manager, partition, began, Offset::ZERO).await;
+/// A replica under a limit on bytes.
+pub(crate) struct Capped {
+    pub partition: Arc<Partition>,
+    /// Whether one of its limits is.
+    pub is_full: bool,
+}
+
+/// By the replica's number.
+pub(crate) fn capped(manager: &ReplicaManager) -> BTreeMap<u64, Capped> {
+    let (image, mut found) = (manager.image(), BTreeMap::new());
+    for limit in image.limits.values().filter(|limit| limit.bytes.is_some()) {
+        for topic in image.limited_topics(limit).filter_map(|topic| manager.partitions.topic_by_id(topic.id)) {
+            for partition in topic.partitions() {
+                let open = || Capped { partition: Arc::clone(partition), is_full: false };
+                found.entry(partition.number).or_insert_with(open).is_full |= limit.is_full;
+            }
         }
     }
+    found
 }
 
 pub(crate) const CAPPED_INTERVAL: Duration = Duration::from_secs(5);

@@ -137,11 +137,23 @@ pub(crate) fn want_uploads(manager: &ReplicaManager, wanted: Vec<WantedUpload>) 
     for (id, index, end) in wanted {
         if let Some(topic) = TopicId::from_base64(&id).and_then(|id| image.topic_by_id(id))
             && let Some(partition) = manager.partitions.partition(topic.name.as_str(), PartitionIndex(index))
-            && let Some(tier) = partition.tier.load().filter(|_| partition.leader_epoch().is_some())
         {
-            let mut status = tier.status();
-            status.wanted_end = status.wanted_end.max(Offset(end).min(partition.view().log_end_offset()));
+            want_upload(&partition, Offset(end));
         }
+    }
+}
+
+/// Has a leader upload all its records now, unless the topic delays or pauses its uploads.
+pub(super) fn hurry_upload(partition: &Partition) {
+    if uploads_of(partition).is_some_and(|(_, uploads)| uploads == Uploads::Allowed) {
+        want_upload(partition, partition.view().log_end_offset());
+    }
+}
+
+fn want_upload(partition: &Partition, end: Offset) {
+    if let Some(tier) = partition.tier.load().filter(|_| partition.leader_epoch().is_some()) {
+        let mut status = tier.status();
+        status.wanted_end = status.wanted_end.max(end.min(partition.view().log_end_offset()));
     }
 }
 

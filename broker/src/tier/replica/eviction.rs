@@ -1,5 +1,6 @@
 //! Deletes local segments whose records are in the bucket (REPLICATION S4).
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +17,10 @@ use crate::config::keys;
 use crate::partition::disk::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
-use crate::partition::retention::file_delay;
+use crate::partition::retention::{CAPPED_INTERVAL, capped, file_delay};
 use crate::partition::tier::state::Activity;
 use crate::partition::writer::PartitionWriter;
+use crate::tier::space::hurry_upload;
 
 /// Segments that have passed their local retention.
 struct Due {
@@ -28,23 +30,29 @@ struct Due {
     is_nearly_full: bool,
 }
 
-/// Evicts at each check of retention, and in between from directories that are nearly full.
+/// Evicts at each check of retention, and in between from directories that are nearly full and from logs under a limit on bytes.
 pub(super) async fn run(manager: &ReplicaManager, dirs: &Arc<LogDirs>) {
     let interval = manager.config.properties.read(keys::LOG_RETENTION_CHECK_INTERVAL_MS).max(Duration::from_millis(1));
-    let mut checked_at = Instant::now();
+    let (mut checked_at, mut capped_at) = (Instant::now(), Instant::now());
     loop {
         sleep(interval.min(SPACE_INTERVAL)).await;
         if manager.image().bucket_url().is_none() || manager.image().bucket.is_read_only {
             continue;
         }
         let (full, is_due) = (manager.resources.nearly_full(), checked_at.elapsed() >= interval);
-        if !is_due && full.is_empty() {
+        let mut limited = BTreeMap::new();
+        if capped_at.elapsed() >= CAPPED_INTERVAL {
+            (limited, capped_at) = (capped(manager), Instant::now());
+            // Nothing is written to these, so their uploads would wait for the interval.
+            limited.values().filter(|one| one.is_full).for_each(|one| hurry_upload(&one.partition));
+        }
+        if !is_due && full.is_empty() && limited.is_empty() {
             continue;
         }
         let mut all_due = Vec::new();
         for partition in manager.partitions.all() {
             let is_nearly_full = full.contains(&partition.dir);
-            if is_due || is_nearly_full {
+            if is_due || is_nearly_full || limited.contains_key(&partition.number) {
                 match due(manager, Arc::clone(&partition), is_nearly_full).await {
                     Some(due) => all_due.push(due),
                     None => partition.tier.report(Activity::Eviction, None),
