@@ -11,7 +11,9 @@ use super::key_set::quoted;
 pub(super) fn groups(claims: &Value, claim: &str) -> Result<Vec<String>, String> {
     // OpenID Connect Core, 5.6.2, and the marker of Entra's implicit flow.
     let is_marked = claims.get("hasgroups").is_some_and(|marker| marker != false);
-    if claims["_claim_names"].get(claim).is_some() || (claim == "groups" && is_marked) {
+    let is_elsewhere = |name| claims["_claim_names"].get(name).is_some();
+    let is_parent_elsewhere = claim.split_once('.').is_some_and(|(parent, _)| is_elsewhere(parent));
+    if is_elsewhere(claim) || is_parent_elsewhere || (claim == "groups" && is_marked) {
         return Err(format!(
             "the provider left the claim {claim} out of the token; have it send only the groups of this application"
         ));
@@ -33,8 +35,8 @@ pub(super) fn groups(claims: &Value, claim: &str) -> Result<Vec<String>, String>
     let names = match value {
         Value::Null => &[][..],
         Value::Array(names) if names.len() <= GROUPS_MAX => names.as_slice(),
-        // Some providers send a single group so. With a separator, it may be several.
-        Value::String(name) if !name.contains([',', ';', ' ']) => std::slice::from_ref(value),
+        // Some providers send a single group so. With a separator or a bracket, it may be a list in text.
+        Value::String(name) if !name.contains([',', ';', '|', ' ', '[', '{', '"']) => std::slice::from_ref(value),
         _ => return Err(malformed(value)),
     };
     let is_name = |name: &&str| (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control);
@@ -64,7 +66,11 @@ mod tests {
             ("realm.roles", json!({"realm": ["a"]}), None),
             ("groups", json!({"_claim_names": {"groups": "src1"}}), None),
             ("groups", json!({"hasgroups": true}), None),
+            ("realm.roles", json!({"_claim_names": {"realm": "src1"}}), None),
             ("groups", json!({"groups": "a,b"}), None),
+            ("groups", json!({"groups": "a|b"}), None),
+            ("groups", json!({"groups": "[a]"}), None),
+            ("groups", json!({"groups": r#"["a"]"#}), None),
             ("groups", json!({"groups": {"a": true}}), None),
             ("groups", json!({"groups": ["a", 1]}), None),
             ("groups", json!({"groups": [""]}), None),
