@@ -77,13 +77,16 @@ impl Sessions {
         false
     }
 
-    /// At a limit, ends the least recently used session: the user's own if the limit is the user's.
+    /// At a limit, ends the least recently used session: the user's own if the limit is the user's. Those of access tokens go
+    /// first, because their users notice nothing.
     fn insert(&mut self, token: Token, login: Login, now: Instant) {
         let is_own = |session: &Session| session.login.user == login.user;
         let is_user_full = self.sessions.values().filter(|session| is_own(session)).count() >= SESSIONS_PER_USER_MAX;
         if is_user_full || self.sessions.len() >= SESSIONS_MAX {
             let candidates = self.sessions.iter().filter(|(_, session)| !is_user_full || is_own(session));
-            if let Some((token, _)) = candidates.min_by_key(|(_, session)| session.used) {
+            if let Some((token, _)) =
+                candidates.min_by_key(|(_, session)| (session.login.groups.is_none(), session.used))
+            {
                 self.end(&token.clone());
             }
         }
@@ -187,6 +190,20 @@ mod tests {
         assert_eq!(sessions.by_password.len(), 1);
         assert!(sessions.find_by_password(&credentials("b", "right"), start + IDLE_MAX).is_none());
         assert!(sessions.by_password.is_empty());
+    }
+
+    #[test]
+    fn access_tokens_end_no_session_of_a_password() {
+        let (mut sessions, start) = (Sessions::default(), Instant::now());
+        let (kept, later) = (sessions.start(login("ann"), start), start + Duration::from_secs(1));
+        for number in 0..1_000 {
+            for user in ["ann", &number.to_string()] {
+                let login = Login { groups: Some(Default::default()), ..login(user) };
+                sessions.visit(&format!("{user}.{number}"), &login, later);
+            }
+        }
+        assert_eq!(sessions.sessions.len(), 256);
+        assert!(sessions.find(&kept, later).is_some());
     }
 
     #[test]
