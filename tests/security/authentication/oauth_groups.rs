@@ -78,6 +78,13 @@ fn a_token_has_the_rights_of_its_groups() {
     assert!(explain("--member-of shop").out.starts_with("allowed"));
     assert!(explain("--member-of shop --member-of Group:guests").out.contains("ACL: Deny Group:guests"));
     assert!(explain("--member-of other").out.contains("no ACL allows it"));
+    assert!(admin.run("acl explain --principal Group:shop --operation write --topic t").out.starts_with("allowed"));
+    assert!(!admin.run("doctor").out.contains(UNREAD));
+    assert!(!admin.run("acl add --principal Group:other --operation read --topic t").err.contains(UNREAD));
+
+    assert!(admin.run("quota set --user Group:shop --produce 1MiB").err.contains("quotas take no groups"));
+    let created = admin.run(&format!("user create Group:shop --password-file {}", secured.files.path("token")));
+    assert!(created.err.contains("has a meaning in ACLs"), "{}", created.err);
 }
 
 #[test]
@@ -104,7 +111,16 @@ fn a_broker_that_reads_no_groups_applies_their_denials_to_every_token() {
     company.secured.until_logged("until sasl.oauthbearer.groups.claim.name is set");
     assert!(company.writes_with(&company.secured.login_flags()));
 
+    let explain = |who| company.admin.run(&format!("acl explain --operation write --topic t --principal {who}")).out;
+    assert!(explain("orders --member-of shop").starts_with("denied"));
+    assert!(explain("orders").starts_with("allowed"));
+
     company.admin.ok("acl delete --principal Group:guests --deny --yes");
+    for who in ["ann --member-of shop", "Group:shop"] {
+        assert!(explain(who).starts_with("denied") && explain(who).contains("reads no groups"), "{who}");
+    }
+    assert!(company.admin.run("doctor").out.contains(UNREAD));
+    assert!(company.admin.run("acl add --principal Group:other --operation read --topic t").err.contains(UNREAD));
     assert!(company.writes("orders", json!({"groups": 7})));
     assert!(!company.writes("ann", json!({"groups": ["shop"]})));
 }
@@ -148,4 +164,5 @@ fn every_http_route_takes_a_token_and_no_header_that_only_names_a_user() {
     assert!(member.split('.').all(|part| !company.secured.node.log().contains(part)));
 }
 
+const UNREAD: &str = "sasl.oauthbearer.groups.claim.name is not set";
 const CLAIM: &str = "sasl.oauthbearer.groups.claim.name=groups";

@@ -7,6 +7,7 @@ use serde::Serialize;
 use thalweg_client::Client;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::quota::{EntityName, QuotaEntity, QuotaKey};
+use thalweg_model::acl::GROUP_PREFIX;
 pub use thalweg_wire::limit::ThrottledUser;
 
 use crate::commands::Commands;
@@ -78,6 +79,9 @@ pub fn entity_name(name: Option<String>, is_default: bool) -> Option<EntityName>
 pub fn check_new(entity: &QuotaEntity) -> Result<(), Failure> {
     if entity.user.as_ref().and_then(EntityName::name).is_some_and(|user| user.starts_with("User:")) {
         return Err(Failure::usage("--user takes the name without User:"));
+    }
+    if entity.user.as_ref().and_then(EntityName::name).is_some_and(|user| user.starts_with(GROUP_PREFIX)) {
+        return Err(Failure::usage("quotas take no groups; name each user, or use --default-user"));
     }
     if entity.parts().any(|(_, name)| matches!(name, Some("*" | DEFAULT))) {
         return Err(Failure::usage("quotas have no wildcards; use --default-user or --default-client-id"));

@@ -3,6 +3,7 @@
 use serde::Serialize;
 use thalweg_client::admin::{Admin, User};
 use thalweg_common::text::{last_argument, shell_word};
+use thalweg_model::acl::GROUP_PREFIX;
 
 use crate::Notes;
 use crate::commands::Commands;
@@ -11,7 +12,7 @@ use crate::failure::Failure;
 /// # Errors
 /// No new user may have this name.
 pub fn check_name(name: &str) -> Result<(), Failure> {
-    if name.starts_with("User:") || ["*", "ANONYMOUS"].contains(&name) {
+    if name.starts_with("User:") || name.starts_with(GROUP_PREFIX) || ["*", "ANONYMOUS"].contains(&name) {
         let name = shell_word(name);
         return Err(Failure::usage(format!("{name} has a meaning in ACLs; use a plain name such as alice")));
     }

@@ -76,6 +76,10 @@ impl TokenValidator {
         self.loaded.borrow().usable().is_some()
     }
 
+    pub fn reads_groups(&self) -> bool {
+        self.settings.groups_claim.is_some()
+    }
+
     pub fn clock_skew(&self) -> Duration {
         self.settings.rules.clock_skew
     }

@@ -8,6 +8,7 @@ use thalweg_model::NodeId;
 use thalweg_model::collect::CollectTree;
 
 use super::findings::Finding;
+use crate::acl;
 use crate::commands::Commands;
 
 /// Differences are warnings, because a rolling change passes through them.
@@ -40,6 +41,12 @@ pub(super) async fn examine(admin: &Admin, brokers: &BTreeSet<NodeId>, commands:
         found.push(Finding::warning(ABOUT, problem, remedy));
     }
     found
+}
+
+/// Also finds the ACLs that a link has copied from a cluster that reads groups.
+pub(super) async fn examine_groups(admin: &Admin) -> Option<Finding> {
+    let problem = acl::unread_groups(admin, &admin.acls(&Default::default()).await.ok()?).await?;
+    Some(Finding::warning(ABOUT, problem, "set it on every broker and restart them, or delete those ACLs"))
 }
 
 /// The values that a broker shows, in one spelling. A setting that is left out is empty.

@@ -34,6 +34,7 @@ impl Add {
         let way_back = revert::of_added_acls(&admin, &acls).await;
         admin.create_acls(&acls).await?;
         print(&acls, self.output)?;
+        acl::unread_groups(&admin, &acls).await.iter().for_each(|line| note(line));
         way_back.iter().for_each(|line| note(line));
         Ok(())
     }

@@ -21,6 +21,7 @@ pub async fn add(call: &mut Call) -> Result<Reply> {
     let is_dry_run = call.parameters.finish_with_dry_run()?;
     let acls = selection.new_acls().map_err(ApiError::invalid)?;
     notes.extend(acl::lockouts(&acls));
+    notes.extend(acl::unread_groups(&call.admin(), &acls).await);
     if !is_dry_run {
         call.admin().create_acls(&acls).await.map_err(Failure::from)?;
         notes.push(format!("added {} ACL(s)", acls.len()));
