@@ -36,6 +36,10 @@ pub(super) fn expand(teams: &[Team], found: &mut Definitions) -> Vec<String> {
             found.acls.insert(acl);
         }
         let Some(quota) = &team.quota else { continue };
+        if team.members().next().is_some() && team.users().next().is_none() {
+            let message = "its quota applies to named users, and it has none; for groups, set a default-user quota";
+            errors.push(located(found, &team.name, message));
+        }
         for entity in team.users().filter(|entity| !found.quotas.contains_key(entity)) {
             if let Some((_, other)) =
                 quotas.insert(entity.clone(), (quota, &team.name)).filter(|(one, _)| *one != quota)
@@ -82,9 +86,12 @@ impl Team {
         self.prefixes.iter().flat_map(|prefix| derived_prefixes(prefix).into_iter().take(2)).collect()
     }
 
+    fn members(&self) -> impl Iterator<Item = &String> {
+        self.owners.iter().chain(&self.writers).chain(&self.readers)
+    }
+
     fn users(&self) -> impl Iterator<Item = QuotaEntity> {
-        let members = self.owners.iter().chain(&self.writers).chain(&self.readers);
-        let names = members.filter_map(|member| member.strip_prefix("User:")).filter(|name| *name != "*");
+        let names = self.members().filter_map(|member| member.strip_prefix("User:")).filter(|name| *name != "*");
         names.map(|name| QuotaEntity { user: Some(EntityName::Named(name.to_owned())), client_id: None })
     }
 
