@@ -731,13 +731,14 @@ fn record_commands() {
     let mut machine = Machine::default();
     let mut bytes = Vec::new();
     let mut batches = Vec::new();
-    for i in 0..PROTECTION_AT + protection::STEP_COUNT {
+    for i in 0..LIMITS_AT + limits::STEP_COUNT {
         // Schemas depend on no other registry.
         let commands = if i < 2_000 { kind().boxed() } else { schemas::commands().boxed() };
         let kind = commands.new_tree(&mut runner).unwrap().current();
         let kind = match i {
             0 => features::founding_at([5; 16], features::LEVEL - 1),
             RAISED_AT => raise(machine.state()),
+            LIMITS_AT.. => limits::command_at(i - LIMITS_AT),
             PROTECTION_AT.. => protection::command_at(i - PROTECTION_AT),
             RECREATION_AT.. => recreation::command_at(machine.state(), i - RECREATION_AT),
             2_320.. => standby::command_at(machine.state(), i - 2_320),
@@ -780,4 +781,5 @@ fn raise(state: &State) -> Kind {
 const RAISED_AT: u64 = 150;
 const RECREATION_AT: u64 = 2_320 + standby::STEP_COUNT;
 const PROTECTION_AT: u64 = RECREATION_AT + recreation::STEP_COUNT;
+const LIMITS_AT: u64 = PROTECTION_AT + protection::STEP_COUNT;
 const RELEASED_LEVELS: std::ops::RangeInclusive<u32> = 1..=15;
