@@ -177,6 +177,7 @@ impl Coordinator {
         let state_machine = state_machine.reporting_to(Arc::clone(&me.positions));
         let log_store = log_store.reporting_to(Arc::clone(&me.positions));
         let shared = state_machine.shared();
+        shared.keeps_topics.store(keeps_topics, std::sync::atomic::Ordering::Relaxed);
         if let Some(cluster) = shared.machine().state().cluster_id() {
             me.bind_to(cluster).map_err(CoordinatorError::Store)?;
         }
@@ -230,7 +231,6 @@ impl Coordinator {
             members: members.clone(),
             connections: Connections::new(sessions.clone(), stop.clone()),
             settings: Arc::new(settings),
-            keeps_topics,
             clock,
         };
         let peers = RaftPeers {

@@ -1,6 +1,7 @@
 //! The registries under openraft: applied, stored, fed to brokers, snapshotted (REPLICATION R2, R7, R8).
 
 use std::io::{self, Seek, SeekFrom};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, RwLockReadGuard};
 
 use futures_util::{Stream, TryStreamExt};
@@ -44,6 +45,8 @@ pub struct Shared {
     pub(crate) access_reports: Mutex<AccessReports>,
     stamps: Mutex<Stamps>,
     pub(crate) turns: super::turns::Turns,
+    /// This node's `delete.topic.enable` is false. Set before the node serves.
+    pub(crate) keeps_topics: AtomicBool,
     /// Set by the process that hosts this coordinator. Wrapped because this type was released as unwind safe.
     pub(crate) diagnostics: std::panic::AssertUnwindSafe<std::sync::OnceLock<Diagnostics>>,
 }
@@ -110,6 +113,7 @@ impl StateMachine {
                 access_reports: Default::default(),
                 stamps: Default::default(),
                 turns: Default::default(),
+                keeps_topics: Default::default(),
                 diagnostics: Default::default(),
                 machine: RwLock::new(machine),
                 feed,

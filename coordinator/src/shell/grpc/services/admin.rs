@@ -63,7 +63,7 @@ impl Admin for Services {
         let answer = async move {
             let DeleteTopicsRequest { topics } = request.into_inner();
             let named = topics.clone();
-            let (outcome, index) = if self.keeps_topics {
+            let (outcome, index) = if self.shared.keeps_topics.load(std::sync::atomic::Ordering::Relaxed) {
                 // Only the leader's file counts, as only the active controller's does in Kafka.
                 self.barrier().await?;
                 let message = format!("coordinator {} has delete.topic.enable=false", self.node_id);

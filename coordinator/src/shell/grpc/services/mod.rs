@@ -64,8 +64,6 @@ pub struct Services {
     pub members: Members,
     pub connections: Connections,
     pub settings: Arc<CoordinatorSettings>,
-    /// `delete.topic.enable` is false.
-    pub keeps_topics: bool,
     pub clock: Clock,
 }
 
