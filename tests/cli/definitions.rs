@@ -2,6 +2,8 @@
 
 use thalweg_tests::{Cli, Node};
 
+use crate::questions::on_terminal;
+
 const AUTHORIZER: [&str; 2] = ["authorizer.enable=true", "super.users=User:ANONYMOUS"];
 
 const SHOP: &str = "
@@ -63,9 +65,64 @@ fn nothing_changes_unless_the_whole_input_is_right() {
         ("log.retention.ms", "log.retension.ms", "log.retention.ms"),
         ("partitions: 2,", "partitions: 2, replicas: 3,", "all.yaml:11: "),
         ("partitions: 2,", "partitions: 11,", "limit shop"),
+        ("bytes: 1GiB", "min-replicas: 2", "would get 1 replicas, and needs at least 2"),
     ] {
         let ran = cli.run(&format!("definitions apply --yes {}", write(&cli, &SHOP.replace(right, wrong))));
         assert!(ran.code == 1 && ran.err.contains(expected), "{wrong}: {ran:?}");
+    }
+    assert_eq!(cli.ok("definitions export").out, before);
+}
+
+#[test]
+fn a_file_of_topics_is_checked_against_the_cluster_and_its_limits() {
+    let Some(node) = Node::own(&AUTHORIZER) else { return };
+    let cli = Cli::at(node.addr());
+    cli.ok(&format!("definitions apply {}", write(&cli, SHOP)));
+    cli.ok("topic create other");
+    let before = cli.ok("definitions export").out;
+    for (text, expected) in [
+        ("topics: {new: , other: {partitions: 2000000}}", "INVALID_PARTITIONS"),
+        ("topics: {shop.a: {partitions: 4}, shop.b: {partitions: 4}}", "limit shop"),
+    ] {
+        let ran = cli.run(&format!("definitions apply --yes {}", write(&cli, text)));
+        assert!(ran.code == 1 && ran.err.contains(expected), "{text}: {ran:?}");
+    }
+    assert_eq!(cli.ok("definitions export").out, before);
+}
+
+#[test]
+fn a_run_succeeds_if_another_made_its_changes_first() {
+    let Some(node) = Node::own(&AUTHORIZER) else { return };
+    let cli = Cli::at(node.addr());
+    cli.ok("topic create shop.orders");
+    for text in [SHOP, "managed: {prefixes: shop., users: ann}"] {
+        let words = format!("definitions apply {} --prune", write(&cli, text));
+        let (code, screen) = on_terminal(&node, &cli, &format!("\"$thalweg\" {words}"), &|| {
+            cli.ok(&format!("{words} --yes"));
+            "yes"
+        });
+        assert!(code == 0 && screen.contains("Type yes"), "{screen}");
+    }
+}
+
+#[test]
+fn a_missing_or_lost_right_on_a_topic_stops_the_run_before_its_first_change() {
+    let Some(node) = Node::own(&["authorizer.enable=true", "allow.everyone.if.no.acl.found=true"]) else { return };
+    let cli = Cli::at(node.addr());
+    let rights = "
+topics: {kept: }
+acls:
+- {principal: ANONYMOUS, operations: [alter, alter-configs], cluster: true}
+- {principal: ANONYMOUS, operations: [describe, describe-configs], topic: kept}
+";
+    cli.ok(&format!("definitions apply {}", write(&cli, rights)));
+    let before = cli.ok("definitions export").out;
+    for (text, expected) in [
+        ("managed: {prefixes: kept}\ntopics: {new: }", "needs Delete"),
+        ("teams: {a: {prefix: a., owners: ann}}\ntopics: {a.x: }", "would take Describe on Topic a.x"),
+    ] {
+        let ran = cli.run(&format!("definitions apply --prune --yes {}", write(&cli, text)));
+        assert!(ran.code == 1 && ran.err.contains(expected), "{text}: {ran:?}");
     }
     assert_eq!(cli.ok("definitions export").out, before);
 }

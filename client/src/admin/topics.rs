@@ -136,17 +136,24 @@ impl Admin {
     /// # Errors
     /// The topic does not exist or has as many already.
     pub async fn add_partitions(&self, topic: &str, count: i32) -> Result<()> {
+        self.request_partitions(topic, count, false).await?;
+        // This client's producers then use the new partitions at once. The change is made even if this fails.
+        let _ = self.client.topic_with_partition(topic, count - 1).await;
+        Ok(())
+    }
+
+    /// The request of [`Admin::add_partitions`], which the cluster can also only validate.
+    #[doc(hidden)]
+    pub async fn request_partitions(&self, topic: &str, count: i32, validate_only: bool) -> Result<()> {
         let request = CreatePartitionsRequest {
             topics: vec![CreatePartitionsTopic { name: topic.to_owned(), count, assignments: None }],
             timeout_ms: self.timeout_ms(),
-            validate_only: false,
+            validate_only,
         };
         let answer = self.change(&request, |response| Some(response.results.first()?.error_code)).await?;
         let result = answer.results.into_iter().find(|result| result.name == topic);
         let result = result.ok_or_else(|| missing("CreatePartitions", topic))?;
         self.check_topic(result.error_code, topic, result.error_message)?;
-        // This client's producers then use the new partitions at once. The change is made even if this fails.
-        let _ = self.client.topic_with_partition(topic, count - 1).await;
         Ok(())
     }
 

@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use thalweg_client::admin::quota::QuotaKey;
-use thalweg_client::admin::{Admin, ConfigResource};
+use thalweg_client::admin::{Admin, ConfigResource, TopicCreated};
 use thalweg_client::{Client, ClientError, NewTopic};
 use thalweg_common::password_file::{outer_spaces_warning, password_in};
 use thalweg_common::text::shell_word;
 use thalweg_model::ErrorCode;
-use thalweg_model::acl::Acl;
+use thalweg_model::acl::{Acl, ResourceType};
 use thalweg_proto::SECURITY_CHANGES_MAX;
 use tokio::time::{Instant, sleep};
 
 use super::current::Current;
 use super::plan::{Difference, compare};
 use super::step::{ChangeView, Step, config_changes};
-use super::{Definitions, Password, Topic, refusal, rights};
+use super::{Definitions, Password, Settings, Topic, refusal, rights};
 use crate::commands::Commands;
 use crate::configs::{ignored_warning, unit_warning};
 use crate::failure::{Failure, is_denial};
@@ -69,6 +69,7 @@ impl<'a> Plan<'a> {
                     rights::order(&caller, &mut steps);
                     let objections = rights::objections(&caller, &current.found.acls, &steps, options.is_preview);
                     errors.extend(objections);
+                    errors.extend(rights::hidden(&caller, &current.found.acls, &steps, wanted));
                 }
                 None => errors.push("the brokers are not Thalweg 0.7.0 or later; upgrade them".to_owned()),
             }
@@ -87,6 +88,9 @@ impl<'a> Plan<'a> {
             }
         }
         notes.extend(steps.iter().flat_map(warnings));
+        let added = steps.iter().filter_map(|step| if let Step::AddAcl(acl) = step { Some(acl.clone()) } else { None });
+        let added = Vec::from_iter(added);
+        notes.extend(acl::unread_groups(&client.admin(), &added).await);
 
         let mut plan = Plan { changes: Vec::new(), notes, steps, passwords, client, wanted, current, prunes };
         let examined = stream::iter(&plan.steps).map(|step| plan.examine(step, options.is_preview));
@@ -104,7 +108,7 @@ impl<'a> Plan<'a> {
     /// Validates a step, and returns its losses.
     async fn examine(&self, step: &Step, is_preview: bool) -> Result<Vec<LossView>, Failure> {
         let client = self.client;
-        match send(client, step, true).await {
+        match self.validate(step).await {
             Err(failure) if is_preview && failure.error_code().is_some_and(is_denial) => {}
             // The planner has checked the topic against the new limits.
             Err(failure) if failure.error_code() == Some(ErrorCode::PolicyViolation) && self.changes_limit_of(step) => {
@@ -128,8 +132,40 @@ impl<'a> Plan<'a> {
         }
     }
 
+    async fn validate(&self, step: &Step) -> Result<(), Failure> {
+        let admin = self.client.admin();
+        match step {
+            // Only the cluster knows its default number of replicas, and it does not know the new limits yet.
+            Step::CreateTopic(name, topic) => {
+                let Some(count) = create(&admin, name, topic, true).await?.replication_factor else { return Ok(()) };
+                let limits = self.wanted.limits.values().filter(|_| topic.replicas.is_none());
+                for limit in limits.filter(|limit| limit.prefixes.iter().any(|prefix| name.starts_with(prefix))) {
+                    if let Some(least) = limit.min_replicas.filter(|least| i32::from(count) < i32::from(*least)) {
+                        return Err(Failure::failed(format!(
+                            "topic {name} would get {count} replicas, and needs at least {least} under limit {}",
+                            limit.name
+                        )));
+                    }
+                }
+            }
+            Step::AddPartitions { topic, after, .. } => admin.request_partitions(topic, *after, true).await?,
+            Step::Configure { resource, before, after } => {
+                configure(self.client, resource, before, after, true).await?
+            }
+            Step::DeleteTopic(name) => {
+                let rights = admin.rights(ResourceType::Topic, std::slice::from_ref(name)).await?;
+                if rights.iter().any(|rights| rights.get("delete") == Some(&false)) {
+                    let failure = Failure::failed(format!("topic {name}: deleting it needs Delete on it"));
+                    return Err(failure.with_error_code(ErrorCode::TopicAuthorizationFailed));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     fn changes_limit_of(&self, step: &Step) -> bool {
-        let Step::CreateTopic(name, _) = step else { return false };
+        let (Step::CreateTopic(name, _) | Step::AddPartitions { topic: name, .. }) = step else { return false };
         let mut changed = self
             .steps
             .iter()
@@ -149,7 +185,12 @@ impl<'a> Plan<'a> {
         };
         let mut made_count = 0;
         for steps in self.steps.chunk_by(is_batch).flat_map(|steps| steps.chunks(SECURITY_CHANGES_MAX)) {
-            self.make(&admin, steps).await.map_err(|failure| self.stopped(made_count, &steps[0], failure))?;
+            match self.make(&admin, steps).await {
+                Err(failure) if !self.is_made(&steps[0]).await => {
+                    return Err(self.stopped(made_count, &steps[0], failure));
+                }
+                Ok(()) | Err(_) => {}
+            }
             made_count += steps.iter().filter(|step| !matches!(step, Step::SetPassword(_))).count();
         }
         self.await_visible().await?;
@@ -163,9 +204,28 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
+    /// Whether a step that failed is no longer needed, as when a second run was faster.
+    async fn is_made(&self, step: &Step) -> bool {
+        let admin = self.client.admin();
+        match step {
+            Step::CreateTopic(name, _) => {
+                let validated = create(&admin, name, &Topic::default(), true).await;
+                validated.is_err_and(|error| error.code() == Some(ErrorCode::TopicAlreadyExists))
+            }
+            Step::AddPartitions { topic, after, .. } => {
+                admin.topic(topic).await.is_ok_and(|now| now.partition_count() == *after)
+            }
+            Step::DeleteLimit(name) => {
+                limit::list(&admin).await.is_ok_and(|all| all.iter().all(|one| one.limit.name != *name))
+            }
+            _ => false,
+        }
+    }
+
     fn stopped(&self, made_count: usize, step: &Step, failure: Failure) -> Failure {
         let (total, subject) = (self.steps.len(), step.subject());
-        failure.at(&format!("made {made_count} of {total} changes, and another run continues with the rest; {subject}"))
+        let failure = if failure.message().contains(&subject) { failure } else { failure.at(&subject) };
+        failure.at(&format!("stopped after {made_count} of {total} changes, and another run continues with the rest"))
     }
 
     /// `steps` are one step, or ACLs that are all added or all deleted.
@@ -177,7 +237,10 @@ impl<'a> Plan<'a> {
             steps.iter().filter_map(acl).collect()
         };
         match &steps[0] {
-            step @ (Step::CreateTopic(..) | Step::Configure { .. }) => send(self.client, step, false).await?,
+            Step::CreateTopic(name, topic) => _ = create(admin, name, topic, false).await?,
+            Step::Configure { resource, before, after } => {
+                configure(self.client, resource, before, after, false).await?
+            }
             Step::SetLimit { after, .. } => drop(limit::set(admin, after).await?),
             Step::AddPartitions { topic, after, .. } => admin.add_partitions(topic, *after).await?,
             Step::SetQuota { entity, after, .. } => {
@@ -190,7 +253,10 @@ impl<'a> Plan<'a> {
             Step::DeleteUser(name) => drop(admin.delete_user(name).await?),
             Step::DeleteTopic(name) => match admin.topic(name).await {
                 Err(ClientError::UnknownTopic { .. }) => {}
-                Ok(now) if now.id == self.current.topics[name].id => admin.delete_topic(name).await?,
+                Ok(now) if now.id == self.current.topics[name].id => match admin.delete_topic(name).await {
+                    Err(ClientError::UnknownTopic { .. }) => {}
+                    deleted => deleted?,
+                },
                 Ok(_) => return Err(Failure::failed("it was deleted and created again meanwhile")),
                 Err(error) => return Err(error.into()),
             },
@@ -223,26 +289,29 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// The steps that the cluster can also only validate.
-async fn send(client: &Client, step: &Step, validate_only: bool) -> Result<(), Failure> {
-    match step {
-        Step::CreateTopic(name, Topic { partitions, replicas, config }) => {
-            let topic = NewTopic {
-                partition_count: *partitions,
-                replication_factor: *replicas,
-                configs: config.clone(),
-                validate_only,
-                ..NewTopic::new(name)
-            };
-            client.admin().create_topic(&topic).await?;
-        }
-        Step::Configure { resource: ConfigResource::AllBrokers, before, after } => {
-            broker::config::change(client, None, &config_changes(before, after), validate_only).await?;
-        }
-        Step::Configure { resource, before, after } => {
-            client.admin().alter_configs(resource, &config_changes(before, after), validate_only).await?;
-        }
-        _ => {}
+async fn create(admin: &Admin, name: &str, topic: &Topic, validate_only: bool) -> Result<TopicCreated, ClientError> {
+    let topic = NewTopic {
+        partition_count: topic.partitions,
+        replication_factor: topic.replicas,
+        configs: topic.config.clone(),
+        validate_only,
+        ..NewTopic::new(name)
+    };
+    admin.create_topic(&topic).await
+}
+
+async fn configure(
+    client: &Client,
+    resource: &ConfigResource,
+    before: &Settings,
+    after: &Settings,
+    validate_only: bool,
+) -> Result<(), Failure> {
+    let changes = config_changes(before, after);
+    if matches!(resource, ConfigResource::AllBrokers) {
+        broker::config::change(client, None, &changes, validate_only).await?;
+    } else {
+        client.admin().alter_configs(resource, &changes, validate_only).await?;
     }
     Ok(())
 }

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_client::admin::{ConfigResource, ConfigSource};
+use thalweg_client::admin::{Admin, ConfigResource, ConfigSource};
 use thalweg_client::link::catalog;
 use thalweg_client::{Client, ClientError, TopicInfo};
 use thalweg_model::ErrorCode;
-use thalweg_model::acl::AclFilter;
+use thalweg_model::acl::{AclFilter, CLUSTER_NAME, ResourceType};
 use thalweg_wire::messages::describe_configs::DescribeConfigsResourceResult;
 
 use super::{Definitions, Settings, Topic};
@@ -39,7 +39,7 @@ impl Current {
             let own = entries.filter(|entry| entry.source == ConfigSource::DynamicDefaultBroker);
             found.cluster = own.filter_map(|entry| Some((entry.name, entry.value?))).collect();
         }
-        if has_prefixes || !wanted.limits.is_empty() {
+        if has_prefixes || !wanted.limits.is_empty() || (!wanted.topics.is_empty() && sees_limits(&admin).await?) {
             found.limits =
                 limit::list(&admin).await?.into_iter().map(|one| (one.limit.name.clone(), one.limit)).collect();
         }
@@ -59,6 +59,12 @@ impl Current {
         }
         Ok(current)
     }
+}
+
+/// Asks first, because a denial would be logged.
+async fn sees_limits(admin: &Admin) -> Result<bool, Failure> {
+    let rights = admin.rights(ResourceType::Cluster, &[CLUSTER_NAME.to_owned()]).await?;
+    Ok(rights.iter().any(|rights| rights.get("describe_configs") == Some(&true)))
 }
 
 async fn topics(

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_common::text::shell_word;
 use thalweg_model::acl::Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
 use thalweg_model::acl::ResourceType::{Cluster, Group, Topic};
 use thalweg_model::acl::{Acl, CLUSTER_NAME, Hosts, Operation, Permission, ResourceType};
 use thalweg_wire::access::CallerReport;
 
+use super::Definitions;
 use super::step::Step;
 
 /// Puts the user's own new permissions first: the first ACL of a resource can close it to everyone else.
@@ -61,13 +63,44 @@ pub(super) fn objections(
     for right @ (operation, kind, _) in RIGHTS {
         if allows(caller, before, right) && !allows(caller, &after, right) {
             let resource = if kind == Cluster { "the cluster".to_owned() } else { format!("{kind} '*'") };
-            found.insert(format!(
-                "this would take {operation} on {resource} from {own}, which runs the command; keep that right in the files, or \
-                 run it as another user"
-            ));
+            found.insert(taken(caller, operation, &resource));
         }
     }
     found.into_iter().collect()
+}
+
+/// Objects if the next run could no longer read a topic or a group of the files.
+pub(super) fn hidden(
+    caller: &CallerReport,
+    before: &BTreeSet<Acl>,
+    steps: &[Step],
+    wanted: &Definitions,
+) -> Option<String> {
+    let mut after = before.clone();
+    for step in steps {
+        if let Step::AddAcl(acl) = step {
+            after.insert(acl.clone());
+        } else if let Step::DeleteAcl(acl) = step {
+            after.remove(acl);
+        }
+    }
+    if after == *before {
+        return None;
+    }
+    let topics =
+        wanted.topics.keys().flat_map(|name| [Describe, DescribeConfigs].map(|one| (one, Topic, name.as_str())));
+    let mut rights = topics.chain(wanted.groups.keys().map(|id| (DescribeConfigs, Group, id.as_str())));
+    let (operation, kind, name) =
+        rights.find(|right| allows(caller, before, *right) && !allows(caller, &after, *right))?;
+    Some(taken(caller, operation, &format!("{kind} {}", shell_word(name))))
+}
+
+fn taken(caller: &CallerReport, operation: Operation, resource: &str) -> String {
+    format!(
+        "this would take {operation} on {resource} from {}, which runs the command; keep that right in the files, or run \
+         it as another user",
+        caller.principal
+    )
 }
 
 /// The broker's decision, for the operations of [`RIGHTS`].

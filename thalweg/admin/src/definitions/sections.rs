@@ -1,5 +1,6 @@
 //! Reads the sections of a file into definitions, with every check that needs no cluster.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
@@ -22,6 +23,8 @@ use crate::user;
 pub(super) struct Reader {
     found: Definitions,
     teams: Vec<Team>,
+    /// The topics by their names in metrics, which the cluster keeps distinct.
+    metric_names: BTreeMap<String, String>,
     file: PathBuf,
     errors: Vec<String>,
 }
@@ -29,6 +32,10 @@ pub(super) struct Reader {
 impl Reader {
     pub fn add(&mut self, file: &Path, text: &str) {
         self.file = file.to_owned();
+        // A failed export leaves such a file, which would pass every check.
+        if text.trim().is_empty() {
+            return self.note(fault(1, "the file is empty; delete it, or write a comment into it"));
+        }
         let read = yaml::parse(text).and_then(|documents| documents.iter().try_for_each(|one| self.document(one)));
         self.note(read);
     }
@@ -127,6 +134,9 @@ impl Reader {
         TopicName::check(name).or_else(|error| fault(*line, format!("{}: {error}", shell_word(name))))?;
         let subject = format!("topic {name}");
         self.claim(subject.clone(), *line)?;
+        if let Some(other) = self.metric_names.insert(name.replace('.', "_"), name.clone()) {
+            return fault(*line, format!("{subject} differs from topic {other} only by '.' and '_'; rename one"));
+        }
         let [partitions, replicas, config] = value.fields(["partitions", "replicas", "config"])?;
         let config = self.settings(&subject, config, |key| {
             let is_known = topic_config::key(key).is_some() || topic_config::is_unlisted(key);
@@ -265,7 +275,7 @@ impl Reader {
         if quota::check_new(&entity).is_err() {
             return fault(
                 node.line,
-                "write a name without User: and *; for all, use `default-user: true` or `default-client-id: true`",
+                "write a name without User:, Group: and *; for all, use `default-user: true` or `default-client-id: true`",
             );
         }
         self.claim(format!("quota of {entity}"), node.line)?;

@@ -9,7 +9,7 @@ use super::{Definitions, export, rights};
 
 fn read(text: &str) -> Result<Definitions, String> {
     let mut reader = Reader::default();
-    reader.add("a.yaml".as_ref(), text);
+    reader.add("a.yaml".as_ref(), if text.is_empty() { "# nothing" } else { text });
     reader.finish().map_err(|errors| errors.join("\n"))
 }
 
@@ -50,6 +50,9 @@ fn an_error_names_its_line_and_its_cause() {
         ("topics:\n  a:\n    config:\n      retention.hours: 3", "a.yaml:4: unknown topic configuration"),
         ("topics:\n  a:\n    config:\n      retention.ms:\n  b:", "a.yaml:4: a value is missing"),
         ("topics:\n  a: {config: {retention.ms: 1 month}}", "a.yaml:2: invalid value '1 month'"),
+        (" \n", "a.yaml:1: the file is empty"),
+        ("topics:\n  a.b:\n  a_b:", "a.yaml:3: topic a_b differs from topic a.b only by"),
+        ("teams:\n  a:\n    prefix:\u{a0}a.\n    owners: [b]", "no-break space"),
         ("topics:\n\ta:", "a.yaml:2: the line is indented with a tab"),
         ("topics:\n  a:\n    partitions:3", "a.yaml:3: expected lines of the form"),
         ("topics:\n  a:\n  a:", "a.yaml:3: a is given twice"),
@@ -64,6 +67,7 @@ fn an_error_names_its_line_and_its_cause() {
             "teams:\n  a: {prefix: a., readers: x, quota: {fetch: 1}}\n  b: {prefix: b., readers: x, quota: {fetch: 2}}",
             "another quota",
         ),
+        ("teams:\n  a: {prefix: a., readers: 'Group:x', quota: {fetch: 1}}", "applies to named users"),
     ] {
         let message = read(text).unwrap_err();
         assert!(message.contains(expected), "{text}\n{message}");
@@ -175,8 +179,10 @@ fn a_plan_cannot_lock_its_own_user_out() {
     };
     let is_refused = |wanted: &str, found: &str| {
         let current = cluster(found);
-        let steps = compare(&read(wanted).unwrap(), &current, true).steps;
-        !rights::objections(&caller, &current.found.acls, &steps, false).is_empty()
+        let (wanted, acls) = (read(wanted).unwrap(), &current.found.acls);
+        let steps = compare(&wanted, &current, true).steps;
+        !rights::objections(&caller, acls, &steps, false).is_empty()
+            || rights::hidden(&caller, acls, &steps, &wanted).is_some()
     };
     let found = "users: {ci: }\nacls: [{principal: ci, operations: all, cluster: true}]";
     let instead = |acl: &str| format!("managed: {{prefixes: '*'}}\nacls: [{{operations: all, cluster: true, {acl}}}]");
@@ -188,4 +194,6 @@ fn a_plan_cannot_lock_its_own_user_out() {
     assert!(is_refused("acls: [{principal: '*', operations: alter, cluster: true, deny: true}]", found));
     assert!(is_refused("managed: {users: '*'}", found));
     assert!(!is_refused("teams: {a: {prefix: a., owners: ann}}", found));
+    assert!(is_refused("teams: {a: {prefix: a., owners: ann}}\ntopics: {a.x: }", found), "the topic would close");
+    assert!(!is_refused("teams: {a: {prefix: a., owners: [ann, ci]}}\ntopics: {a.x: }", found));
 }

@@ -108,6 +108,14 @@ fn check_indentation(text: &str) -> Checked<()> {
 
 /// Does not quote the line, which may hold a password.
 fn syntax_fault(text: &str, line: usize, cause: &str) -> Fault {
+    // Such a space after a colon fails only at the next line.
+    let near = (1..).zip(text.lines()).take(line).skip(line.saturating_sub(2));
+    if let Some((line, _)) = near.filter(|(_, text)| text.contains(|c: char| c.is_whitespace() && !c.is_ascii())).last()
+    {
+        let message =
+            format!("this is not valid YAML: {cause}; the line has a special space, such as a no-break space");
+        return Fault { line, message };
+    }
     let has_star = text.lines().nth(line.saturating_sub(1)).is_some_and(|text| text.contains('*'));
     let remedy = if has_star { "; put a value that starts with * in quotes" } else { "" };
     Fault { line, message: format!("this is not valid YAML: {cause}{remedy}") }
