@@ -139,7 +139,10 @@ impl Upstream {
             let security = transport.clone().sasl(mechanism, user, password);
             match self.dial(&addresses, security.clone()).await {
                 Ok(client) => {
-                    return Ok((Login { user: user.to_owned(), groups: None, mechanism, security, is_current }, client));
+                    return Ok((
+                        Login { user: user.to_owned(), groups: None, mechanism, security, is_current },
+                        client,
+                    ));
                 }
                 Err(error) if error.code() == Some(ErrorCode::SaslAuthenticationFailed) => is_refused = true,
                 Err(error) if error.code() == Some(ErrorCode::UnsupportedSaslMechanism) => {}
