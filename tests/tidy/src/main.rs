@@ -262,7 +262,8 @@ mod tests {
     fn only_the_command_line_parses_arguments_and_prints() {
         let text = "use clap::Args;\nfn f() { eprintln!(); std::io::stdout(); }\n";
         assert_eq!(breaches("thalweg/admin/src/txn.rs", text).len(), 3);
-        assert_eq!(breaches("thalweg/cli/src/txn/list.rs", text), [""; 0]);
+        assert_eq!(breaches("thalweg/cli/src/txn/list.rs", text).len(), 1);
+        assert_eq!(breaches(COMMAND_OUTPUT, text), [""; 0]);
     }
 
     #[test]
