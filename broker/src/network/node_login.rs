@@ -52,7 +52,12 @@ impl NodeLogin {
                 services.metrics.logins_failed.inc();
                 if let Some(count) = self.log_limit.admit(services.clock.mono()) {
                     let skipped_count = (count > 0).then_some(count);
-                    warn!(target: "audit", event = "login_failed", %peer, %listener, mechanism, skipped_count, %cause);
+                    // A removed broker's followers reconnect until it learns of its removal.
+                    if cause.kind() == ErrorKind::PermissionDenied && self.tls.has_recent_revocation() {
+                        info!(target: "audit", event = "login_failed", %peer, %listener, mechanism, skipped_count, %cause);
+                    } else {
+                        warn!(target: "audit", event = "login_failed", %peer, %listener, mechanism, skipped_count, %cause);
+                    }
                 }
             }
         }

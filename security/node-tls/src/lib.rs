@@ -9,7 +9,7 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
@@ -33,6 +33,8 @@ pub struct NodeTls {
     rejected: RwLock<Option<PathBuf>>,
     /// By role: holders that enrolled up to this Unix time in milliseconds have lost it.
     revocations: watch::Sender<BTreeMap<String, i64>>,
+    /// When this process learned of the last one.
+    revoked_at: RwLock<Option<Instant>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +60,14 @@ impl NodeTls {
     /// `lifetime` is that of the certificates that this node issues.
     pub fn new(mode: Mode, lifetime: Duration, keys: Keys) -> Arc<NodeTls> {
         let keys = RwLock::new(Arc::new(keys));
-        Arc::new(NodeTls { mode, lifetime, keys, rejected: RwLock::default(), revocations: watch::Sender::default() })
+        Arc::new(NodeTls {
+            mode,
+            lifetime,
+            keys,
+            rejected: RwLock::default(),
+            revocations: watch::Sender::default(),
+            revoked_at: RwLock::default(),
+        })
     }
 
     /// For a process that only dials.
@@ -108,8 +117,17 @@ impl NodeTls {
                     has_changed = true;
                 }
             }
+            if has_changed {
+                *self.revoked_at.write() = Some(Instant::now());
+            }
             has_changed
         });
+    }
+
+    /// Whether the holder of a revoked certificate may not have learned of that yet.
+    #[doc(hidden)]
+    pub fn has_recent_revocation(&self) -> bool {
+        self.revoked_at.read().is_some_and(|time| time.elapsed() < Duration::from_secs(30))
     }
 
     /// Removes the revoked roles from `subject` and returns them.

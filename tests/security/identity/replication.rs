@@ -101,6 +101,7 @@ fn only_its_own_certificate_lets_a_broker_follow_and_a_removal_closes_its_connec
     until("the feed ends", || grpc::next(&mut feed).is_none());
     assert!(matches!(fetching.read(&mut [0]).map_err(|error| error.kind()), Ok(0) | Err(ErrorKind::UnexpectedEof)));
     fetch_as_2(&mut connect(&first, &own)).unwrap_err();
+    first.until_logged("INFO audit: event=\"login_failed\"");
     assert_eq!(caller.code(&first, "Registry/Feed", subscription), Code::PermissionDenied);
     assert_eq!(caller.code(&first, "Certificates/Renew", Vec::new()), Code::PermissionDenied);
     second.spawn("--roles broker");
