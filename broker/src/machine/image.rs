@@ -112,6 +112,18 @@ pub struct BrokerImage {
     pub draining: bool,
 }
 
+impl BrokerImage {
+    /// Whether the broker may lead and join an ISR: it is neither fenced nor shutting down.
+    pub(crate) fn is_eligible(&self) -> bool {
+        !self.fenced && !self.shutting_down
+    }
+
+    /// Whether an operator has closed the broker to new replicas: it is cordoned or draining.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.cordoned || self.draining
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     pub listener: String,

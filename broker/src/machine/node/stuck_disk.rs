@@ -54,7 +54,7 @@ impl Standing {
     pub fn of(image: &Image, own: NodeId) -> Standing {
         let is_live = |id: &NodeId| {
             let broker = image.brokers.get(id).filter(|_| *id != own);
-            broker.is_some_and(|broker| !broker.fenced && !broker.shutting_down)
+            broker.is_some_and(|broker| broker.is_eligible())
         };
         let partitions = image.topics().flat_map(|topic| topic.partitions.values());
         let mut led = partitions.filter(|partition| partition.leader == Some(own)).peekable();

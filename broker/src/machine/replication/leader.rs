@@ -436,7 +436,7 @@ impl Leader {
         let fetched = self.followers.get(&id)?.fetched?;
         let broker = by.brokers.get(&id)?;
         let is_same_epoch = broker.epoch == fetched.broker_epoch || mutant!("broker-epoch-at-join");
-        let is_eligible = !broker.fenced && !broker.shutting_down && is_same_epoch;
+        let is_eligible = broker.is_eligible() && is_same_epoch;
         let has_committed = fetched.counted >= high_watermark || mutant!("watermark-at-join");
         let has_all = has_committed && (fetched.counted >= self.epoch_start_offset || mutant!("epoch-start-at-join"));
         (is_eligible && has_all).then_some(fetched.broker_epoch)

@@ -343,7 +343,7 @@ impl Reader<'_> {
 
         let image = self.manager.image();
         let is_in_rack = |id: &NodeId| {
-            let broker = image.brokers.get(id).filter(|broker| !broker.fenced && !broker.shutting_down);
+            let broker = image.brokers.get(id).filter(|broker| broker.is_eligible());
             broker.is_some_and(|broker| broker.rack.as_deref() == Some(rack))
         };
         if is_in_rack(&self.manager.node_id()) {

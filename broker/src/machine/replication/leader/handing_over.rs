@@ -144,7 +144,7 @@ impl Leader {
     }
 
     pub(super) fn eligible(&self, id: NodeId, by: Judgement<'_>) -> Option<IsrMember> {
-        let broker = by.brokers.get(&id).filter(|broker| !broker.fenced && !broker.shutting_down)?;
+        let broker = by.brokers.get(&id).filter(|broker| broker.is_eligible())?;
         (id != self.node).then_some(IsrMember { id, broker_epoch: broker.epoch })
     }
 }

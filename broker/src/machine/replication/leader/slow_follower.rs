@@ -77,7 +77,7 @@ impl Leader {
     pub(super) fn spared_follower(&self, log_end_offset: Offset, by: Judgement<'_>) -> Option<NodeId> {
         let excluded = self.exclusion.filter(|exclusion| !exclusion.has_lagged)?.id;
         let stays = |id: NodeId| {
-            by.brokers.get(&id).is_some_and(|broker| !broker.fenced && !broker.shutting_down)
+            by.brokers.get(&id).is_some_and(|broker| broker.is_eligible())
                 && !self.removing.contains(&id)
                 && (id == self.node || !self.lags(id, log_end_offset, by))
         };
