@@ -34,7 +34,7 @@ pub enum OpenError {
     /// The replica leaves the ISR and fetches again (REPLICATION G4).
     #[error("{path} is corrupt at byte {position} (offset {offset}): {detail}")]
     Corrupt { path: PathBuf, position: u64, offset: Offset, detail: &'static str },
-    #[error("{partition} holds topic id {found}, not {expected}: it belongs to another life of the topic")]
+    #[error("{partition} holds topic id {found}, not {expected}: it belongs to another topic of the same name")]
     OtherTopicId { partition: TopicPartition, found: TopicId, expected: TopicId },
     #[error("{partition} exists already")]
     Exists { partition: TopicPartition },

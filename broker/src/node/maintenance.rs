@@ -95,7 +95,7 @@ pub async fn run(
                     if !is_noted && is_counted_on(&services) {
                         // A restart would forget the failure, and claim records that the disk does not have (B2).
                         if let Some(lasted_seconds) = unreported.failed() {
-                            error!(lasted_seconds, "no log directory works, and neither they nor the coordinator have been told; staying until then");
+                            error!(lasted_seconds, "no log directory works, and the failure is recorded neither on a disk nor by the coordinator; the node stops when it is");
                         }
                         continue;
                     }

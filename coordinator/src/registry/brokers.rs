@@ -75,7 +75,7 @@ pub(crate) fn register_broker(
     if let Some(stored) = stored.filter(|stored| is_same_storage(stored, request) || mutant!("lives-per-storage")) {
         if request.incarnation < stored.incarnation && !mutant!("incarnation-order") {
             let message = format!(
-                "broker {id} has registered its life number {} already, this is number {}: its directories are an older copy; \
+                "broker {id} has already registered incarnation {}, and this is incarnation {}: its directories are an older copy; \
                  start it with the present ones. If those are lost, keep these elsewhere and start with new directories: they may \
                  hold the only copy of a partition",
                 stored.incarnation, request.incarnation
@@ -85,7 +85,7 @@ pub(crate) fn register_broker(
         let is_other = !stored.process_id.is_empty() && stored.process_id != request.process_id;
         if request.incarnation == stored.incarnation && is_other {
             let message = format!(
-                "another process has registered life number {} of broker {id}: its directories and these are copies of each \
+                "another process has registered incarnation {} of broker {id}: its directories and these are copies of each \
                  other; use the directories of that process. A second broker needs new directories and an id of its own",
                 stored.incarnation
             );

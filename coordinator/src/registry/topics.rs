@@ -223,7 +223,8 @@ fn plan(
         return Err(error(ErrorCode::TopicAlreadyExists, format!("topic '{name}' exists already")));
     }
     if let Some(other) = colliding(state, created, name.as_str()) {
-        let message = format!("topic '{name}' would be told from '{other}' only by '.' and '_', which metrics cannot");
+        let message =
+            format!("topic '{name}' differs from '{other}' only by '.' and '_', which metrics cannot distinguish");
         return Err(error(ErrorCode::InvalidTopicException, message));
     }
     let config = check_configs(state, &topic.configs)?;

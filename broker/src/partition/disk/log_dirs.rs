@@ -183,7 +183,7 @@ impl LogDirs {
                 dir.doubt();
             }
             if dir.is_doubtful() {
-                warn!(dir = %dir.path().display(), "the disk failed in an earlier life; unflushed records are written anew");
+                warn!(dir = %dir.path().display(), "the disk failed in an earlier run; unflushed records are written again");
             }
         }
         let loads = dirs.iter().map(|_| AtomicUsize::new(0)).collect();
@@ -223,7 +223,7 @@ impl LogDirs {
     pub fn forget_failures(&self) {
         for dir in &self.dirs {
             if let Err(error) = dir.forget_failures() {
-                warn!(%error, dir = %dir.path().display(), "the next life will hear of an old failure again");
+                warn!(%error, dir = %dir.path().display(), "cannot clear an old failure; the next start will report it again");
             }
         }
     }
