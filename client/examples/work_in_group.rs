@@ -23,10 +23,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
         return Err("work_in_group BROKERS TOPIC GROUP".into());
     };
     let client = Client::connect(ClientConfig::new(&brokers).client_id("work-in-group")).await?;
-    let (told, mut changes) = tokio::sync::mpsc::unbounded_channel();
+    let (sender, mut changes) = tokio::sync::mpsc::unbounded_channel();
     let listener = move |change: &Rebalance| {
         // The worker may be gone already when the last partitions are given up.
-        let _ = told.send(format!("{change:?}"));
+        let _ = sender.send(format!("{change:?}"));
     };
     let mut consumer = Consumer::new(
         &client,

@@ -55,12 +55,12 @@ fn lines_written_by_one_example_are_worked_on_once_by_a_group_of_another() {
 fn a_topic_is_looked_after_from_its_creation_to_its_end() {
     let target = target();
     let topic = unique("measurements");
-    let told = example("look_after_topic", target.addr(), &[&topic], "");
+    let output = example("look_after_topic", target.addr(), &[&topic], "");
     let expected = format!(
         "created with 2 partitions\nretention.ms is 3600000\nthe first record of minute 7 or later has offset 7\n\
          {topic}-readers goes on at 4\nthe log now starts at 5\ndeleted\n"
     );
-    assert_eq!(told, expected);
+    assert_eq!(output, expected);
 }
 
 /// Goal: a second run copies only what the first has not. Method: new lines between the runs.

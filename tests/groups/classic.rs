@@ -65,7 +65,6 @@ fn a_dynamic_member_gets_its_id_in_a_round_of_its_own_from_v4() {
     }
 }
 
-/// What a join may not be.
 #[test]
 fn a_malformed_join_is_refused() {
     let target = target();

@@ -51,7 +51,7 @@ fn too_many_partitions_and_connections_leave_the_others_working() {
     let mut open = Vec::new();
     while let Some(conn) = served(node.addr()) {
         open.push(conn);
-        assert!(open.len() < FILES as usize, "all were let in");
+        assert!(open.len() < FILES as usize, "all connections were accepted");
     }
     drop(open);
     until_some("the files of closed connections are free", || served(node.addr()));

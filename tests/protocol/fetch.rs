@@ -548,8 +548,8 @@ fn a_recreated_topic_is_not_read_under_its_old_id() {
         let codes: Vec<i16> = answer.responses.iter().flat_map(|t| &t.partitions).map(|p| p.error_code).collect();
         assert_eq!(answer.error_code, 0);
         // Kafka may not have caught up with the deletion here and say 3, which sends clients for metadata too.
-        let told = codes.iter().all(|code| gone.contains(code) || target.is_kafka() && *code == 3);
-        assert!(told && codes.len() == 1, "{codes:?}");
+        let is_gone = codes.iter().all(|code| gone.contains(code) || target.is_kafka() && *code == 3);
+        assert!(is_gone && codes.len() == 1, "{codes:?}");
     }
 }
 

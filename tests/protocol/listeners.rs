@@ -60,8 +60,8 @@ fn each_listener_tells_the_addresses_of_its_own_of_every_broker() {
     let [rpc, in1, in2, in3, out1, out2, h1, h2, h3] = std::array::from_fn(|_| free_addr());
     let named = |addr: &str| addr.replace("127.0.0.1", "localhost");
     let flags = |inner: &str, outer: &str, http: &str| {
-        let told = named(outer);
-        format!("--listen internal://{inner},host://{outer} --advertised host://{told} --http {http}")
+        let advertised = named(outer);
+        format!("--listen internal://{inner},host://{outer} --advertised host://{advertised} --http {http}")
     };
     let first = format!("{} --coordinator-listen {rpc} --broker-id 1", flags(&in1, &out1, &h1));
     let _one = Running::start(tethered(binary()), &dir.path().join("1"), &first);
@@ -71,12 +71,12 @@ fn each_listener_tells_the_addresses_of_its_own_of_every_broker() {
     if kcat(&["-V"]).is_none() {
         return;
     }
-    for (through, told) in [(&in2, [in1.clone(), in2.clone()]), (&named(&out1), [named(&out1), named(&out2)])] {
-        let told = BTreeSet::from(told);
+    for (through, advertised) in [(&in2, [in1.clone(), in2.clone()]), (&named(&out1), [named(&out1), named(&out2)])] {
+        let advertised = BTreeSet::from(advertised);
         until_value(
             "the listener's addresses",
             || brokers(kcat(&["-L", "-J", "-b", through]).expect("there is a kcat")),
-            |found| *found == told,
+            |found| *found == advertised,
         );
     }
     // An address counts as dead after 2 s, which a busy machine may take.

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_packed_comes_out_again() {
+    fn compression_round_trips() {
         for codec in Compression::ALL {
             for length in [0, 1, 100, 32 << 10, (32 << 10) + 1, 64 << 10, 300_000] {
                 let data = text(length);

@@ -45,16 +45,16 @@ impl Admin {
         };
         let answer = self.change(&request, |response| Some(response.error_code)).await?;
         ClientError::check(answer.error_code, || "moving partitions".to_owned(), answer.error_message)?;
-        let mut told = BTreeMap::new();
+        let mut results = BTreeMap::new();
         for topic in answer.responses {
             for partition in topic.partitions {
                 let tp = topic_partition(&topic.name, partition.partition_index)?;
                 let subject = || format!("partition {tp}");
                 let result = ClientError::check(partition.error_code, subject, partition.error_message);
-                told.insert(tp, result);
+                results.insert(tp, result);
             }
         }
-        Ok(told)
+        Ok(results)
     }
 
     /// Every move under way.

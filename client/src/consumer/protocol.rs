@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_member_held_reads_back_and_without_a_generation_too() {
+    fn held_partitions_round_trip_with_and_without_a_generation() {
         let held = Held { partitions: [("t".to_owned(), vec![0, 3])].into(), generation_id: 4 };
         let bytes = held.encode();
         assert_eq!(Held::decode(bytes.clone()), Ok(held.clone()));

@@ -109,8 +109,8 @@ impl Coordinator {
             Subscription::default()
         });
         if assignor == Assignor::Sticky {
-            let told = subscription.user_data.take().map(Held::decode).and_then(Result::ok).unwrap_or_default();
-            (subscription.owned, subscription.generation_id) = (told.partitions, told.generation_id);
+            let held = subscription.user_data.take().map(Held::decode).and_then(Result::ok).unwrap_or_default();
+            (subscription.owned, subscription.generation_id) = (held.partitions, held.generation_id);
         }
         (member.member_id, Member { group_instance_id: member.group_instance_id, subscription })
     }

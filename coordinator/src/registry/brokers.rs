@@ -72,7 +72,9 @@ pub(crate) fn register_broker(
     let stored = state.broker(id);
     // Incarnation numbers are stored in the log directories. Those of other directories, such as a replaced disk's, are
     // not comparable with this one.
-    if let Some(stored) = stored.filter(|stored| is_same_storage(stored, request) || mutant!("lives-per-storage")) {
+    if let Some(stored) =
+        stored.filter(|stored| is_same_storage(stored, request) || mutant!("incarnations-per-storage"))
+    {
         if request.incarnation < stored.incarnation && !mutant!("incarnation-order") {
             let message = format!(
                 "broker {id} has already registered incarnation {}, and this is incarnation {}: its directories are an older copy; \

@@ -28,7 +28,7 @@ pub(crate) fn elect_leaders(state: &State, context: &Context, request: &ElectLea
     let mut records = Vec::new();
     if request.all {
         for (topic, index, partition) in state.unpreferred_partitions() {
-            let told = match decide(state, context, election, topic, partition) {
+            let outcome = match decide(state, context, election, topic, partition) {
                 Ok(next) => {
                     records.extend(election_records(state, topic, index, &next));
                     ok()
@@ -36,7 +36,7 @@ pub(crate) fn elect_leaders(state: &State, context: &Context, request: &ElectLea
                 Err(refused) if refused.code == i32::from(ErrorCode::ElectionNotNeeded.code()) => continue,
                 Err(refused) => refused,
             };
-            results.push(elected(state.topic_name(topic).unwrap_or_default(), index, told));
+            results.push(elected(state.topic_name(topic).unwrap_or_default(), index, outcome));
         }
         return (Outcome::ElectedLeaders(results), records);
     }
@@ -58,14 +58,14 @@ pub(crate) fn elect_leaders(state: &State, context: &Context, request: &ElectLea
                     Err(error(ErrorCode::UnknownTopicOrPartition, message))
                 }
             };
-            let told = match result {
+            let outcome = match result {
                 Ok((topic, next)) => {
                     records.extend(election_records(state, topic, *index, &next));
                     ok()
                 }
                 Err(refused) => refused,
             };
-            results.push(elected(&named.topic, *index, told));
+            results.push(elected(&named.topic, *index, outcome));
         }
     }
     (Outcome::ElectedLeaders(results), records)

@@ -244,8 +244,8 @@ fn an_invalid_reassignment_is_refused_and_changes_nothing() {
         (&[1, 2, -1], false, 39, "not registered"),
         (&[1, 2], true, 38, "the number is to stay"),
     ] {
-        let (told, message) = world.reassign(replicas, false, is_fixed);
-        assert_eq!(told, code, "{replicas:?}: {message}");
+        let (answered, message) = world.reassign(replicas, false, is_fixed);
+        assert_eq!(answered, code, "{replicas:?}: {message}");
         assert!(message.contains(reason), "{message}");
     }
     let named = |topic: &str, partition| Reassignment { topic: topic.into(), partition, ..Reassignment::default() };

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_kafka_writes_is_read() {
+    fn a_file_written_by_kafka_is_read() {
         let text = b"#\n#Mon Nov 30 08:00:00 UTC 2026\ncluster.id=Nk018hRAQFytWskYqtQduw\ndirectory.id=Yb6Dw3bRTlyOFbC0JGcrEQ\nnode.id=1\nversion=1\n";
         let meta = MetaProperties::parse(text).unwrap();
         assert_eq!((meta.cluster_id.as_str(), meta.node_id), ("Nk018hRAQFytWskYqtQduw", NodeId(1)));

@@ -12,7 +12,7 @@ use thalweg_world::disk::{Disk, Fault, OpenMode, Operation, SimDisk, Survival};
 use crate::support::*;
 
 #[test]
-fn what_is_appended_is_read_across_segments() {
+fn appended_batches_are_read_across_segments() {
     let (_disk, _dir, mut log) = new_log(small_config());
     let mut expected = Vec::new();
     for i in 0..40 {

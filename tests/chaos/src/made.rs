@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_as_text_reads_back_the_same() {
+    fn the_text_form_round_trips() {
         let mut events: Vec<Event> = good(20).into_iter().flat_map(|c| c.events).map(|(_, event)| event).collect();
         events.extend([
             Event::Ok { at: 1, value: 2, partition: 3, offset: None },

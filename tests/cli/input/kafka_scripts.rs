@@ -230,7 +230,7 @@ fn commands_in_a_container_reach_its_node_and_take_only_its_zookeeper_for_it() {
 }
 
 #[test]
-fn what_is_not_supported_is_refused_without_showing_a_password() {
+fn unsupported_input_is_refused_without_showing_a_password() {
     let Some(scripts) = Scripts::start(&[]) else { return };
     for (line, text) in [
         ("console-consumer AT --topic t --formatter a.Formatter", "`thalweg topic consume TOPIC`"),

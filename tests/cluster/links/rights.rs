@@ -36,7 +36,7 @@ fn acls_are_narrowed_to_the_copied_names_unless_wide_ones_are_asked_for() {
 }
 
 #[test]
-fn what_has_moved_keeps_its_rights_and_a_finished_link_does_nothing() {
+fn moved_resources_keep_their_rights_and_a_finished_link_does_nothing() {
     let pair = Pair::start_with(&AUTHORIZER, &AUTHORIZER);
     pair.old.ok("topic create orders returns");
     pair.new.ok("topic create payroll");

@@ -8,7 +8,7 @@ use crate::data::{FIFTH, FOURTH, THIRD};
 
 /// Method: the source is upgraded first, and gets a schema and settings that level 12 cannot copy.
 #[test]
-fn what_awaits_finalize_is_a_warning_until_it_is_copied() {
+fn an_item_that_awaits_finalize_is_a_warning_until_it_is_copied() {
     let (mut standby, address) = (Released::unpack(THIRD, "one-node-stopped"), free_addr());
     standby.expected["link_source"].as_array_mut().unwrap().push(format!("--schema-registry={address}").into());
     standby.start();

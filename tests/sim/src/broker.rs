@@ -381,12 +381,12 @@ impl World {
     fn registered(&mut self, broker: usize, answer: &v1::RegisterBrokerResponse) {
         let this = &mut self.brokers[broker];
         let Some(process) = &mut this.process else { return };
-        let told = code(answer.error.as_ref());
-        if told == ErrorCode::StaleBrokerEpoch {
+        let error_code = code(answer.error.as_ref());
+        if error_code == ErrorCode::StaleBrokerEpoch {
             // A new disk learns whose place it takes.
             process.request.metadata_index = process.request.metadata_index.max(answer.index);
         }
-        if process.lease.epoch().is_some() || told != ErrorCode::None {
+        if process.lease.epoch().is_some() || error_code != ErrorCode::None {
             return;
         }
         process.lease.registered(BrokerEpoch(answer.broker_epoch));

@@ -332,7 +332,7 @@ impl World {
         leader.filter(|_| epoch >= *known)
     }
 
-    /// What some broker that runs thinks of a partition; old news, often.
+    /// A partition's leader and epoch according to one running broker, which may be stale.
     fn ask_registration(&mut self, partition: usize) -> Option<(Option<usize>, LeaderEpoch)> {
         let broker = self.rng.index(self.brokers.len());
         let process = self.brokers[broker].process.as_ref()?;

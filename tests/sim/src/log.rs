@@ -225,7 +225,7 @@ impl SimLog {
         }
     }
 
-    /// What is shown is changed again, to the same (B2): the next sync writes it.
+    /// Marks the cached data as dirty again, so that the next sync writes it (B2).
     pub fn write_anew(&mut self) {
         self.given_up = None;
     }

@@ -310,7 +310,7 @@ impl World {
         }
     }
 
-    /// What is not synced counts only where a topic lets it count.
+    /// Unsynced records can be committed only in a topic with `durability=replicated`.
     fn may_lose_unflushed(&self, broker: usize) -> bool {
         self.checker.durability == Durability::Flushed || self.checker.may_damage(broker)
     }

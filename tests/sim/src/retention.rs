@@ -196,14 +196,17 @@ impl Scenario {
     }
 
     fn observe(&mut self) -> Result<(), Violation> {
-        let told =
+        let committed_offsets =
             Vec::from_iter(self.named.iter().map(|group| self.positions.get(group.as_str()).copied().unwrap_or(-1)));
         let stored =
             Vec::from_iter(read_offsets(self.registry.state(), NodeId(self.leader as i32)).flat_map(|row| row.offsets));
-        if stored != told {
-            return Err(Violation { invariant: KEPT, message: format!("the offsets are {stored:?}, not {told:?}") });
+        if stored != committed_offsets {
+            return Err(Violation {
+                invariant: KEPT,
+                message: format!("the offsets are {stored:?}, not {committed_offsets:?}"),
+            });
         }
-        let read = told.into_iter().map(|offset| if offset == FAR_OFFSET { 0 } else { offset });
+        let read = committed_offsets.into_iter().map(|offset| if offset == FAR_OFFSET { 0 } else { offset });
         self.read_ends.push((self.now, read.min().unwrap_or(0)));
         self.read_ends.retain(|(at, _)| self.now.since(*at) <= ANSWER_AGE_MAX);
         Ok(())

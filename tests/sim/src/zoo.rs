@@ -90,7 +90,8 @@ pub const ZOO: &[Mutant] = &[
     ),
     one(&["partition-epoch-on-refusal"], "a refusal uses the proposal up (3.4)", Seed(Replication)).breaks(&[2, 3]),
     one(&["wiped-check"], "an empty disk is noticed (B2)", Seed(Replication)).breaks(&[11]),
-    one(&["lives-per-storage"], "a replaced disk counts incarnations anew (B2)", Seed(Replication)).breaks(&[21]),
+    one(&["incarnations-per-storage"], "a replaced disk counts incarnations anew (B2)", Seed(Replication))
+        .breaks(&[21]),
     one(
         &["replacement-is-aware"],
         "a new disk knows the registration that it replaces (B2)",
@@ -140,7 +141,7 @@ pub const ZOO: &[Mutant] = &[
         Script(replica::fetch_of_an_earlier_leader_epoch_is_refused),
     ),
     one(
-        &["stale-life-fetch"],
+        &["stale-broker-epoch-fetch"],
         "a fetch from an earlier broker epoch is refused (L3)",
         Script(replica::fetch_of_an_earlier_broker_epoch_is_refused),
     ),

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_is_none() {
+    fn an_invalid_time_is_none() {
         for text in ["", "-5", "yesterday", "2023-02-29", "2023-13-01", "2023-01-01T24:00", "2023-1", "2023-01-01T"] {
             assert_eq!(parse(text), None, "{text}");
         }

@@ -40,7 +40,7 @@ mod tests {
     use crate::send::{FileSlice, is_cold};
 
     #[test]
-    fn what_is_not_in_memory_is_refused_and_what_is_there_read() {
+    fn only_cached_data_is_read() {
         let dir = tempfile::tempdir().unwrap();
         let file = RealDisk.open(&dir.path().join("log"), OpenMode::CreateNew).unwrap();
         let bytes = vec![7; 1 << 20];

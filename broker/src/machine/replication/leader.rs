@@ -251,7 +251,7 @@ impl Leader {
         // A delayed fetch from before the follower's restart reports records that the restart may have lost.
         let known = self.followers.get(&follower.id).copied();
         let last_epoch = known.and_then(|progress| progress.fetched).map(|fetched| fetched.broker_epoch);
-        if last_epoch.is_some_and(|last| follower.broker_epoch < last) && !mutant!("stale-life-fetch") {
+        if last_epoch.is_some_and(|last| follower.broker_epoch < last) && !mutant!("stale-broker-epoch-fetch") {
             return Err(ErrorCode::StaleBrokerEpoch);
         }
         if fetch.fetch_offset < log.log_start_offset {

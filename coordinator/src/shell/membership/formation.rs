@@ -89,8 +89,8 @@ impl Formation {
     /// # Errors
     /// Raft has stopped, or the store failed.
     pub async fn stand_alone(&self) -> Result<bool, String> {
-        let told = |cause: &dyn fmt::Display| cause.to_string();
-        if !self.raft.is_initialized().await.map_err(|cause| told(&cause))? {
+        let describe = |cause: &dyn fmt::Display| cause.to_string();
+        if !self.raft.is_initialized().await.map_err(|cause| describe(&cause))? {
             let is_alone = self.is_lone_founder().await?;
             if is_alone {
                 self.found(&BTreeMap::new()).await?;
@@ -99,18 +99,18 @@ impl Formation {
         }
         // Reads Raft's own state, because its metrics may be older.
         let membership = self.raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
-        let membership = membership.await.map_err(|cause| told(&cause))?;
+        let membership = membership.await.map_err(|cause| describe(&cause))?;
         let is_alone = membership.voter_ids().eq([self.me.node_id]) && self.me.is_listed_in(&membership);
         if is_alone {
             // No other vote is needed, so there is nothing to wait for.
-            self.raft.trigger().elect(false).await.map_err(|cause| told(&cause))?;
+            self.raft.trigger().elect(false).await.map_err(|cause| describe(&cause))?;
         }
         Ok(is_alone)
     }
 
     /// Returns why this node cannot go on.
     async fn attend(&self) -> String {
-        let mut told = String::new();
+        let mut logged_reason = String::new();
         let strangers = Lasting::new();
         loop {
             if self.is_settled() {
@@ -153,9 +153,9 @@ impl Formation {
             let mut pause = ASK_INTERVAL;
             match self.next_step(&answers) {
                 Step::Refuse(reason) => return reason,
-                Step::Wait(reason) if reason != told => {
+                Step::Wait(reason) if reason != logged_reason => {
                     info!(reason, "waiting to become part of the coordinators");
-                    told = reason;
+                    logged_reason = reason;
                 }
                 Step::Wait(_) => {}
                 Step::Found if self.stands_by => {}

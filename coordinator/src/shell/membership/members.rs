@@ -303,12 +303,12 @@ impl Members {
                 raft.changed().await.ok()?;
             }
         };
-        let told = || refused(ErrorCode::RequestTimedOut, format!("coordinator {to} has not taken the lead over"));
+        let timed_out = || refused(ErrorCode::RequestTimedOut, format!("coordinator {to} has not taken the lead over"));
         tokio::time::timeout(timers::election_timeout(&self.raft) * timers::TRANSFER_TIMEOUTS, moved)
             .await
             .ok()
             .flatten()
-            .ok_or_else(told)
+            .ok_or_else(timed_out)
     }
 
     /// Whether this node has begun a transfer of its leadership of `term`. The voters may then elect the target at any
@@ -378,8 +378,8 @@ impl Members {
             }
         };
         let message = format!("coordinator {id} has not caught up yet; it goes on doing so, ask again");
-        let told = || refused(ErrorCode::RequestTimedOut, message);
-        tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await.ok().flatten().ok_or_else(told)
+        let timed_out = || refused(ErrorCode::RequestTimedOut, message);
+        tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await.ok().flatten().ok_or_else(timed_out)
     }
 
     pub(crate) async fn decide(&self, kind: Kind) -> Result<(), MembersError> {

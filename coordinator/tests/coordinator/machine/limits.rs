@@ -30,7 +30,7 @@ impl Cluster {
         });
         let command = CreatePartitions { topics: topics.collect(), partitions_max: 10 };
         let Outcome::GrownTopics(grown) = self.apply(Kind::CreatePartitions(command)).0 else { panic!() };
-        grown.into_iter().map(|one| told(one.error).0).collect()
+        grown.into_iter().map(|one| code_and_message(one.error).0).collect()
     }
 
     fn move_to(&mut self, topic: &str, replicas: &[i32]) -> i32 {
@@ -42,7 +42,7 @@ impl Cluster {
         };
         let request = AlterReassignmentsRequest { partitions: vec![wanted], fixed_replication_factor: false };
         let Outcome::Reassigned(mut moved) = self.apply(Kind::AlterReassignments(request)).0 else { panic!() };
-        told(moved.remove(0).error).0
+        code_and_message(moved.remove(0).error).0
     }
 }
 
@@ -67,10 +67,10 @@ fn partitions_count_once_over_all_prefixes_and_within_one_request() {
     let mut cluster = Cluster::new(1);
     cluster.create_one(topic("a.x.old", 2, 1));
     cluster.set_limit(limit("team", &["a.", "a.x", "dlq.a."], 6));
-    let told =
+    let answered =
         cluster.create(vec![topic("a.1", 2, 1), topic("dlq.a.1", 3, 1), topic("ab", 9, 1), topic("dlq.a.2", 1, 1)]);
-    assert!(told[1].1.starts_with("limit 'team' allows 6 partitions; its topics have 4"), "{told:?}");
-    assert_eq!(codes(told), [0, REFUSED, 0, 0]);
+    assert!(answered[1].1.starts_with("limit 'team' allows 6 partitions; its topics have 4"), "{answered:?}");
+    assert_eq!(codes(answered), [0, REFUSED, 0, 0]);
     assert_eq!(cluster.add_partitions(&[("a.1", 3), ("dlq.a.2", 2), ("ab", 10)]), [0, REFUSED, 0]);
     assert_eq!(cluster.create_one(assigned("a.2", &[&[1]])).0, REFUSED);
     assert_eq!(cluster.create_one(topic("a.1", 1, 1)).0, 36, "an existing topic is reported as such");
@@ -88,10 +88,10 @@ fn only_new_partitions_and_moves_that_take_replicas_away_need_the_least_replicas
     let mut cluster = Cluster::new(4);
     assert_eq!(codes(cluster.create(vec![assigned("a.one", &[&[1]]), assigned("a.four", &[&[1, 2, 3, 4]])])), [0, 0]);
     cluster.set_limit(LimitRecord { min_replicas: Some(3), ..limit("team", &["a."], 100) });
-    let told =
+    let answered =
         cluster.create(vec![topic("a.1", 1, 2), assigned("a.2", &[&[1, 2]]), topic("a.3", 1, 3), topic("b", 1, 1)]);
-    assert!(told[0].1.starts_with("limit 'team' needs at least 3 replicas"), "{told:?}");
-    assert_eq!(codes(told), [REFUSED, REFUSED, 0, 0]);
+    assert!(answered[0].1.starts_with("limit 'team' needs at least 3 replicas"), "{answered:?}");
+    assert_eq!(codes(answered), [REFUSED, REFUSED, 0, 0]);
     assert_eq!(cluster.add_partitions(&[("a.one", 2), ("a.3", 2)]), [REFUSED, 0]);
 
     assert_eq!([cluster.move_to("a.four", &[1, 2]), cluster.move_to("a.four", &[1, 2, 3])], [REFUSED, 0]);

@@ -135,7 +135,7 @@ impl Cluster {
         let topics = vec![GrowTopic { name: "t".into(), partitions: 9, assignments: Vec::new() }];
         let (outcome, _) = self.apply(Kind::CreatePartitions(CreatePartitions { topics, partitions_max: 10 }));
         let Outcome::GrownTopics(mut grown) = outcome else { panic!() };
-        told(grown.remove(0).error).0
+        code_and_message(grown.remove(0).error).0
     }
 }
 

@@ -74,7 +74,7 @@ impl Cluster {
 
     fn create(&mut self, topics: Vec<NewTopic>) -> Vec<(i32, String)> {
         match self.apply(Kind::CreateTopics(CreateTopics { topics, partitions_max: 10 })).0 {
-            Outcome::CreatedTopics(topics) => topics.into_iter().map(|topic| told(topic.error)).collect(),
+            Outcome::CreatedTopics(topics) => topics.into_iter().map(|topic| code_and_message(topic.error)).collect(),
             other => panic!("{other:?}"),
         }
     }
@@ -85,7 +85,7 @@ impl Cluster {
 
     fn alter(&mut self, resources: Vec<ConfigResource>) -> Vec<(i32, String)> {
         match self.apply(Kind::AlterConfigs(AlterConfigs { resources, ..Default::default() })).0 {
-            Outcome::AlteredConfigs(altered) => altered.into_iter().map(|one| told(one.error)).collect(),
+            Outcome::AlteredConfigs(altered) => altered.into_iter().map(|one| code_and_message(one.error)).collect(),
             other => panic!("{other:?}"),
         }
     }
@@ -116,11 +116,11 @@ impl Cluster {
     }
 }
 
-fn codes(told: Vec<(i32, String)>) -> Vec<i32> {
-    told.into_iter().map(|(code, _)| code).collect()
+fn codes(answered: Vec<(i32, String)>) -> Vec<i32> {
+    answered.into_iter().map(|(code, _)| code).collect()
 }
 
-fn told(error: Option<KafkaError>) -> (i32, String) {
+fn code_and_message(error: Option<KafkaError>) -> (i32, String) {
     error.map(|error| (error.code, error.message)).unwrap_or_default()
 }
 
@@ -229,8 +229,8 @@ fn each_reason_not_to_create_a_topic_has_its_own_code() {
         (assigned("x", &[&[1], &[1, 2]]), 39, "others have 1"),
     ];
     for (topic, code, part) in cases {
-        let (told, message) = cluster.create_one(topic.clone());
-        assert_eq!(told, code, "{topic:?}: {message}");
+        let (answered, message) = cluster.create_one(topic.clone());
+        assert_eq!(answered, code, "{topic:?}: {message}");
         assert!(message.contains(part), "{message:?} does not say {part:?}");
     }
     let gap =
@@ -330,7 +330,7 @@ fn deleting_a_topic_takes_its_partitions_configuration_and_offsets_along() {
     assert!(cluster.state().group("g").is_some());
 
     let (outcome, _) = cluster.apply(Kind::DeleteTopics(delete));
-    assert!(matches!(outcome, Outcome::DeletedTopics(topics) if told(topics[0].error.clone()).0 == 3));
+    assert!(matches!(outcome, Outcome::DeletedTopics(topics) if code_and_message(topics[0].error.clone()).0 == 3));
     cluster.create_one(topic("t", 1, 1));
     assert_ne!(cluster.state().topic("t").unwrap().id, before, "a recreated topic has a new id");
 }
@@ -352,7 +352,7 @@ fn topics_are_deleted_by_id_and_each_once() {
     let (Outcome::DeletedTopics(deleted), _) = cluster.apply(Kind::DeleteTopics(DeleteTopics { topics })) else {
         panic!()
     };
-    let codes: Vec<i32> = deleted.iter().map(|topic| told(topic.error.clone()).0).collect();
+    let codes: Vec<i32> = deleted.iter().map(|topic| code_and_message(topic.error.clone()).0).collect();
     assert_eq!(codes, [100, 42, 42, 42, 0, 42]);
     assert_eq!(deleted[4].name, "t");
 }
@@ -436,7 +436,7 @@ fn partitions_are_only_added() {
     let mut grow = |name: &str, partitions: i32, assignments: Vec<ReplicaAssignment>| {
         let topics = vec![GrowTopic { name: name.into(), partitions, assignments }];
         match cluster.apply(Kind::CreatePartitions(CreatePartitions { topics, partitions_max: 10 })).0 {
-            Outcome::GrownTopics(grown) => told(grown[0].error.clone()).0,
+            Outcome::GrownTopics(grown) => code_and_message(grown[0].error.clone()).0,
             other => panic!("{other:?}"),
         }
     };
@@ -498,8 +498,8 @@ fn invalid_configurations_are_refused_by_name() {
         (ConfigResource { kind: 4, ..on_topic("", set("log.retention.ms")) }, 0),
     ];
     for (resource, code) in cases {
-        let (told, message) = cluster.alter(vec![resource.clone()]).remove(0);
-        assert_eq!(told, code, "{resource:?}: {message}");
+        let (answered, message) = cluster.alter(vec![resource.clone()]).remove(0);
+        assert_eq!(answered, code, "{resource:?}: {message}");
     }
     let resource = on_topic("t", set("flush.ms"));
     assert_eq!(
@@ -538,7 +538,7 @@ fn a_registration_settles_what_the_disks_may_have_lost() {
         cluster.create_one(configured("flushed", 2, &settings));
         cluster.create_one(configured("replicated", 2, &[settings[0], ("durability", "replicated")]));
         let (outcome, _) = cluster.apply(register(request.clone()));
-        assert_eq!(told(registered(outcome).error).0, 0);
+        assert_eq!(code_and_message(registered(outcome).error).0, 0);
         for (topic, kept) in [("flushed", flushed), ("replicated", replicated)] {
             let partition = cluster.partition(topic, 0);
             assert_eq!(partition.isr, [2], "{request:?}");
@@ -602,7 +602,7 @@ fn the_cluster_default_durability_decides_which_replicas_are_trusted_after_a_pow
     cluster.create_one(configured("by-default", 2, &[min_isr]));
     cluster.create_one(configured("flushed", 2, &[min_isr, ("durability", "flushed")]));
     let rebooted = RegisterBrokerRequest { boot_id: "other".into(), ..registration(1, 2) };
-    assert_eq!(told(registered(cluster.apply(register(rebooted)).0).error).0, 0);
+    assert_eq!(code_and_message(registered(cluster.apply(register(rebooted)).0).error).0, 0);
     assert_eq!(cluster.partition("by-default", 0).lost, [1], "once it is set it stays set");
     assert_eq!(cluster.partition("flushed", 0).elr, [1]);
 }
@@ -659,7 +659,7 @@ fn a_topic_that_becomes_flushed_counts_on_a_broker_once_that_has_synced_it() {
             Said::StartedAnew => drop(cluster.apply(register(registration(1, 2)))),
         }
         let rebooted = RegisterBrokerRequest { boot_id: "other".into(), ..registration(1, 3) };
-        assert_eq!(told(registered(cluster.apply(register(rebooted)).0).error).0, 0);
+        assert_eq!(code_and_message(registered(cluster.apply(register(rebooted)).0).error).0, 0);
         let keeps = |topic: &str| cluster.partition(topic, 0).elr == [1];
         assert_eq!(["set", "unset", "by-default"].map(keeps), [is_kept; 3], "level {level}");
         assert_eq!(["ever-flushed", "ever-replicated"].map(keeps), [true, false], "level {level}");
@@ -682,7 +682,7 @@ fn copies_of_directories_and_older_registries_are_detected() {
         let (outcome, _) = cluster.apply(register(request));
         let answer = registered(outcome);
         let lost = cluster.partition("t", 0).lost.contains(&1);
-        (told(answer.error).0, answer.broker_epoch, lost)
+        (code_and_message(answer.error).0, answer.broker_epoch, lost)
     };
     let (code, first, lost) = register(of(1, 2, 1, None));
     assert_eq!((code, lost), (0, false));
@@ -698,7 +698,7 @@ fn copies_of_directories_and_older_registries_are_detected() {
     assert_eq!(register(of(9, 1, 5, Some(1))).0, 119, "it was removed");
     cluster.apply(Kind::UnfenceBroker(UnfenceBroker { broker_id: 1, broker_epoch: third }));
     let (outcome, _) = cluster.apply(Kind::RegisterBroker(RegisterBroker { request: Some(of(1, 6, 5, Some(second))) }));
-    assert_eq!(told(registered(outcome).error).0, 0);
+    assert_eq!(code_and_message(registered(outcome).error).0, 0);
     assert_eq!(cluster.partition("t", 0).lost, [1], "somebody else served as this broker since");
 }
 
@@ -728,16 +728,16 @@ fn registrations_are_idempotent_monotone_and_bound_to_the_cluster() {
     let cluster_id = register(registration(1, 1)).cluster_id;
     assert_eq!(cluster_id.len(), 22);
     assert_eq!(register(registration(1, 1)).broker_epoch, first);
-    assert_eq!(told(register(registration(1, 0)).error).0, 119);
+    assert_eq!(code_and_message(register(registration(1, 0)).error).0, 119);
     assert!(register(registration(1, 5)).broker_epoch > first);
     let foreign = RegisterBrokerRequest { cluster_id: "AAAAAAAAAAAAAAAAAAAAAA".into(), ..registration(1, 6) };
-    assert_eq!(told(register(foreign).error).0, 104);
+    assert_eq!(code_and_message(register(foreign).error).0, 104);
     let own = RegisterBrokerRequest { cluster_id, ..registration(1, 6) };
-    assert_eq!(told(register(own).error).0, 0);
+    assert_eq!(code_and_message(register(own).error).0, 0);
     let silent = RegisterBrokerRequest { endpoints: vec![], ..registration(1, 7) };
-    assert_eq!(told(register(silent).error).0, 119);
+    assert_eq!(code_and_message(register(silent).error).0, 119);
     let diskless = RegisterBrokerRequest { log_dirs: vec![], ..registration(1, 7) };
-    assert_eq!(told(register(diskless).error).0, 119);
+    assert_eq!(code_and_message(register(diskless).error).0, 119);
 
     let unnamed = RegisterBrokerRequest { broker_id: -1, ..registration(9, 1) };
     let given = register(unnamed.clone()).broker_id;
@@ -777,21 +777,21 @@ fn a_late_call_of_a_disk_that_was_replaced_changes_nothing() {
         let fresh = RegisterBrokerRequest { log_dirs, ..registration(1, 1) };
         let answer = registered(cluster.apply(register(fresh.clone())).0);
         if level == 4 {
-            assert_eq!(told(answer.error).0, 0);
+            assert_eq!(code_and_message(answer.error).0, 0);
             continue;
         }
         assert_eq!((answer.broker_id, answer.index), (-1, epoch as u64));
-        assert_eq!(told(answer.error).0, 77);
+        assert_eq!(code_and_message(answer.error).0, 77);
         assert!(cluster.partition("t", 0).lost.is_empty());
         let aware = RegisterBrokerRequest { metadata_index: answer.index, ..fresh };
         let taken = registered(cluster.apply(register(aware.clone())).0);
-        assert_eq!(told(taken.error.clone()).0, 0);
+        assert_eq!(code_and_message(taken.error.clone()).0, 0);
         assert_eq!(cluster.partition("t", 0).lost, [1]);
         let before = cluster.state().clone();
         let known_then = RegisterBrokerRequest { metadata_index: epoch as u64, ..registration(1, 1) };
         for late in [registration(1, 1), known_then, RegisterBrokerRequest { incarnation: 9, ..registration(1, 1) }] {
             let answer = registered(cluster.apply(register(late)).0);
-            assert_eq!((told(answer.error).0, answer.index), (77, taken.broker_epoch as u64));
+            assert_eq!((code_and_message(answer.error).0, answer.index), (77, taken.broker_epoch as u64));
         }
         assert_eq!(*cluster.state(), before);
         assert_eq!(registered(cluster.apply(register(aware)).0).broker_epoch, taken.broker_epoch);
@@ -936,7 +936,7 @@ fn preferred_and_unclean_elections_are_held_on_request() {
         let request = ElectLeadersRequest { election, all: partitions.is_none(), topics: topics.collect() };
         match cluster.apply(Kind::ElectLeaders(request)).0 {
             Outcome::ElectedLeaders(elected) => {
-                elected.into_iter().map(|one| (one.partition, told(one.error).0)).collect::<Vec<_>>()
+                elected.into_iter().map(|one| (one.partition, code_and_message(one.error).0)).collect::<Vec<_>>()
             }
             other => panic!("{other:?}"),
         }

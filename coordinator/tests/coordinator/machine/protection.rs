@@ -30,15 +30,15 @@ fn resource(text: &str) -> ConfigResource {
 fn assert_codes(cluster: &mut Cluster, steps: &[(&str, i32)]) {
     for (text, code) in steps {
         let before = cluster.state().clone();
-        let told = cluster.alter(vec![resource(text)]).remove(0);
-        assert_eq!((told.0, *cluster.state() == before), (*code, *code != 0), "{text}: {told:?}");
+        let answered = cluster.alter(vec![resource(text)]).remove(0);
+        assert_eq!((answered.0, *cluster.state() == before), (*code, *code != 0), "{text}: {answered:?}");
     }
 }
 
 fn delete(cluster: &mut Cluster, topic: TopicRef) -> i32 {
     let (outcome, _) = cluster.apply(Kind::DeleteTopics(DeleteTopics { topics: vec![topic] }));
     let Outcome::DeletedTopics(mut deleted) = outcome else { panic!("{outcome:?}") };
-    told(deleted.remove(0).error).0
+    code_and_message(deleted.remove(0).error).0
 }
 
 #[test]

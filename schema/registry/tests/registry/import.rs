@@ -48,7 +48,7 @@ async fn outside_registry() -> Client {
 }
 
 #[tokio::test]
-async fn what_does_not_carry_over_is_listed_and_the_rest_is_copied() {
+async fn an_import_lists_unsupported_items_and_copies_the_rest() {
     let cluster = Cluster::new();
     let target = &cluster.nodes[0];
     let import = Import::new(outside_registry().await, target.0.clone());

@@ -113,7 +113,7 @@ async fn a_source_that_is_partly_upgraded_is_unread_while_an_old_broker_answers(
 }
 
 #[tokio::test]
-async fn what_cannot_follow_is_missing_and_changes_nothing_local() {
+async fn items_that_cannot_be_copied_are_reported_and_change_nothing_local() {
     let (source, target) = (Cluster::new(), Cluster::new());
     let (old, new) = (&source.nodes[0], &target.nodes[0]);
     for (subject, number) in [("moved", 0), ("moved", 20), ("unrelated", 20), ("local-value", 20)] {

@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_synced_survives_and_what_was_not_does_not() {
+    fn only_synced_data_survives() {
         let mut file = Content::default();
         file.write(0, &[1; 5000]);
         file.sync();

@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_can_reach_any_more_is_freed() {
+    fn unreachable_files_are_freed() {
         let mut disk = with_old();
         for _ in 0..3 * UNLINKED_MAX {
             let ino = disk.create(ROOT, name("t"), file()).unwrap();

@@ -64,9 +64,9 @@ impl Operator {
             }),
             _ => return None,
         };
-        let told = format!("operator sends {call:?}");
+        let event = format!("operator sends {call:?}");
         self.in_flight = Some(coordinator.call(call));
-        Some(told)
+        Some(event)
     }
 
     fn resume(&mut self, coordinator: &Coordinator, rng: &mut Rng) -> Call {

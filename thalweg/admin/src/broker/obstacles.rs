@@ -42,10 +42,10 @@ pub fn obstacles(report: &PlacementReport, leaving: &[i32]) -> Vec<String> {
         (waiting, "their moves need a broker that is down; start it, or see `thalweg partition list --moving`"),
     ];
     let subject = format!("broker {}", leaving.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
-    let told = |(names, cause): (Vec<String>, &str)| {
+    let describe = |(names, cause): (Vec<String>, &str)| {
         format!("{} partition(s) ({}) cannot leave {subject}, because {cause}", names.len(), first_names(&names))
     };
-    causes.into_iter().filter(|(names, _)| !names.is_empty()).map(told).collect()
+    causes.into_iter().filter(|(names, _)| !names.is_empty()).map(describe).collect()
 }
 
 pub fn takes_replicas(broker: &PlacedBroker) -> bool {

@@ -151,7 +151,7 @@ fn a_longer_retention_of_a_topic_precedes_a_shorter_default() {
 }
 
 #[test]
-fn what_cannot_be_done_is_refused_before_the_first_step() {
+fn impossible_changes_are_refused_before_the_first_step() {
     for (wanted, expected) in [
         ("topics: {b.x: {partitions: 2}}", "a.yaml:1: topic b.x has 3 partitions"),
         ("topics: {b.x: {replicas: 3}}", "has 1 replicas, not 3"),

@@ -203,8 +203,8 @@ mod tests {
             let problem = json!({"cause": cause, "overdue_ms": overdue_ms, "examples": ["t-0: the error"]});
             let found = judged(&[json!({"is_configured": true, "owner": 1, "problems": [problem]})]);
             assert_eq!((found.checks.len(), found.warnings.len()), if fails { (1, 0) } else { (0, 1) }, "{cause}");
-            let told = found.problems().pop().unwrap_or_else(|| found.warnings[0].problem.clone());
-            assert!(told.starts_with("broker 1 ") && told.ends_with(": t-0: the error"), "{told}");
+            let message = found.problems().pop().unwrap_or_else(|| found.warnings[0].problem.clone());
+            assert!(message.starts_with("broker 1 ") && message.ends_with(": t-0: the error"), "{message}");
         }
     }
 

@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_written_twice_is_refused() {
+    fn a_range_that_would_be_written_twice_is_refused() {
         let fresh = plan(None, &[covered(50, 60)]).unwrap_err();
         assert!(fresh.contains("50 to 60") && fresh.contains("--dir"), "{fresh}");
         let text = begun(0, 40).to_text();

@@ -144,7 +144,8 @@ impl Promotion<'_> {
 
     /// Without `force`, also promotes chosen topics that the link finds meanwhile. `ordered` is sorted.
     async fn watch(&self, ordered: &[String], force: bool) -> Result<LinkStatus, Failure> {
-        let (mut begun, mut told, mut heard_at) = (BTreeSet::new(), None::<(Instant, Vec<String>)>, Instant::now());
+        let (mut begun, mut last_printed, mut heard_at) =
+            (BTreeSet::new(), None::<(Instant, Vec<String>)>, Instant::now());
         loop {
             let asked_at = Instant::now();
             let status = match LinkStatus::fetch(&self.client, self.name, &mut Notes::new()).await {
@@ -183,9 +184,9 @@ impl Promotion<'_> {
                 self.order(new, false).await?;
             }
             let lines = waits(&status, &waiting);
-            if told.as_ref().is_none_or(|(at, last)| *last != lines && at.elapsed() >= TELL_INTERVAL) {
+            if last_printed.as_ref().is_none_or(|(at, last)| *last != lines && at.elapsed() >= TELL_INTERVAL) {
                 lines.iter().for_each(|line| note(line));
-                told = Some((Instant::now(), lines));
+                last_printed = Some((Instant::now(), lines));
             }
             tokio::time::sleep(POLL_INTERVAL.max(asked_at.elapsed() * 2)).await;
         }

@@ -76,7 +76,7 @@ pub async fn follow(admin: &Admin, steps: &[PlanStep]) -> Result<Vec<String>, Fa
     let is_terminal = io::stderr().is_terminal();
     let started = Instant::now();
     let (mut looks_without, mut was_seen) = (0, false);
-    let (mut last, mut rate, mut told) = (None::<(Instant, u64)>, None::<u64>, 0);
+    let (mut last, mut rate, mut next_report) = (None::<(Instant, u64)>, None::<u64>, 0);
     loop {
         let report = read_with_retries(|| admin.confirmed_placement(|report| !is_running(report))).await;
         let report = report.map_err(|error| Failure::from(error).at("the plan continues without this command"))?;
@@ -97,8 +97,8 @@ pub async fn follow(admin: &Admin, steps: &[PlanStep]) -> Result<Vec<String>, Fa
         let show = LineOptions { bytes_per_second: rate, with_bar: is_terminal };
         if is_terminal {
             redraw(&line(&progress, show));
-        } else if has_ended || now.duration_since(started).as_secs() / TOLD_EVERY_S >= told {
-            told = now.duration_since(started).as_secs() / TOLD_EVERY_S + 1;
+        } else if has_ended || now.duration_since(started).as_secs() / REPORT_INTERVAL_S >= next_report {
+            next_report = now.duration_since(started).as_secs() / REPORT_INTERVAL_S + 1;
             note(&line(&progress, show));
         }
 
@@ -132,7 +132,7 @@ pub fn duration(seconds: u64) -> String {
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(10);
-const TOLD_EVERY_S: u64 = 10;
+const REPORT_INTERVAL_S: u64 = 10;
 const BAR_WIDTH: usize = 24;
 
 #[cfg(test)]

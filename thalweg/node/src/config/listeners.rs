@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_refused_with_what_would() {
+    fn an_invalid_listener_is_refused_with_a_remedy() {
         let two = ["a://0.0.0.0:1", "b://0.0.0.0:2"];
         type Case<'a> = (&'a [&'a str], &'a [&'a str], Option<&'a str>, &'a str);
         let cases: [Case<'_>; 14] = [

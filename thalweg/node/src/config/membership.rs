@@ -36,10 +36,10 @@ impl Membership {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
         };
-        let told = || format!("{} holds this node's ids and is damaged; restore it from a copy", path.display());
-        let membership: Membership = toml::from_str(&text).with_context(told)?;
+        let message = || format!("{} holds this node's ids and is damaged; restore it from a copy", path.display());
+        let membership: Membership = toml::from_str(&text).with_context(message)?;
         for peer in &membership.coordinators {
-            peer.parse::<CoordinatorPeer>().map_err(|cause| anyhow!(cause)).with_context(told)?;
+            peer.parse::<CoordinatorPeer>().map_err(|cause| anyhow!(cause)).with_context(message)?;
         }
         Ok(Some(membership))
     }
@@ -50,10 +50,10 @@ impl Membership {
     /// The disk's.
     pub fn store(&self, data_dir: &Path) -> Result<()> {
         let path = data_dir.join(FILE);
-        let told = || format!("cannot write {}", path.display());
-        let text = format!("{HEADING}{}", toml::to_string(self).with_context(told)?);
-        create_dir_durable(data_dir).with_context(told)?;
-        whole_file::replace(&path, text.as_bytes(), Access::Everyone).with_context(told)
+        let message = || format!("cannot write {}", path.display());
+        let text = format!("{HEADING}{}", toml::to_string(self).with_context(message)?);
+        create_dir_durable(data_dir).with_context(message)?;
+        whole_file::replace(&path, text.as_bytes(), Access::Everyone).with_context(message)
     }
 
     /// Makes the node what it joined as.
@@ -131,7 +131,7 @@ pub mod tests {
     }
 
     #[test]
-    fn what_a_node_is_outlives_a_restart_and_makes_its_configuration() {
+    fn the_membership_survives_a_restart_and_yields_the_configuration() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(Membership::load(folder.path()).unwrap(), None);
         membership().store(folder.path()).unwrap();

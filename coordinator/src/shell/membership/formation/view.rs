@@ -250,13 +250,13 @@ mod tests {
 
     #[test]
     fn the_newest_membership_decides_a_nodes_role() {
-        let told = |index, voters: &[u64]| {
+        let answer_with = |index, voters: &[u64]| {
             let mut answer = member(2, &[(2, 2), (3, 3)]);
             answer.membership_id = Some(LogId { index, ..LogId::default() });
             answer.membership.as_mut().unwrap().configs = vec![VoterSet { ids: voters.to_vec() }];
             Some(answer)
         };
-        let asked = answers(vec![(2, told(7, &[2])), (3, told(5, &[2, 3])), (4, None)]);
+        let asked = answers(vec![(2, answer_with(7, &[2])), (3, answer_with(5, &[2, 3])), (4, None)]);
         assert_eq!([2, 3, 4].map(|id| known(&asked, id)), [Known::Voter, Known::Learner, Known::Nothing]);
         assert_eq!(known(&Answers::new(), 2), Known::Nothing);
     }

@@ -506,7 +506,7 @@ fn bitnamis_controller_listener_needs_no_name() {
 
 #[test]
 fn a_new_container_advertises_localhost_to_its_host_only() {
-    let told = |variables, has_data| {
+    let advertised_hosts = |variables, has_data| {
         let container = Container::new(&[]);
         let gateway = u32::from_ne_bytes([198, 51, 100, 1]);
         container.write("proc/net/route", &format!("Iface\tDestination\tGateway\neth0\t00000000\t{gateway:08X}\t0003"));
@@ -518,10 +518,10 @@ fn a_new_container_advertises_localhost_to_its_host_only() {
         let local = "198.51.100.2:9092".parse().unwrap();
         ["198.51.100.1", "198.51.100.3"].map(|peer| listener.told(peer.parse().unwrap(), local).host)
     };
-    assert_eq!(told("", false), ["localhost", "198.51.100.2"]);
-    assert_eq!(told("", true), ["198.51.100.2"; 2]);
-    assert_eq!(told("KUBERNETES_SERVICE_HOST=a", false), ["198.51.100.2"; 2]);
-    assert_eq!(told("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:9092", false), ["a"; 2]);
+    assert_eq!(advertised_hosts("", false), ["localhost", "198.51.100.2"]);
+    assert_eq!(advertised_hosts("", true), ["198.51.100.2"; 2]);
+    assert_eq!(advertised_hosts("KUBERNETES_SERVICE_HOST=a", false), ["198.51.100.2"; 2]);
+    assert_eq!(advertised_hosts("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:9092", false), ["a"; 2]);
 }
 
 /// The fuzzer cannot link this binary, so seeded mutations of valid settings stand in for it.

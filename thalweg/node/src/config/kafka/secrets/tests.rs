@@ -95,7 +95,7 @@ fn users_that_cannot_be_applied_stop_a_new_node() {
 }
 
 #[test]
-fn what_kafka_ignores_is_skipped_where_it_promises_nothing_more() {
+fn settings_that_kafka_ignores_are_skipped_unless_they_promise_more() {
     let ignored = "KAFKA_SECURITY_PROTOCOL=SASL_SSL KAFKA_SASL_MECHANISM=PLAIN KAFKA_SSL_ENABLED_MECHANISMS=SSL \
                    KAFKA_SUPER_USERS=User:a,User:b";
     with_files(&[]).start(&format!("{SASL} {ignored}")).unwrap();
