@@ -73,10 +73,12 @@ def grow_while_running(readers: Readers) -> None:
 
 @step
 def join_beside_busy_member(readers: Readers) -> None:
+    settled = readers.writer.round
+    readers.settle()
+    owned = {member.name: member.partitions(settled) for group in readers.groups for member in group.members}
     readers.make_busy()
     before = readers.writer.round
     readers.wait(1)
-    owned = {member.name: member.partitions(before) for group in readers.groups for member in group.members}
     readers.add_members()
     readers.until(lambda group: len(describe(readers, group)["members"]) > MEMBER_COUNT, "the new member does not join")
     readers.wait(2 * WATCH_S)
