@@ -41,6 +41,11 @@ pub fn pending(state: &State) -> impl Iterator<Item = u64> {
     removed.filter(|id| !state.revocations().contains_key(&Role::Coordinator(*id).to_string()))
 }
 
+/// Whether a holder of `role` that enrolled at this time has lost it.
+pub fn covers(state: &State, role: &Role, enrolled_at_ms: i64) -> bool {
+    state.revocations().get(&role.to_string()).is_some_and(|until_ms| enrolled_at_ms <= *until_ms)
+}
+
 /// Whether `record` revokes this coordinator.
 pub fn is_of_coordinator(record: &Record, id: u64) -> bool {
     matches!(&record.kind, Some(Kind::Revocation(revoked)) if revoked.role == Role::Coordinator(id).to_string())

@@ -13,13 +13,15 @@ use thalweg_security::subject::{Role, Subject};
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 use tracing::info;
 
 use super::audit::Refusals;
 use super::connections::Connection;
 use super::permissions::{self, TOKEN};
 use crate::registry::refusals::{broker_certificate_revoked, coordinator_removed};
+use crate::registry::revocations;
+use crate::registry::state::State;
 use crate::shell::raft::state_machine::Shared;
 
 /// The peer of a connection to a node that has an identity. A revocation closes the connection, so this stays true.
@@ -65,6 +67,14 @@ impl Caller {
         Status::permission_denied(message)
     }
 
+    /// Whether the holder of a revoked certificate is learning of its removal, or may be.
+    fn is_routine(&self, refusal: &Status) -> bool {
+        match refusal.code() {
+            Code::Unavailable => self.tls.has_recent_revocation(),
+            _ => refusal.metadata().contains_key(REVOKED_KEY) && Dismissal::is_removal(refusal.message()),
+        }
+    }
+
     fn principal(&self) -> Option<String> {
         self.subject.as_ref().map(Subject::to_string)
     }
@@ -83,9 +93,8 @@ impl Caller {
             return Ok(());
         }
         if let Some(role) = self.revoked.iter().find(is_allowed) {
-            let mut status = Status::permission_denied(revoked(role, shared));
-            status.metadata_mut().insert(REVOKED_KEY, MetadataValue::from_static("1"));
-            return Err(status);
+            let enrolled_at_ms = self.subject.as_ref().map_or(0, |subject| subject.enrolled_at_ms);
+            return Err(refuse_revoked(role, enrolled_at_ms, shared.machine().state()));
         }
         let needed = permissions::describe(allowed);
         Err(match &self.subject {
@@ -107,7 +116,7 @@ impl<S: Service<http::Request<Body>, Response = http::Response<Body>>> Service<h
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let decision = match request.extensions().get::<Connection>().map(Connection::caller) {
             Some(Some(caller)) => caller.authorize(request.uri().path(), &self.1).inspect_err(|status| {
-                if status.metadata().contains_key(REVOKED_KEY) && Dismissal::is_removal(status.message()) {
+                if caller.is_routine(status) {
                     caller.refusals.log_removed(caller.address, caller.principal().as_deref(), status.message());
                 } else {
                     caller.audit_denial(status.message());
@@ -140,9 +149,16 @@ fn require<T>(request: &Request<T>, role: &Role) -> Result<(), Status> {
     }
 }
 
-fn revoked(role: &Role, shared: &Shared) -> String {
-    match role {
-        Role::Broker(id) if shared.machine().state().broker(NodeId(*id)).is_none() => format!(
+/// A node ends on this refusal, and its exit code depends on the reason.
+fn refuse_revoked(role: &Role, enrolled_at_ms: i64, state: &State) -> Status {
+    let message = match role {
+        // The broker of this process can learn of a revocation first. Until `state` has it, the reason is unknown.
+        Role::Broker(_) if !revocations::covers(state, role, enrolled_at_ms) => {
+            return Status::unavailable(format!(
+                "{role} is refused, and this coordinator has not yet applied the reason"
+            ));
+        }
+        Role::Broker(id) if state.broker(NodeId(*id)).is_none() => format!(
             "{} {REVOKED_BY_REMOVAL}; move its data directory aside and join again",
             broker_certificate_revoked(*id)
         ),
@@ -159,5 +175,32 @@ fn revoked(role: &Role, shared: &Shared) -> String {
         Role::Admin(name) => {
             format!("the certificate of admin {name} is revoked; `thalweg security issue` creates a new one")
         }
+    };
+    let mut status = Status::permission_denied(message);
+    status.metadata_mut().insert(REVOKED_KEY, MetadataValue::from_static("1"));
+    status
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_proto::metadata::Record;
+    use thalweg_proto::metadata::record::Kind;
+    use thalweg_proto::v1::RevocationRecord;
+
+    use super::{Code, Dismissal, REVOKED_KEY, Role, State, refuse_revoked};
+
+    #[test]
+    fn only_a_coordinator_that_has_applied_a_revocation_gives_its_reason() {
+        let (mut state, role) = (State::default(), Role::Broker(1));
+        // The first is an earlier revocation, of another certificate.
+        for enrolled_until_ms in [99, 100] {
+            let refusal = refuse_revoked(&role, 100, &state);
+            assert_eq!((refusal.code(), Dismissal::decode(refusal.message())), (Code::Unavailable, None));
+            assert!(!refusal.metadata().contains_key(REVOKED_KEY));
+            let kind = Kind::Revocation(RevocationRecord { role: role.to_string(), enrolled_until_ms });
+            state.replay_record(&Record { kind: Some(kind) }).unwrap();
+        }
+        let refusal = refuse_revoked(&role, 100, &state);
+        assert!(refusal.metadata().contains_key(REVOKED_KEY) && Dismissal::is_removal(refusal.message()));
     }
 }
