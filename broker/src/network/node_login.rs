@@ -3,7 +3,8 @@
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
-use thalweg_node_tls::NodeTls;
+use rustls::pki_types::CertificateDer;
+use thalweg_node_tls::{NodeTls, claimed};
 use thalweg_security::subject::{Role, Subject};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
@@ -32,7 +33,14 @@ impl NodeLogin {
     pub async fn run(&self, socket: &mut Socket, services: &Services, info: &ConnectionInfo) -> io::Result<Subject> {
         let limit = services.config.properties.read(keys::CONNECTION_AUTHENTICATION_TIMEOUT_MS);
         let late = |_| Err(io::Error::new(ErrorKind::TimedOut, "no login within connection.authentication.timeout.ms"));
-        let outcome = timeout(limit, self.handshake(socket)).await.unwrap_or_else(late);
+        let mut is_revoked = false;
+        let outcome = timeout(limit, self.handshake(socket)).await.unwrap_or_else(late).and_then(|certificate| {
+            // Checked after the refusal, because a revocation can arrive between the two.
+            self.tls.authenticate(certificate.as_ref(), |role| matches!(role, Role::Broker(_))).inspect_err(|_| {
+                let subject = claimed(certificate.as_ref());
+                is_revoked = subject.is_some_and(|mut subject| !self.tls.take_revoked(&mut subject).is_empty());
+            })
+        });
         let (peer, listener, mechanism) = (info.peer, &info.listener.name, "node certificate");
         match &outcome {
             Ok(principal) => {
@@ -53,7 +61,7 @@ impl NodeLogin {
                 if let Some(count) = self.log_limit.admit(services.clock.mono()) {
                     let skipped_count = (count > 0).then_some(count);
                     // A removed broker's followers reconnect until it learns of its removal.
-                    if cause.kind() == ErrorKind::PermissionDenied && self.tls.has_recent_revocation() {
+                    if is_revoked && self.tls.has_recent_revocation() {
                         info!(target: "audit", event = "login_failed", %peer, %listener, mechanism, skipped_count, %cause);
                     } else {
                         warn!(target: "audit", event = "login_failed", %peer, %listener, mechanism, skipped_count, %cause);
@@ -64,13 +72,14 @@ impl NodeLogin {
         outcome
     }
 
-    async fn handshake(&self, socket: &mut Socket) -> io::Result<Subject> {
+    /// Returns the peer's certificate.
+    async fn handshake(&self, socket: &mut Socket) -> io::Result<Option<CertificateDer<'static>>> {
         // Skips the marker.
         socket.tcp().readable().await?;
         socket.tcp().try_read(&mut [0])?;
         let session = TlsSession::accept(socket.tcp(), Arc::clone(&self.tls.keys().server), &self.pool).await?;
         let certificate = session.peer_certificate();
         socket.encrypt(session);
-        self.tls.authenticate(certificate.as_ref(), |role| matches!(role, Role::Broker(_)))
+        Ok(certificate)
     }
 }

@@ -102,6 +102,9 @@ fn only_its_own_certificate_lets_a_broker_follow_and_a_removal_closes_its_connec
     assert!(matches!(fetching.read(&mut [0]).map_err(|error| error.kind()), Ok(0) | Err(ErrorKind::UnexpectedEof)));
     fetch_as_2(&mut connect(&first, &own)).unwrap_err();
     first.until_logged("INFO audit: event=\"login_failed\"");
+    fetch_as_2(&mut connect(&first, &site.tls(&coordinator(7)))).unwrap_err();
+    first.until_logged("is for coordinator/7");
+    assert!(first.log().lines().any(|line| line.contains(" WARN ") && line.contains("is for coordinator/7")));
     assert_eq!(caller.code(&first, "Registry/Feed", subscription), Code::PermissionDenied);
     assert_eq!(caller.code(&first, "Certificates/Renew", Vec::new()), Code::PermissionDenied);
     second.spawn("--roles broker");
