@@ -1,5 +1,6 @@
 //! The process of a node: its log, memory and signals.
 
+pub(crate) mod exec;
 pub mod logging;
 pub mod memory;
 mod output_queue;

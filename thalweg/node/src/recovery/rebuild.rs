@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io::ErrorKind;
-use std::os::unix::process::CommandExt;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +23,7 @@ use tracing::{error, info, warn};
 
 use crate::node::config::NodeConfig;
 use crate::node::data_dir::coordinator::CoordinatorDir;
+use crate::node::process::exec::exec;
 
 /// Opens the store. An unusable one is replaced only once the others have a leader: until then it may be the best copy left.
 ///
@@ -194,7 +193,7 @@ pub fn restart(failure: Error) -> Error {
     }
     crate::node::process::stdio::drain();
     let cause = match std::env::current_exe() {
-        Ok(program) => Command::new(program).args(std::env::args_os().skip(1)).exec(),
+        Ok(program) => exec(program, std::env::args_os().skip(1)),
         Err(cause) => cause,
     };
     failure.context(format!("the node cannot restart itself ({cause}); start it again"))
