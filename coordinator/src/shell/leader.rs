@@ -2,6 +2,7 @@
 
 mod group_log;
 mod open_calls;
+mod probe;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +16,9 @@ use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::stamp::Stamp;
-use thalweg_proto::v1::{AdmitCoordinator, Endpoint};
+use thalweg_proto::v1::AdmitCoordinator;
 use thalweg_world::Clock;
 use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
-use thalweg_world::names;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
@@ -159,14 +159,6 @@ async fn send_paced(replies: Vec<(oneshot::Sender<Answer>, Reply)>) {
             tokio::task::yield_now().await;
         }
     }
-}
-
-/// Returns the broker if its listener refuses the connection. No other failure shows that the process has ended.
-async fn probe(registered: Life, endpoint: Endpoint) -> Option<Life> {
-    let port = u16::try_from(endpoint.port).ok()?;
-    let connecting = names::connect(&endpoint.host, port);
-    let outcome = tokio::time::timeout(PROBE_TIMEOUT, connecting).await.ok()?;
-    outcome.is_err_and(|cause| cause.kind() == std::io::ErrorKind::ConnectionRefused).then_some(registered)
 }
 
 struct Withdrawal {
@@ -412,7 +404,9 @@ impl LeaderRunner {
                             drop(waiting.send(Ok(reply)));
                         }
                     }
-                    Effect::Probe(registered, endpoint) => probes.push(Box::pin(probe(registered, endpoint))),
+                    Effect::Probe(registered, endpoint) => {
+                        probes.push(Box::pin(async move { probe::is_refused(&endpoint).await.then_some(registered) }));
+                    }
                     Effect::Propose(id, command) => {
                         self.log_fencing(&command);
                         proposals.push(id);
@@ -519,5 +513,4 @@ const CALLS_MAX: usize = 65_536;
 const QUICK_STEP_MAX: usize = 256;
 const READS_AT_ONCE: usize = 16;
 const REPLIES_AT_ONCE: usize = 16;
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PREPARE_INTERVAL: Duration = Duration::from_millis(100);

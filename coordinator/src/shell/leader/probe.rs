@@ -1,0 +1,56 @@
+//! Finds out whether a broker's process has ended (REPLICATION B5).
+
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+use thalweg_proto::v1::Endpoint;
+use thalweg_world::names;
+use tokio::io::AsyncReadExt;
+use tokio::time::timeout;
+
+/// Whether the listener refuses connections. No other failure shows that the process has ended.
+pub async fn is_refused(endpoint: &Endpoint) -> bool {
+    let Ok(port) = u16::try_from(endpoint.port) else { return false };
+    let outcome = timeout(TIMEOUT, connect_twice(&endpoint.host, port)).await;
+    matches!(outcome, Ok(Err(cause)) if cause.kind() == ErrorKind::ConnectionRefused)
+}
+
+/// The kernel closes the sockets of a killed process one by one, so its listener can still queue a connection. It resets
+/// that connection a moment later, and refuses the next one.
+async fn connect_twice(host: &str, port: u16) -> io::Result<()> {
+    match names::connect(host, port).await {
+        // A living broker sends nothing.
+        Ok(mut stream) => drop(stream.read(&mut [0]).await),
+        Err(cause) if cause.kind() == ErrorKind::ConnectionReset => {}
+        Err(cause) => return Err(cause),
+    }
+    names::connect(host, port).await.map(drop)
+}
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+    use std::thread;
+
+    use super::{Endpoint, ErrorKind, connect_twice, is_refused};
+
+    #[tokio::test]
+    async fn a_listener_that_closes_after_the_first_connection_refuses() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        thread::spawn(move || {
+            let connection = listener.accept().unwrap();
+            drop((listener, connection));
+        });
+        assert_eq!(connect_twice("127.0.0.1", port).await.unwrap_err().kind(), ErrorKind::ConnectionRefused);
+    }
+
+    #[tokio::test]
+    async fn the_listener_of_a_frozen_process_does_not_refuse() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port().into();
+        assert!(!is_refused(&Endpoint { host: "127.0.0.1".to_owned(), port, ..Endpoint::default() }).await);
+    }
+}
