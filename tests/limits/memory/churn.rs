@@ -130,6 +130,9 @@ pub fn topics_without_logs(cluster: &mut Cluster, count: usize) {
         assert_eq!(deleted.responses.iter().find(|topic| topic.error_code != 0), None);
     }
     cluster.kill(position);
+    // After a long pause its connection has closed already, so the coordinator would not notice the kill.
+    cluster.restart(position);
+    assert_eq!(cluster.stop(position), Some(0));
     remove_broker(cluster, position);
 }
 
