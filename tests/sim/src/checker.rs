@@ -359,12 +359,9 @@ impl World {
         let damaged = self.checker.watched[partition].damaged.iter().filter(|damaged| **damaged).count();
         let min_isr = self.checker.min_isr_least(partition, epoch);
         let is_true = match waiting.acks {
+            // A leader that outlives a loss may get a delayed fetch of a follower that has lost the records since.
+            Acks::All if self.checker.losses(partition).may_concern(epoch) => waiting.end <= high_watermark,
             // Of a topic that is gone others have removed their copies.
-            Acks::All if self.checker.losses(partition).is_open() => waiting.end <= high_watermark,
-            // A leader that outlives an unclean election may get a delayed fetch of a follower that has truncated since.
-            Acks::All if self.outage.is_some() && self.checker.losses(partition).may_concern(epoch) => {
-                waiting.end <= high_watermark
-            }
             Acks::All => {
                 waiting.end <= high_watermark && (copies + damaged >= min_isr || !self.parts.is_live(partition))
             }
