@@ -1,6 +1,7 @@
 """A file system with the limits of a cloud volume. Its data is kept in memory."""
 
 import os
+import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -13,6 +14,12 @@ MEGABYTES, OPERATIONS = 125, 3000
 SIZE_BYTES = 12 << 30
 # With the kernel's usual limit of unwritten bytes, a short run would fit into the page cache.
 DIRTY_BYTES = 512 << 20
+
+
+def why_unavailable(file_systems: list[str]) -> str | None:
+    if not shutil.which("pkg-config") or subprocess.call(["pkg-config", "--exists", "fuse3"]):
+        return "needs FUSE's headers: apt-get install pkg-config libfuse3-dev"
+    return next((f"needs mkfs.{name}" for name in file_systems if not shutil.which(f"mkfs.{name}")), None)
 
 
 def compile_disk(folder: Path) -> Path:
