@@ -4,6 +4,7 @@ import contextlib
 from collections.abc import Iterator
 
 from cluster import NODES, Cluster
+from confluent_kafka import KafkaError
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
 from kafka_nodes import KafkaNodes
 
@@ -59,7 +60,10 @@ def add_partition(cluster: Cluster) -> dict[str, Impact]:
 @contextlib.contextmanager
 def reading(cluster: Cluster, topic: str, member_count: int) -> Iterator[tuple[Readers, AdminClient]]:
     admin = AdminClient({"bootstrap.servers": cluster.brokers, "log_level": 0})
-    admin.create_topics([NewTopic(topic, PARTITION_COUNT, len(NODES))])[topic].result()
+    failure = admin.create_topics([NewTopic(topic, PARTITION_COUNT, len(NODES))])[topic].exception()
+    # After the faults of earlier rows, Kafka can create the topic and yet answer that it exists.
+    if failure and failure.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
+        raise failure
     programs = {f"{topic}-{client.topic}": client.program for client in CLIENTS}
     if not isinstance(cluster, KafkaNodes):
         for name in programs:
