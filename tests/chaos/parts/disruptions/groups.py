@@ -62,7 +62,7 @@ def reading(cluster: Cluster, topic: str, member_count: int) -> Iterator[tuple[R
     admin = AdminClient({"bootstrap.servers": cluster.brokers, "log_level": 0})
     failure = admin.create_topics([NewTopic(topic, PARTITION_COUNT, len(NODES))])[topic].exception()
     # After the faults of earlier rows, Kafka can create the topic and yet answer that it exists.
-    if failure and failure.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
+    if failure and not (isinstance(cluster, KafkaNodes) and failure.args[0].code() == KafkaError.TOPIC_ALREADY_EXISTS):
         raise failure
     programs = {f"{topic}-{client.topic}": client.program for client in CLIENTS}
     if not isinstance(cluster, KafkaNodes):
