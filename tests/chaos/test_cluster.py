@@ -9,7 +9,7 @@ from pathlib import Path
 
 from cluster import NODES, Broken, Cluster
 
-PANIC = "thread 'worker' (7) panicked at model/src/invariant.rs:58:5:\ninvariant Hw1 is broken"
+PANIC = "thread 'worker' (7) panicked at libs/model/src/invariant.rs:58:5:\ninvariant Hw1 is broken"
 # Runs the file NUMBER.toml.act when it gets SIGUSR1, and then removes it.
 STAND_IN = """#!/bin/sh
 [ "$1" = start ] || exit 4

@@ -19,7 +19,7 @@ pub fn check(name: &str, text: &str, breaches: &mut Vec<String>) {
 }
 
 const NODE_CODE: &[&str] =
-    &["storage/src/", "broker/src/", "coordinator/src/", "coordinator/rocks/src/", "thalweg/node/src/"];
+    &["libs/storage/src/", "broker/src/", "coordinator/src/", "coordinator/rocks/src/", "thalweg/node/src/"];
 /// These only read: the machine's files, or a directory before it is opened. Two are helpers of tests.
 const EXEMPT: &[&str] = &[
     "thalweg/node/src/config/cgroup.rs",

@@ -84,7 +84,7 @@ const LAYERS: &[(&str, &str, &[&str])] = &[
         &["startup", "http", "joining", "identity", "recovery", "clock_watch", "data_dir", "process", "config"],
     ),
     (
-        "storage/src/",
+        "libs/storage/src/",
         "crate::",
         &[
             "dir LogDir",

@@ -47,21 +47,21 @@ fn main() -> Result<ExitCode> {
 
 /// Which of our crates each crate may depend on (docs/internals/architecture.md, "Crates"). A new arrow is a decision to record.
 const ARROWS: &[(&str, &[&str])] = &[
-    ("model", &[]),
-    ("world", &["model"]),
-    ("wire", &["model"]),
+    ("libs/model", &[]),
+    ("libs/world", &["model"]),
+    ("libs/wire", &["model"]),
     ("proto", &["model"]),
-    ("security", &["world"]),
-    ("security/node-tls", &["security", "world"]),
-    ("storage", &["model", "wire", "world"]),
-    ("bucket", &["model", "proto", "security", "wire"]),
+    ("libs/security", &["world"]),
+    ("libs/security/node-tls", &["security", "world"]),
+    ("libs/storage", &["model", "wire", "world"]),
+    ("libs/bucket", &["model", "proto", "security", "wire"]),
     ("coordinator", &["model", "proto", "security", "node-tls", "world"]),
     ("coordinator/rocks", &["coordinator", "world"]),
     ("broker", &["model", "wire", "proto", "security", "node-tls", "storage", "bucket", "client", "world"]),
     ("client", &["model", "security", "wire", "world"]),
-    ("schema", &[]),
-    ("schema/registry", &["model", "proto", "schema", "security"]),
-    ("iceberg", &["bucket", "schema", "security"]),
+    ("libs/schema", &[]),
+    ("libs/schema/registry", &["model", "proto", "schema", "security"]),
+    ("libs/iceberg", &["bucket", "schema", "security"]),
     ("thalweg/common", &[LIBRARIES]),
     ("thalweg/admin", &[LIBRARIES, "common"]),
     ("thalweg/console", &[LIBRARIES, "common", "admin"]),
@@ -75,9 +75,9 @@ const LIBRARIES: &str = "*";
 
 /// Folders of pure code: input is a value, time is an argument, output is effects.
 const PURE: &[&str] = &[
-    "model/src/",
-    "wire/src/",
-    "security/src/sasl/",
+    "libs/model/src/",
+    "libs/wire/src/",
+    "libs/security/src/sasl/",
     "broker/src/machine/",
     "coordinator/src/registry/",
     "coordinator/src/assignor/",
@@ -112,7 +112,7 @@ const COMMAND_OUTPUT: &str = "thalweg/cli/src/shared/output.rs";
 const CONFINED: &[(&str, &str)] = &[
     ("openraft::", "coordinator/"),
     ("rocksdb::", "coordinator/rocks/"),
-    ("hyper_util::client", "security/src/http/"),
+    ("hyper_util::client", "libs/security/src/http/"),
     // Shells may read the monotonic clock for timeouts; the wall clock is a value that tests must be able to turn.
     ("SystemTime::now", "world/"),
 ];
@@ -242,13 +242,16 @@ mod tests {
 
     #[test]
     fn a_field_that_begins_like_await_is_no_breach() {
-        assert_eq!(breaches("model/src/a.rs", "self.awaited_bytes\n"), [""; 0]);
-        assert_eq!(breaches("model/src/a.rs", "self.awaited().await\n").len(), 1);
+        assert_eq!(breaches("libs/model/src/a.rs", "self.awaited_bytes\n"), [""; 0]);
+        assert_eq!(breaches("libs/model/src/a.rs", "self.awaited().await\n").len(), 1);
     }
 
     #[test]
     fn comments_and_tests_may_name_what_is_banned() {
-        assert_eq!(breaches("model/src/a.rs", "// HashMap\n#[cfg(test)]\nuse std::collections::HashMap;\n"), [""; 0]);
+        assert_eq!(
+            breaches("libs/model/src/a.rs", "// HashMap\n#[cfg(test)]\nuse std::collections::HashMap;\n"),
+            [""; 0]
+        );
     }
 
     #[test]
@@ -273,14 +276,14 @@ mod tests {
             fs::write(root.path().join(krate).join("Cargo.toml"), "[dependencies]\n").unwrap();
         }
         let manifest = "[dependencies]\nthalweg-storage.workspace = true\n[dev-dependencies]\nthalweg-client = \"1\"\n";
-        fs::write(root.path().join("wire/Cargo.toml"), manifest).unwrap();
+        fs::write(root.path().join("libs/wire/Cargo.toml"), manifest).unwrap();
         let manifest = "[dependencies]\nthalweg-broker.workspace = true\nthalweg-console.workspace = true\n";
         fs::write(root.path().join("thalweg/admin/Cargo.toml"), manifest).unwrap();
         let mut found = Vec::new();
         check_arrows(root.path(), &mut found).unwrap();
         let expected = [
             "thalweg/admin/Cargo.toml:3: thalweg/admin may not depend on console",
-            "wire/Cargo.toml:2: wire may not depend on storage",
+            "libs/wire/Cargo.toml:2: libs/wire may not depend on storage",
         ];
         assert_eq!(found, expected);
     }

@@ -48,7 +48,7 @@ fn between<'a>(text: &'a str, start: &'a str, end: char) -> impl Iterator<Item =
     text.split(start).skip(1).filter_map(move |rest| Some(rest.split_once(end)?.0))
 }
 
-const INVARIANTS: &str = "model/src/invariant.rs";
+const INVARIANTS: &str = "libs/model/src/invariant.rs";
 const ZOO: &str = "tests/sim/src/zoo.rs";
 
 #[cfg(test)]

@@ -1,0 +1,9 @@
+//! Certificates, tokens and names as they arrive from outside.
+
+mod certificates;
+mod corpus;
+mod issuers;
+#[path = "../../../../fuzz/src/security_targets.rs"]
+mod security_targets;
+mod servers;
+mod stores;

@@ -1,0 +1,29 @@
+//! Partition logs, their directories and the journal, mostly on a simulated disk.
+
+mod cleaner;
+mod corpus;
+#[path = "../../../../fuzz/src/corpus_replay.rs"]
+mod corpus_replay;
+#[path = "../../../../fuzz/src/counting_allocator.rs"]
+mod counting_allocator;
+mod crash;
+mod damage;
+mod damaged_reads;
+mod epochs;
+mod eviction;
+mod journal;
+mod kafka_fixture;
+mod late_records;
+mod model;
+mod partition_log;
+mod producer_replay;
+mod removal;
+mod restart;
+mod shortage;
+#[path = "../../../../fuzz/src/storage_targets.rs"]
+mod storage_targets;
+mod support;
+mod time;
+mod txn_index;
+#[path = "../../../../fuzz/src/uncounted_disk.rs"]
+mod uncounted_disk;

@@ -1,0 +1,15 @@
+//! The codecs of messages and batches against their declarations, against another codec, and against hostile bytes.
+
+mod allocation;
+mod batches;
+mod corpus;
+#[path = "../../../../fuzz/src/corpus_replay.rs"]
+mod corpus_replay;
+#[path = "../../../../fuzz/src/counting_allocator.rs"]
+mod counting_allocator;
+mod differential;
+mod golden;
+mod round_trip;
+mod support;
+#[path = "../../../../fuzz/src/wire_targets.rs"]
+mod wire_targets;
