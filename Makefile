@@ -128,8 +128,8 @@ docs: packages
 
 fix: packages
 	cargo fmt --all
-	cargo fmt --manifest-path benches/peers/load/Cargo.toml
-	cargo fmt --manifest-path benches/peers/rust-clients/Cargo.toml
+	cargo fmt --manifest-path tests/benches/peers/load/Cargo.toml
+	cargo fmt --manifest-path tests/benches/peers/rust-clients/Cargo.toml
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
 # One build serves sim, mutants and count. A mutant is off unless the simulator turns it on.
@@ -140,4 +140,4 @@ sim-build: packages
 # Naming both packages gives the harness the features of the release build, so that it compiles no dependency again.
 bench: release
 	cargo build --release $(UNIT_FLAGS) -p thalweg -p thalweg-benches --bin thalweg-bench
-	$(TARGET)/release/thalweg-bench --binary $(RELEASE_BIN) --peers benches/peers --write docs/reference/benchmarks.md
+	$(TARGET)/release/thalweg-bench --binary $(RELEASE_BIN) --peers tests/benches/peers --write docs/reference/benchmarks.md

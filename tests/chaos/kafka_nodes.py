@@ -26,7 +26,7 @@ class KafkaNodes(Cluster):
 
     @classmethod
     def fetch(cls) -> None:
-        output = subprocess.check_output([ROOT / "benches/peers/fetch", "kafka"], text=True)
+        output = subprocess.check_output([ROOT / "tests/benches/peers/fetch", "kafka"], text=True)
         cls.version, class_path = output.splitlines()[-1].split("\t")
         cls.launcher = Launcher(class_path, JVM_FLAGS)
 

@@ -33,7 +33,7 @@ SETUPS = {
     "storage/with-bucket azurite true": "node",
     "storage/with-bucket minio true": None,
     "tables/run": None,
-    "../benches/peers/fetch activemq": "mvn",
+    "benches/peers/fetch activemq": "mvn",
 }
 
 

@@ -2,7 +2,7 @@
 
 mod cluster;
 mod corpus;
-#[path = "../../../fuzz/src/group_targets.rs"]
+#[path = "../../../tests/fuzz/src/group_targets.rs"]
 mod group_targets;
 mod limits;
 mod machine;
@@ -13,6 +13,6 @@ mod reassignment;
 mod replay;
 mod services;
 mod support;
-#[path = "../../../fuzz/src/text_targets.rs"]
+#[path = "../../../tests/fuzz/src/text_targets.rs"]
 mod text_targets;
 mod tokens;

@@ -7,7 +7,7 @@ use crate::manifest::{Manifest, read_list, write_list};
 
 #[test]
 fn lists_of_other_writers_are_kept_and_damaged_ones_are_survived() {
-    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../fuzz/corpus/manifest_list");
+    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../tests/fuzz/corpus/manifest_list");
     for name in ["pyiceberg", "spark", "null", "snappy", "zstandard", "old-names"] {
         let input = fs::read(dir.join(name)).unwrap();
         let manifests = read_list(&input).unwrap();

@@ -1,7 +1,7 @@
 //! Valid bytes of every message and codec, for other programs.
 //!
 //! `samples print`: lines `request|response KEY VERSION HEX` and `batch CODEC HEX`; `libs/wire/tests/kafka/check` gives them
-//! to Apache Kafka's own classes. `samples corpus`: the first corpus of the fuzz targets, into `fuzz/corpus`.
+//! to Apache Kafka's own classes. `samples corpus`: the first corpus of the fuzz targets, into `tests/fuzz/corpus`.
 
 use std::fs;
 use std::io::{self, Write};
@@ -124,7 +124,7 @@ fn corpus_batches() -> io::Result<()> {
 }
 
 fn write(target: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let dir = Path::new("fuzz/corpus").join(target);
+    let dir = Path::new("tests/fuzz/corpus").join(target);
     fs::create_dir_all(&dir)?;
     fs::write(dir.join(name), bytes)
 }

@@ -114,7 +114,7 @@ const CONFINED: &[(&str, &str)] = &[
     ("rocksdb::", "coordinator/rocks/"),
     ("hyper_util::client", "libs/security/src/http/"),
     // Shells may read the monotonic clock for timeouts; the wall clock is a value that tests must be able to turn.
-    ("SystemTime::now", "world/"),
+    ("SystemTime::now", "libs/world/"),
 ];
 
 const LINES_MAX: usize = 700;
@@ -282,8 +282,8 @@ mod tests {
         let mut found = Vec::new();
         check_arrows(root.path(), &mut found).unwrap();
         let expected = [
-            "thalweg/admin/Cargo.toml:3: thalweg/admin may not depend on console",
             "libs/wire/Cargo.toml:2: libs/wire may not depend on storage",
+            "thalweg/admin/Cargo.toml:3: thalweg/admin may not depend on console",
         ];
         assert_eq!(found, expected);
     }

@@ -7,7 +7,7 @@ use crate::bucket_targets;
 
 #[test]
 fn footers_of_the_corpus_are_survived() {
-    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../fuzz/corpus/object_footer");
+    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../tests/fuzz/corpus/object_footer");
     let inputs = Vec::from_iter(fs::read_dir(dir).unwrap().map(|entry| fs::read(entry.unwrap().path()).unwrap()));
     assert!(!inputs.is_empty());
     for input in inputs {

@@ -12,7 +12,7 @@ use crate::avro_targets;
 #[test]
 fn changed_schemas_and_records_of_the_corpus_are_read_or_refused() {
     let rounds = std::env::var("AVRO_FUZZ_ROUNDS").map_or(400, |rounds| rounds.parse().unwrap());
-    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../fuzz/corpus/avro");
+    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../tests/fuzz/corpus/avro");
     for entry in fs::read_dir(dir).unwrap() {
         let input = fs::read(entry.unwrap().path()).unwrap();
         avro_targets::avro(&input);

@@ -10,7 +10,7 @@ use crate::json_schema_targets;
 
 #[test]
 fn mutated_schemas_and_records_are_read_or_refused() {
-    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../fuzz/corpus/json_schema");
+    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../tests/fuzz/corpus/json_schema");
     let rounds = std::env::var("JSON_SCHEMA_SCALE").map_or(1, |scale| scale.parse().unwrap()) * 150;
     for entry in fs::read_dir(dir).unwrap() {
         let text = fs::read_to_string(entry.unwrap().path()).unwrap();

@@ -12,7 +12,7 @@ use thalweg_schema::{Format, Schema};
 use crate::protobuf_targets;
 
 fn corpus() -> impl Iterator<Item = Vec<u8>> {
-    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../fuzz/corpus/protobuf_schema");
+    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../tests/fuzz/corpus/protobuf_schema");
     fs::read_dir(dir).unwrap().map(|entry| fs::read(entry.unwrap().path()).unwrap())
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::security_targets;
 
 fn replay(target: &str, run: fn(&[u8])) {
-    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../fuzz/corpus").join(target);
+    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../tests/fuzz/corpus").join(target);
     for entry in fs::read_dir(dir).unwrap() {
         let bytes = fs::read(entry.unwrap().path()).unwrap();
         (0..=bytes.len()).for_each(|length| run(&bytes[..length]));

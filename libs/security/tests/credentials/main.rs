@@ -3,7 +3,7 @@
 mod certificates;
 mod corpus;
 mod issuers;
-#[path = "../../../../fuzz/src/security_targets.rs"]
+#[path = "../../../../tests/fuzz/src/security_targets.rs"]
 mod security_targets;
 mod servers;
 mod stores;

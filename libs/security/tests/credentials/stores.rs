@@ -11,7 +11,7 @@ use thalweg_security::stores::{ClientStores, Passwords, Store};
 use crate::certificates::Company;
 
 fn of_keytool(name: &str) -> PathBuf {
-    Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../fuzz/corpus/key_stores").join(name)
+    Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../../tests/fuzz/corpus/key_stores").join(name)
 }
 
 /// One file as both stores.

@@ -2,9 +2,9 @@
 
 mod cleaner;
 mod corpus;
-#[path = "../../../../fuzz/src/corpus_replay.rs"]
+#[path = "../../../../tests/fuzz/src/corpus_replay.rs"]
 mod corpus_replay;
-#[path = "../../../../fuzz/src/counting_allocator.rs"]
+#[path = "../../../../tests/fuzz/src/counting_allocator.rs"]
 mod counting_allocator;
 mod crash;
 mod damage;
@@ -20,10 +20,10 @@ mod producer_replay;
 mod removal;
 mod restart;
 mod shortage;
-#[path = "../../../../fuzz/src/storage_targets.rs"]
+#[path = "../../../../tests/fuzz/src/storage_targets.rs"]
 mod storage_targets;
 mod support;
 mod time;
 mod txn_index;
-#[path = "../../../../fuzz/src/uncounted_disk.rs"]
+#[path = "../../../../tests/fuzz/src/uncounted_disk.rs"]
 mod uncounted_disk;

@@ -3,13 +3,13 @@
 mod allocation;
 mod batches;
 mod corpus;
-#[path = "../../../../fuzz/src/corpus_replay.rs"]
+#[path = "../../../../tests/fuzz/src/corpus_replay.rs"]
 mod corpus_replay;
-#[path = "../../../../fuzz/src/counting_allocator.rs"]
+#[path = "../../../../tests/fuzz/src/counting_allocator.rs"]
 mod counting_allocator;
 mod differential;
 mod golden;
 mod round_trip;
 mod support;
-#[path = "../../../../fuzz/src/wire_targets.rs"]
+#[path = "../../../../tests/fuzz/src/wire_targets.rs"]
 mod wire_targets;

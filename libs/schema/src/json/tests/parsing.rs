@@ -37,7 +37,7 @@ fn an_invalid_schema_is_refused_with_the_place() {
 
 #[test]
 fn no_file_is_read() {
-    let file = format!("file://{}/../../fuzz/corpus/json_schema/order", env!("CARGO_MANIFEST_DIR"));
+    let file = format!("file://{}/../../tests/fuzz/corpus/json_schema/order", env!("CARGO_MANIFEST_DIR"));
     assert!(refusal(&json!({"$ref": file}).to_string()).contains("is not among the references"));
     assert!(parse(&json!({"$schema": file, "type": "null"})).encode("null").is_ok());
 }

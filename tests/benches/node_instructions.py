@@ -13,7 +13,7 @@ import tempfile
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests/harness"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "harness"))
 import nodes  # type: ignore[import-not-found]
 
 BROKER_IDS = (1, 2, 3)

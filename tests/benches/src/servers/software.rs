@@ -1,4 +1,4 @@
-//! Where the peers come from: `benches/peers/fetch` installs each from its package manager.
+//! Where the peers come from: `tests/benches/peers/fetch` installs each from its package manager.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,7 +21,7 @@ pub struct Found {
 }
 
 impl Software {
-    /// Asks for each of `names`; `folder` is `benches/peers` of the clone.
+    /// Asks for each of `names`; `folder` is `tests/benches/peers` of the clone.
     pub fn fetch(folder: &Path, names: &[&'static str]) -> Software {
         let found = names.iter().map(|name| (*name, fetch(folder, name))).collect();
         Software { found }

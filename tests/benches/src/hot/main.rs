@@ -1,5 +1,5 @@
 //! The functions that most of a broker's own time goes into, each to be run so many times: `thalweg-hot NAME TIMES`, or no words
-//! for the names. Nothing is measured here; `benches/instructions` counts what a run executes.
+//! for the names. Nothing is measured here; `tests/benches/instructions` counts what a run executes.
 
 mod log;
 mod protocol;

@@ -1,7 +1,7 @@
 //! The coordinator's parser of classic consumers' subscriptions and assignments.
 
 // The module is private to the coordinator and needs nothing else from it.
-#[path = "../../coordinator/src/registry/subscription.rs"]
+#[path = "../../../coordinator/src/registry/subscription.rs"]
 mod subscription;
 
 /// No result is larger than its input, and an assignment survives encoding.

@@ -1,4 +1,4 @@
-//! Runs the program in `benches/peers/franz-go`: loads from an unmodified Kafka client.
+//! Runs the program in `tests/benches/peers/franz-go`: loads from an unmodified Kafka client.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;

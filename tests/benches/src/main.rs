@@ -47,7 +47,7 @@ struct Options {
     /// Small sizes and almost no warm-up, to check that the experiments work.
     #[arg(long, conflicts_with = "write")]
     quick: bool,
-    /// The folder benches/peers, which provides the peers and the stock clients.
+    /// The folder tests/benches/peers, which provides the peers and the stock clients.
     #[arg(long)]
     peers: Option<PathBuf>,
     /// Only these experiments. May be repeated.

@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn the_page_has_marks_for_exactly_the_experiments() {
-        let lines = include_str!("../../docs/reference/benchmarks.md").lines();
+        let lines = include_str!("../../../docs/reference/benchmarks.md").lines();
         let marked: BTreeSet<String> =
             lines.filter_map(|line| Some(line.strip_prefix("<!-- bench:")?.strip_suffix(" -->")?.to_owned())).collect();
         let names = Experiment::value_variants().iter().map(|one| one.name());

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use thalweg_model::acl::Hosts;
 
 // The whole coordinator takes minutes to build, and the module needs nothing else from it.
-#[path = "../../coordinator/src/token.rs"]
+#[path = "../../../coordinator/src/token.rs"]
 mod token;
 
 use token::JoinToken;
