@@ -19,7 +19,6 @@ pub mod machine {
     pub use crate::machine::node::{catch_up, lease};
     pub use crate::machine::partition::{tombstones, traffic, waiters};
     pub use crate::machine::replication::{follower, follower_session, isr, leader, loss_guard, move_pace, replica};
-    #[doc(hidden)]
     pub use crate::machine::tier::{replica as tiered_replica, upload};
     pub use crate::machine::transactions::gate as txn_gate;
 }
@@ -121,7 +120,6 @@ mod services_methods {
         };
     }
 
-    #[doc(hidden)]
     impl crate::Services {
         forward! {
             checkpoint_log_starts(dir: &Path) -> impl Future<Output = Result<(), ErrorCode>>;

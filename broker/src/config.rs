@@ -18,13 +18,9 @@ pub mod exposure;
 pub(crate) mod group_keys;
 pub(crate) mod groups;
 mod http;
-#[doc(hidden)]
 pub mod jaas;
-#[doc(hidden)]
 pub mod kafka_keys;
-#[doc(hidden)]
 pub mod key;
-#[doc(hidden)]
 pub mod keys;
 pub mod log_levels;
 mod memory;

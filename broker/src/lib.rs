@@ -21,32 +21,22 @@ mod tier;
 mod transport;
 
 pub use api::services::Services;
-#[doc(hidden)]
 pub use api::state::registered_ids::RegisteredIds;
-#[doc(hidden)]
 pub use cluster::coordinator_client::CoordinatorClient;
 pub use cluster::endpoints::{Interface, interfaces};
 pub use cluster::quorum_probe;
-#[doc(hidden)]
 pub use cluster::schema_client::SchemaClient;
-#[doc(hidden)]
 pub use compat::{services, shell, tiers, tiers::Tier};
 pub use config::{Advertised, BrokerConfig, ListenerConfig};
 pub use error::BrokerError;
-#[doc(hidden)]
 pub use link::schemas::{LinkedRegistry, SchemaFollower, SchemaPass, SchemaReport};
-#[doc(hidden)]
 pub use machine::api::authorizer::Groups;
-#[doc(hidden)]
 pub use machine::link::subjects::SubjectUse;
 pub use metrics::Metrics;
 pub use network::http_gate;
-#[doc(hidden)]
 pub use network::schema_gate::SchemaGate;
-#[doc(hidden)]
 pub use network::token_gate::TokenGate;
 pub use node::broker::Broker;
-#[doc(hidden)]
 pub use node::safeguards::check_safeguards;
 pub use node::topic_metrics;
 pub use partition::disk::log_dirs::{Identity, boot_id, stored_identity};

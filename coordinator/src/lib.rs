@@ -24,7 +24,6 @@ pub use shell::membership::formation::CoordinatorPeer;
 pub use shell::raft::callers::Recall;
 pub use shell::raft::feed::FeedLimits;
 pub use shell::raft::identity::stored_node_id;
-#[doc(hidden)]
 pub use shell::raft::state_machine::Shared;
 pub use store::{KvStore, MemStore};
 pub use timing::{RaftTiming, TimingError};

@@ -30,7 +30,6 @@ impl Dismissal {
     }
 
     /// Whether a refusal says that the node was removed. A certificate may also be revoked while its broker stays a member.
-    #[doc(hidden)]
     pub fn is_removal(message: &str) -> bool {
         match Dismissal::decode(message) {
             Some(Dismissal::CoordinatorRemoved(_) | Dismissal::BrokerRemoved(_)) => true,
@@ -68,7 +67,6 @@ impl Phrase {
 }
 
 /// Follows the phrase of [`Dismissal::BrokerCertificateRevoked`].
-#[doc(hidden)]
 pub const REVOKED_BY_REMOVAL: &str = "because it was removed";
 const COORDINATOR_REMOVED: Phrase = Phrase { before: "coordinator ", after: " was removed" };
 const BROKER_REMOVED: Phrase = Phrase { before: "broker ", after: " was in this cluster" };

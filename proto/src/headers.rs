@@ -34,7 +34,6 @@ pub const COORDINATORS: &str = "thalweg-coordinators";
 pub const ADDRESSES: &str = "thalweg-addresses";
 
 /// A request with the security settings of the node's broker: a registration, a log report, or a coordinator's request to join.
-#[doc(hidden)]
 pub fn with_access<T>(message: T, access: Option<BrokerAccess>) -> Request<T> {
     let mut request = Request::new(message);
     if let Some(access) = access {
@@ -44,7 +43,6 @@ pub fn with_access<T>(message: T, access: Option<BrokerAccess>) -> Request<T> {
 }
 
 /// Reads the header of [`with_access`].
-#[doc(hidden)]
 pub fn access_of<T>(request: &Request<T>) -> Option<BrokerAccess> {
     BrokerAccess::decode_length_delimited(request.metadata().get_bin(ACCESS)?.to_bytes().ok()?).ok()
 }

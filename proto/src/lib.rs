@@ -4,27 +4,21 @@ mod clocks;
 mod codec;
 mod compat;
 mod consumer;
-#[doc(hidden)]
 pub mod dismissal;
 pub mod headers;
 mod limit;
 mod link;
-#[doc(hidden)]
 pub mod link_kinds;
-#[doc(hidden)]
 pub mod metadata;
 mod quota;
 mod security;
 mod share;
-#[doc(hidden)]
 pub mod stamp;
-#[doc(hidden)]
 pub mod timeline;
 
 use std::fmt;
 use std::ops::RangeInclusive;
 
-#[doc(hidden)]
 pub use crate::compat::extension;
 
 /// Generated from `proto/thalweg/v1`.
@@ -77,7 +71,6 @@ pub const LEVEL_OF_DELETED_TOPICS: u32 = 12;
 pub const LEVEL_OF_LAGS: u32 = 12;
 
 /// The level of `retention.groups` and the `RetentionGroups` service.
-#[doc(hidden)]
 pub const LEVEL_OF_RETENTION_GROUPS: u32 = 13;
 
 /// The level at which every coordinator has the `GroupChanges` service, and brokers serve `__consumer_offsets`.
@@ -90,31 +83,24 @@ pub const LEVEL_OF_TIERING: u32 = 12;
 pub const LEVEL_OF_KAFKA_VALUES: u32 = 12;
 
 /// The level at which a link can take over local topics.
-#[doc(hidden)]
 pub const LEVEL_OF_FAILBACK: u32 = 13;
 
 /// The level at which the coordinators count the offsets that a link's source deleted before they were copied.
-#[doc(hidden)]
 pub const LEVEL_OF_EXPIRED_COUNTS: u32 = 13;
 
 /// From this level on, share groups can delay their retries.
-#[doc(hidden)]
 pub const LEVEL_OF_RETRY_DELAYS: u32 = 13;
 
 /// From this level on, topics can refuse records without a schema id.
-#[doc(hidden)]
 pub const LEVEL_OF_SCHEMA_VALIDATION: u32 = 13;
 
 /// The level at which links store what is missing, follow group settings and deletions, and protect groups that have moved.
-#[doc(hidden)]
 pub const LEVEL_OF_COMPLETE_LINKS: u32 = 13;
 
 /// The level at which a link can be a standby, can be reversed after its own promotion, and rewinds the bucket.
-#[doc(hidden)]
 pub const LEVEL_OF_STANDBY: u32 = 14;
 
 /// The level at which a leader hands its partition over before a planned election.
-#[doc(hidden)]
 pub const LEVEL_OF_HANDOVER: u32 = 15;
 
 /// The level of cluster links.
@@ -124,7 +110,6 @@ pub const LEVEL_OF_LINKS: u32 = 12;
 pub const LEVEL_OF_SCHEMAS: u32 = 12;
 
 /// The level at which schemas follow links, and imported schemas keep their GUIDs.
-#[doc(hidden)]
 pub const LEVEL_OF_LINKED_SCHEMAS: u32 = 13;
 
 /// The refusal of a change of schemas below that level.
@@ -144,38 +129,29 @@ pub const AUTO_REBALANCE_KEY: &str = "rebalance.auto";
 pub const DISK_REPORT_REPLICAS_MAX: usize = 2_000;
 
 /// The level from which the disconnect grace of group members can be stored.
-#[doc(hidden)]
 pub const LEVEL_OF_DISCONNECT_GRACE: u32 = 15;
 
 /// A cluster that is founded at this level or above stores [`FOUNDING_FLUSH_INTERVAL_MS`].
-#[doc(hidden)]
 pub const LEVEL_OF_LATE_SYNCS: u32 = 16;
 /// The `log.flush.interval.ms` of a new cluster.
-#[doc(hidden)]
 pub const FOUNDING_FLUSH_INTERVAL_MS: &str = "250";
 
 /// The level of `share.ordering`, and of [`v1::ShareState::undelivered`].
-#[doc(hidden)]
 pub const LEVEL_OF_KEY_ORDER: u32 = 15;
 
 /// The level of `classic.assignment` and of pauses.
-#[doc(hidden)]
 pub const LEVEL_OF_PAUSES: u32 = 16;
 
 /// The level at which the coordinators store each group's last reset of offsets.
-#[doc(hidden)]
 pub const LEVEL_OF_RESETS: u32 = 16;
 
 /// The level of `deletion.protection`.
-#[doc(hidden)]
 pub const LEVEL_OF_PROTECTION: u32 = 16;
 
 /// The level of limits on topic prefixes.
-#[doc(hidden)]
 pub const LEVEL_OF_LIMITS: u32 = 16;
 
 /// Every broker obeys ACLs for `Group:NAME`.
-#[doc(hidden)]
 pub const LEVEL_OF_USER_GROUPS: u32 = 16;
 
 /// The level of the defaults of release 0.8.0 that all nodes must agree on.

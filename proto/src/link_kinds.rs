@@ -22,7 +22,6 @@ macro_rules! join_oneofs {
         }
 
         impl v1::$message {
-            #[doc(hidden)]
             #[must_use]
             pub fn with(mut self, content: $owned) -> Self {
                 (self.$field, self.more) = match content {
@@ -33,7 +32,6 @@ macro_rules! join_oneofs {
             }
 
             /// If both are set, the released `oneof` counts, as it does for an older reader.
-            #[doc(hidden)]
             pub fn content(&self) -> Option<$borrowed<'_>> {
                 match (&self.$field, &self.more) {
                     $((Some(v1::$module::$released::$old(value)), _) => Some($borrowed::$old(value)),)+

@@ -6,14 +6,12 @@ use crate::v1::ShareState;
 
 impl ShareState {
     /// The first unfinished offset.
-    #[doc(hidden)]
     pub fn start_offset(&self) -> i64 {
         let first = self.ranges.first().map_or(self.end_offset, |range| range.first_offset);
         self.undelivered_offsets().next().map_or(first, |undelivered| undelivered.min(first))
     }
 
     /// Ascending, and below `end_offset`.
-    #[doc(hidden)]
     pub fn undelivered_offsets(&self) -> impl Iterator<Item = i64> {
         let (mut rest, mut offset) = (&self.undelivered[..], 0_i64);
         let offsets = std::iter::from_fn(move || {
@@ -24,7 +22,6 @@ impl ShareState {
     }
 
     /// `offsets` must ascend, and must not be negative.
-    #[doc(hidden)]
     pub fn set_undelivered_offsets(&mut self, offsets: impl Iterator<Item = i64>) {
         let (mut bytes, mut previous) = (Vec::new(), 0);
         for offset in offsets {

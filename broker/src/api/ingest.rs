@@ -48,7 +48,6 @@ impl LeaderWatch {
 
 impl Services {
     /// The time that `bytes` take at a producer's quota, and the most time that it can save up. `None` without a quota.
-    #[doc(hidden)]
     pub fn produce_cost(&self, user: &str, client_id: &str, bytes: usize) -> Option<(Duration, Duration)> {
         let limit = self.next_image().quotas.as_ref()?.limit(QuotaKey::ProducerByteRate, user, client_id)?;
         let window = Duration::from_secs(self.config.properties.read(keys::QUOTA_WINDOW_SIZE_SECONDS));
@@ -56,13 +55,11 @@ impl Services {
     }
 
     /// The topic's `max.message.bytes`.
-    #[doc(hidden)]
     pub fn batch_bytes_max(&self, topic: &str) -> usize {
         usize::try_from(self.topic_config(&self.image(), topic).max_message_bytes).unwrap_or(0)
     }
 
     /// Counts a response, and reports any status but 200 to the log and `doctor`. `topic` may be empty.
-    #[doc(hidden)]
     pub fn note_ingest(&self, peer: SocketAddr, user: Option<&str>, topic: &str, status: u16, error: &str) {
         self.metrics.count_ingest_response(status);
         let cause = match status {

@@ -22,7 +22,6 @@ mod documented;
 mod group_gateway;
 pub(crate) mod groups;
 mod ignored_settings;
-#[doc(hidden)]
 pub mod ingest;
 pub mod inspect;
 pub(crate) mod offsets_topic;
@@ -40,11 +39,9 @@ mod topic_ids;
 mod transactions;
 
 pub(crate) use access::http::HttpRoute;
-#[doc(hidden)]
 pub use access::schemas::{SchemaAccess, SchemaOperation};
 pub use request::{ConnectionInfo, Reply};
 pub(crate) use state::denial_limit::DenialLimit;
 
-#[doc(hidden)]
 pub use crate::compat::api::handlers::*;
 pub use crate::compat::api::{CloseReason, RequestContext, answer, context, ends_with_input, is_served};

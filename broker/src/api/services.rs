@@ -105,13 +105,11 @@ impl Services {
     }
 
     /// For the process that hosts this broker beside a coordinator, so that health can name that one's disk too.
-    #[doc(hidden)]
     pub fn set_coordinator_disk(&self, path: String, sync_age: Box<dyn Fn() -> Duration + Send + Sync>) {
         self.disks.coordinator.get_or_init(|| (path, sync_age));
     }
 
     /// Whether a file operation in a log directory has lasted `replica.lag.time.max.ms`.
-    #[doc(hidden)]
     pub fn has_stuck_disk(&self) -> bool {
         self.disks.is_stuck()
     }

@@ -53,7 +53,6 @@ pub fn why_not_a_property(key: &str, value: &str) -> Option<String> {
 /// The behaviour that stays on here although this value of an unneeded key turns it off in Kafka.
 ///
 /// Released versions start with these values, so they are not refused.
-#[doc(hidden)]
 pub fn what_stays_on(key: &str, value: &str) -> Option<&'static str> {
     let key = without_listener(key).unwrap_or(key);
     ALWAYS_ON

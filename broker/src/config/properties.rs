@@ -109,7 +109,6 @@ impl Properties {
     }
 
     /// Allows a secured inter-broker listener without node certificates, for as long as the cluster has no other broker.
-    #[doc(hidden)]
     pub fn mark_alone(&mut self) {
         self.is_alone = true;
     }
@@ -139,7 +138,6 @@ impl Properties {
     }
 
     /// Takes a setting that only Kafka needs. DescribeConfigs shows those that health checks compare with the number of brokers.
-    #[doc(hidden)]
     pub fn note_unneeded(&mut self, key: &str, value: &str) {
         let name = INTERNAL_TOPIC_KEYS.into_iter().find(|name| *name == key);
         self.of_internal_topics.extend(name.zip(value.trim().parse().ok()));
@@ -169,12 +167,10 @@ impl Properties {
     }
 
     /// The value that was given, or else the default on this node.
-    #[doc(hidden)]
     pub fn read<T: Value>(&self, key: Key<T>) -> T::Read<'_> {
         T::parse(self.text_of(key.property)).expect("values are checked when they are set")
     }
 
-    #[doc(hidden)]
     pub fn is_given<T: Value>(&self, key: Key<T>) -> bool {
         self.given.contains_key(key.name())
     }

@@ -66,12 +66,10 @@ impl Protocol {
         all.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
     }
 
-    #[doc(hidden)]
     pub fn has_tls(self) -> bool {
         matches!(self, Protocol::Ssl | Protocol::SaslSsl)
     }
 
-    #[doc(hidden)]
     pub fn has_sasl(self) -> bool {
         matches!(self, Protocol::SaslPlaintext | Protocol::SaslSsl)
     }
@@ -180,7 +178,6 @@ pub fn lacks_node_choice(properties: &Properties, listeners: &[ListenerConfig]) 
 }
 
 /// The summary by which the coordinators refuse a new broker that would open a secured cluster.
-#[doc(hidden)]
 pub fn access(properties: &Properties, listeners: &[ListenerConfig]) -> BrokerAccess {
     BrokerAccess {
         has_authorizer: authorizer::stated(properties),

@@ -232,7 +232,6 @@ impl Image {
         }
     }
 
-    #[doc(hidden)]
     pub fn handover_request(&self, topic: TopicId, index: PartitionIndex) -> Request {
         match self.handovers.contains(&(topic, index)) {
             true => Request::Now,
@@ -241,7 +240,6 @@ impl Image {
         }
     }
 
-    #[doc(hidden)]
     pub fn slow_brokers(&self) -> impl Iterator<Item = SlowBroker> {
         let marks = self.slow_marks.iter().filter(|(_, mark)| mark.stage() != v1::SlowStage::Named);
         marks.map(|(id, mark)| SlowBroker {

@@ -118,7 +118,6 @@ impl HttpGate {
     ///
     /// # Errors
     /// The request must not be served.
-    #[doc(hidden)]
     pub async fn admit_token(&self, path: &str, peer: SocketAddr, token: &str) -> Result<(), HttpRefusal> {
         self.authorize(path, peer, self.log_in_with_token(peer, token)).await
     }

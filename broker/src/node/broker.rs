@@ -129,7 +129,6 @@ impl Broker {
     }
 
     /// The refusal that has made this broker fail, if it is one to act on.
-    #[doc(hidden)]
     pub fn dismissal(&self) -> Option<Dismissal> {
         self.lifecycle.dismissal.get().copied()
     }

@@ -21,7 +21,6 @@ use crate::partition::disk::log_dirs::LogDirs;
 ///
 /// # Errors
 /// The missing setting, with the remedy.
-#[doc(hidden)]
 pub fn check_safeguards(
     disk: &dyn Disk,
     log_dirs: &[PathBuf],

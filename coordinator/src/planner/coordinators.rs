@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use thalweg_model::mutant;
 
 /// The rack of each coordinator that answers and has one.
-#[doc(hidden)]
 pub type Racks = BTreeMap<u64, String>;
 
 /// The leader's view of the coordinators.
@@ -57,7 +56,6 @@ impl Situation {
     }
 
     /// As [`Situation::next`], and spreads the votes evenly over the racks.
-    #[doc(hidden)]
     pub fn next_in_racks(&self, gone_after_ms: u64, racks: &Racks) -> Option<Change> {
         let no_racks = Racks::new();
         let racks = if mutant!("voters-by-rack") { &no_racks } else { racks };

@@ -29,7 +29,6 @@ pub(crate) mod retirement;
 mod successors;
 mod weights;
 
-#[doc(hidden)]
 pub use cluster::{Broker, Cluster, Flow, Partition};
 pub use compat::{BrokerPicture, PartitionPicture, Picture, plan};
 use cost::Measure;
@@ -57,7 +56,6 @@ impl Goals {
 }
 
 /// The moves that bring the cluster nearest to the goals.
-#[doc(hidden)]
 pub fn compute(cluster: &Cluster, goals: Goals) -> Plan {
     let mut draft = Draft::new(cluster, goals);
     let stuck = required::complete(&mut draft);

@@ -15,7 +15,6 @@ use super::{
 };
 
 /// Decides a command in this state. It changes nothing, so "validate only" uses the same code.
-#[doc(hidden)]
 pub fn decide_command(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Record>) {
     decide(state, context, kind, Protection::Binds)
 }

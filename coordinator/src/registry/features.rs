@@ -102,7 +102,6 @@ fn reports_expiry(change: &LinkChange) -> bool {
 }
 
 /// A command at the level that it needs.
-#[doc(hidden)]
 pub fn command(kind: Kind) -> Command {
     Command { level: required_level(&kind), kind: Some(kind) }
 }
@@ -135,13 +134,11 @@ pub(crate) fn init_cluster(state: &State, command: &InitCluster) -> (Outcome, Ve
 }
 
 /// The first command of a new cluster. `random` becomes the cluster id.
-#[doc(hidden)]
 pub fn founding_command(random: [u8; 16]) -> Kind {
     founding_at(random, LEVEL)
 }
 
 /// As [`founding_command`], at a level that every founder supports.
-#[doc(hidden)]
 pub fn founding_at(random: [u8; 16], level: u32) -> Kind {
     let cluster_id = bytes::Bytes::copy_from_slice(&random);
     let features = vec![FeatureRecord { name: VERSION.to_owned(), level }];

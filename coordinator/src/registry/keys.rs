@@ -30,7 +30,6 @@ pub enum Op {
 ///
 /// # Errors
 /// A record of no known kind.
-#[doc(hidden)]
 pub fn store_ops(record: &Record, level: u32) -> Result<Vec<Op>, ReplayError> {
     store_ops_of(record, &record.encode_at(level))
 }

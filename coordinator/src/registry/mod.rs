@@ -31,7 +31,6 @@ pub mod marks;
 pub mod min_isr;
 pub mod offline;
 pub mod offsets;
-#[doc(hidden)]
 pub mod outcome;
 pub(crate) mod pauses;
 mod persistent;
@@ -44,12 +43,10 @@ mod protection;
 mod quotas;
 pub mod reassignment;
 pub(crate) mod recovery;
-#[doc(hidden)]
 pub mod refusals;
 mod replicas;
 pub(crate) mod resets;
 pub(crate) mod resources;
-#[doc(hidden)]
 pub mod retention_groups;
 pub(crate) mod revocations;
 pub(crate) mod safe_defaults;
@@ -75,7 +72,6 @@ use thalweg_proto::metadata::{Command, Record};
 use thalweg_proto::v1::KafkaError;
 
 pub use self::compat::{Outcome, decide};
-#[doc(hidden)]
 pub use self::dispatch::decide_command;
 use context::Context;
 use hash::StateHash;
@@ -144,7 +140,6 @@ impl Machine {
     ///
     /// # Errors
     /// The node must stop; see [`ApplyError`].
-    #[doc(hidden)]
     pub fn execute(
         &mut self,
         context: &Context,

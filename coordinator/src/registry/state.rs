@@ -24,7 +24,6 @@ use thalweg_proto::v1::{
 
 use self::offsets::OffsetTable;
 use self::partitions::PartitionTable;
-#[doc(hidden)]
 pub use self::records::is_for_brokers;
 use self::subscribers::Subscribers;
 use self::topics::TopicTable;
@@ -253,7 +252,6 @@ impl State {
     ///
     /// # Errors
     /// A record that no version of this program wrote: the store is damaged, or newer than the program.
-    #[doc(hidden)]
     pub fn replay_record(&mut self, record: &Record) -> Result<(), ReplayError> {
         let kind = record.kind.as_ref().ok_or(ReplayError::UnknownKind)?;
         self.usage = self.usage.with(self, kind);

@@ -9,7 +9,6 @@ mod compat;
 mod consumer;
 mod diagnosis;
 mod disconnects;
-#[doc(hidden)]
 pub mod events;
 mod expiry;
 mod files;

@@ -12,7 +12,6 @@ use crate::registry::outcome::Outcome;
 
 impl Session {
     /// Handles the events in order, and then the timers that are due. `machine` is the registries as applied so far.
-    #[doc(hidden)]
     pub fn step(
         &mut self,
         now: MonoTime,

@@ -124,7 +124,6 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Coordinator::start`].
-    #[doc(hidden)]
     pub async fn start_beside(
         host: Host,
         config: CoordinatorConfig,
@@ -318,7 +317,6 @@ impl Coordinator {
     }
 
     /// Tells how long the store's oldest sync in progress has taken. It neither waits for the store nor keeps it open.
-    #[doc(hidden)]
     pub fn sync_age_reader(&self) -> Box<dyn Fn() -> Duration + Send + Sync> {
         let store = self.queued.clone();
         Box::new(move || store.upgrade().map_or(Duration::ZERO, |store| store.sync_age()))
@@ -378,13 +376,11 @@ impl Coordinator {
     }
 
     /// Names this node's rack, by which the leader spreads the votes. Only the first call counts.
-    #[doc(hidden)]
     pub fn set_rack(&self, rack: String) {
         self.me.rack.get_or_init(|| rack);
     }
 
     /// Says that this process has a broker, which a removal of the coordinator would stop. `None`: its id is not known yet.
-    #[doc(hidden)]
     pub fn set_broker(&self, id: Option<NodeId>) {
         *self.me.broker.lock() = Some(id.unwrap_or(NodeId(-1)));
     }
@@ -400,7 +396,6 @@ impl Coordinator {
     }
 
     /// The refusal that has made this node fail, if it is one to act on.
-    #[doc(hidden)]
     pub fn dismissal(&self) -> Option<Dismissal> {
         self.me.dismissal.get().copied()
     }

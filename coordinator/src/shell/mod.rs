@@ -10,5 +10,4 @@ pub(crate) mod membership;
 pub(crate) mod raft;
 pub mod restore;
 
-#[doc(hidden)]
 pub use crate::compat::*;

@@ -1,6 +1,5 @@
 //! Writes recovered registries into an empty store, as a Raft group with one voter.
 
-#[doc(hidden)]
 pub mod bucket;
 
 use std::io;

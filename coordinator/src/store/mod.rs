@@ -10,7 +10,6 @@ use std::io;
 pub use mem::MemStore;
 pub use reopening::ReopeningStore;
 pub(crate) use reopening::retry_blocking;
-#[doc(hidden)]
 pub use rocks_error::FileFault;
 pub use rocks_error::shortage_of;
 pub use snapshots::{SnapshotFile, Snapshots};

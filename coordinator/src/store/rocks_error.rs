@@ -5,7 +5,6 @@ use std::io;
 use thalweg_world::Shortage;
 
 /// Why RocksDB cannot use one of its files.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileFault {
     /// A resource or a permission is lacking. The file may be intact.

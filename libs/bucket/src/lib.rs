@@ -1,7 +1,6 @@
 //! The object store of a cluster: its client, its layout and the format of its objects (REPLICATION 3.13).
 //!
 //! This crate is internal to the `thalweg` binary, and promises nothing to other programs.
-#![doc(hidden)]
 
 pub mod backups;
 mod cause;

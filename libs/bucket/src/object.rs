@@ -82,7 +82,6 @@ impl Attempt {
 
     /// Continues at the base offset of `first_dropped`, without that object and all later ones. `newest` is the footer of the head's
     /// newest object. `listed` has the objects from the page of `first_dropped` on.
-    #[doc(hidden)]
     pub fn rewind(
         head: &BucketHead,
         newest: ObjectFooter,

@@ -14,7 +14,6 @@ pub async fn current(bucket: &Bucket) -> Result<Option<(u64, BucketOwner)>, Buck
 }
 
 /// As [`current`], with the time at which the store wrote the object.
-#[doc(hidden)]
 pub async fn current_with_time(bucket: &Bucket) -> Result<Option<(u64, BucketOwner, SystemTime)>, BucketError> {
     let listed = bucket.list(OWNERS, None).await?;
     let parse = |found: &str| found.rsplit('/').next()?.parse().ok().filter(|number| key(*number) == found);

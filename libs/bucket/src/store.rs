@@ -229,7 +229,6 @@ impl Bucket {
     }
 
     /// As [`Bucket::top_keys`], with the sizes.
-    #[doc(hidden)]
     pub async fn top_objects(&self) -> Result<Vec<Listed>, BucketError> {
         let objects = match self.children("").await? {
             Some(children) => children.objects,

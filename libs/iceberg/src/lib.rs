@@ -1,7 +1,6 @@
 //! Appends to Iceberg tables of format version 2, through a REST catalog (docs/internals/decisions/0015-iceberg-tables.md).
 //!
 //! This crate is internal to the `thalweg` binary, and promises nothing to other programs.
-#![doc(hidden)]
 
 mod append;
 mod catalog;

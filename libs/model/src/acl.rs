@@ -66,7 +66,6 @@ impl Acl {
 }
 
 /// Whether one allows and the other denies, and a request may match both. Any user may be in any groups.
-#[doc(hidden)]
 pub fn are_opposed(one: &Acl, other: &Acl) -> bool {
     let (allow, deny) = if one.permission == Permission::Allow { (one, other) } else { (other, one) };
     // Other operations imply these.
@@ -81,7 +80,6 @@ pub fn are_opposed(one: &Acl, other: &Acl) -> bool {
 }
 
 /// Whether both name one principal, or one names all users.
-#[doc(hidden)]
 pub fn share_a_user(one: &Acl, other: &Acl) -> bool {
     one.principal == other.principal || [one, other].iter().any(|acl| acl.principal == "User:*")
 }
@@ -262,7 +260,6 @@ impl ResourceType {
 pub const ANY: i8 = 1;
 pub const WILDCARD: &str = "*";
 /// Starts a principal that is a group of users.
-#[doc(hidden)]
 pub const GROUP_PREFIX: &str = "Group:";
 /// The name of the cluster resource.
 pub const CLUSTER_NAME: &str = "kafka-cluster";

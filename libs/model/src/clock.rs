@@ -17,7 +17,6 @@ mod survey;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
 pub use gaps::Gap;
 pub use guard::{ClockGuard, Estimate, SavedClock};
 pub use survey::{ClockSurvey, Comparison, NodeClock};

@@ -3,36 +3,29 @@
 //! This crate uses no I/O, async code, clock or randomness.
 
 pub mod acl;
-#[doc(hidden)]
 pub mod audit;
 mod backoff;
 pub mod clock;
-#[doc(hidden)]
 pub mod collect;
 pub mod epoch;
 pub mod error_code;
 pub mod file_defaults;
-#[doc(hidden)]
 pub mod group;
-#[doc(hidden)]
 pub mod growing_timeout;
 pub mod ids;
 pub mod invariant;
-#[doc(hidden)]
 pub mod lasting;
 pub mod late;
 pub mod limits;
 pub mod mutant;
 pub mod offset;
 pub mod partition;
-#[doc(hidden)]
 pub mod prefix_limit;
 pub mod quota;
 pub mod time;
 pub mod topic;
 pub mod topic_config;
 
-#[doc(hidden)]
 pub use backoff::{Backoff, jittered};
 pub use epoch::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
 pub use error_code::ErrorCode;

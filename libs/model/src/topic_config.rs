@@ -3,10 +3,8 @@
 mod codecs;
 mod keys;
 mod min_isr;
-#[doc(hidden)]
 pub mod protection;
 pub mod retention_basis;
-#[doc(hidden)]
 pub mod retention_groups;
 mod schemas;
 mod tiering;
@@ -20,7 +18,6 @@ pub use codecs::CodecConfig;
 pub use keys::{KEYS, UNLISTED_KEYS};
 pub use min_isr::MinIsr;
 pub use retention_basis::RetentionBasis;
-#[doc(hidden)]
 pub use schemas::{SCHEMA_KEYS, SchemaValidation, is_schema_key};
 pub use tiering::{TierConfig, is_tier_key};
 pub use unsupported::{check_untiered, is_fixed, is_removed, is_unlisted, why_ignored, why_untiered};

@@ -10,7 +10,6 @@ mod frame;
 mod json;
 mod json_budget;
 pub mod limits;
-#[doc(hidden)]
 pub mod naming;
 mod protobuf;
 mod scale;

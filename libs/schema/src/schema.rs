@@ -152,7 +152,6 @@ impl Schema {
 
     /// Replaces [`Schema::identity`] for a Protobuf text whose declared map entries shift the indexes of nested messages.
     /// Java's serializers number the same file with `map<>` differently, so the two need separate ids.
-    #[doc(hidden)]
     pub fn numbered_identity(&self) -> Option<Vec<u8>> {
         if let Parsed::Protobuf(parsed) = &self.0 { parsed.numbered_identity() } else { None }
     }

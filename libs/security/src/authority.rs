@@ -100,7 +100,6 @@ impl Authority {
     }
 
     /// Whether the CA has a key usage without `keyCertSign`. Nodes accept such a CA, but Java and OpenSSL do not.
-    #[doc(hidden)]
     pub fn lacks_key_cert_sign(&self) -> bool {
         !self.trust.issuer_chain()[0].may_sign_certificates
     }
@@ -186,7 +185,6 @@ pub fn is_host(host: &str) -> bool {
 }
 
 /// Whether a trust store that lists this certificate also accepts those that it signs.
-#[doc(hidden)]
 pub fn may_issue(der: &[u8]) -> bool {
     chain::Certificate::parse(der.to_vec().into()).is_some_and(|certificate| certificate.may_issue())
 }

@@ -7,7 +7,6 @@ mod chain;
 mod client_verifier;
 mod der;
 pub mod distinguished_name;
-#[doc(hidden)]
 pub mod http;
 mod key_store;
 pub mod oauth;
@@ -18,7 +17,6 @@ pub mod scram;
 mod secret;
 mod self_signature;
 mod server_verifier;
-#[doc(hidden)]
 pub mod stores;
 pub mod subject;
 pub mod tls;

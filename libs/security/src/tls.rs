@@ -85,7 +85,6 @@ impl ServerFiles {
     ///
     /// # Errors
     /// As [`ServerFiles::load`], or a password does not match.
-    #[doc(hidden)]
     pub fn load_stores(&self, passwords: &Passwords) -> Result<Served, TlsError> {
         let Identity { certificate, key } = &self.identity;
         let stores = ClientStores {
@@ -139,7 +138,6 @@ impl ServerFiles {
     ///
     /// # Errors
     /// A certificate or chain that clients reject would replace a valid one.
-    #[doc(hidden)]
     pub fn check_successor(&self, served: Served, previous: &Served) -> Result<Served, TlsError> {
         if (served.chain_expires_at..previous.chain_expires_at).contains(&now()) {
             return Err(invalid(

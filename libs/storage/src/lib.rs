@@ -49,15 +49,12 @@ pub use index::txn_index::AbortedTxn;
 pub use log::append::{AppendInfo, AppendOrigin};
 pub use log::arrivals::late::BatchArrivals;
 pub use log::deletion::DeletedSegment;
-#[doc(hidden)]
 pub use log::eviction::Eviction;
 pub use log::flush::{FlushOutcome, FlushTicket};
-#[doc(hidden)]
 pub use log::producer_replay::{ProducerReplay, ProducerSource};
 pub use log::removal_state::RemovalState;
 pub use log::{PartitionLog, ProducerInfo};
 pub use partition_dir::tail_buffer::without_tail_buffer;
-#[doc(hidden)]
 pub use producers::CLEARING_PRODUCER_ID;
 pub use producers::recent_batches::StoredBatch;
 pub use producers::{Marker, ProducedBatch, ProducerState, TransactionState, Verdict};

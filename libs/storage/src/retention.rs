@@ -20,7 +20,6 @@ pub struct SegmentAge {
 
 impl SegmentAge {
     /// The segment as retention sees it: it has no age while it reaches above `read_end` (`retention.groups`).
-    #[doc(hidden)]
     pub fn if_read(self, read_end: Offset) -> SegmentAge {
         SegmentAge { newest: self.newest.filter(|_| self.next_offset <= read_end), ..self }
     }

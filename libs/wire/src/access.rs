@@ -29,7 +29,6 @@ pub struct AccessReport {
 }
 
 /// How a broker sees the connection that asks.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub struct CallerReport {
@@ -44,7 +43,6 @@ pub struct CallerReport {
 }
 
 /// A further field of an [`AccessRequest`].
-#[doc(hidden)]
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Membership {
@@ -53,7 +51,6 @@ pub struct Membership {
 }
 
 /// Asks what the caller may do with some resources of one type.
-#[doc(hidden)]
 #[derive(Debug, Deserialize, Serialize)]
 pub struct RightsRequest {
     pub resource_type: i8,
@@ -66,5 +63,4 @@ impl RightsRequest {
 }
 
 /// Whether the caller may take each action, such as `read` or `trim`, on one resource.
-#[doc(hidden)]
 pub type Rights = BTreeMap<String, bool>;

@@ -11,7 +11,6 @@ macro_rules! apis {
         $key:literal $name:ident versions $versions:expr, flexible $flexible:expr $(, kafka_4 $oldest:literal)?;
     )+) => {
         /// A Kafka API that this crate can read and write, and that the broker serves.
-        #[doc(hidden)]
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
         pub enum Api {

@@ -41,7 +41,6 @@ pub struct ReplicaCompaction {
     /// Why tombstones or transaction markers remain in the compacted part.
     pub tombstones: Option<String>,
     /// Expired tombstones and markers may be missing below this offset, and only there. 0 from a broker that does not report it.
-    #[doc(hidden)]
     pub removed_offset: i64,
 }
 

@@ -72,7 +72,6 @@ pub fn encode_fetch_response<T>(
 ///
 /// # Errors
 /// As [`encode_fetch_response`].
-#[doc(hidden)]
 pub fn encode_with_records<T>(
     answer: FetchAnswer<T>,
     version: i16,

@@ -13,7 +13,6 @@ pub use crate::compat::{
 use crate::frame::{FrameError, finish_frame, start_frame};
 
 /// A request's API and version, and its sender.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
     pub api: Api,
@@ -25,7 +24,6 @@ pub struct Header {
 }
 
 /// Why a request cannot be answered in its own form. The peer's fault.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum HeaderError {
     #[error("unknown api key {api_key} (version {api_version})")]
@@ -41,7 +39,6 @@ pub enum HeaderError {
 ///
 /// # Errors
 /// The version is outside [`Api::versions`], the key is not served, or the header is cut short.
-#[doc(hidden)]
 pub fn read_request_header(frame: &Bytes) -> Result<(Header, Bytes), HeaderError> {
     let mut reader = Reader::new(frame.clone());
     reader.enter("api_key");
@@ -65,7 +62,6 @@ pub fn read_request_header(frame: &Bytes) -> Result<(Header, Bytes), HeaderError
 }
 
 /// The client id of a request, also of one whose API or version is not served. It has the same place in all of them.
-#[doc(hidden)]
 pub fn client_id_of(frame: &Bytes) -> Option<String> {
     let mut reader = Reader::new(frame.clone());
     // The API's key and version, and the correlation id.
@@ -125,7 +121,6 @@ pub(crate) fn write_response_header(out: &mut BytesMut, key: Api, version: i16, 
 ///
 /// # Errors
 /// The server's fault: cut short.
-#[doc(hidden)]
 pub fn read_response_header(frame: &Bytes, key: Api, version: i16) -> Result<(i32, Bytes), DecodeError> {
     let mut reader = Reader::new(frame.clone());
     reader.enter("correlation_id");

@@ -44,7 +44,6 @@ pub enum MemberState {
 }
 
 /// A voting coordinator and its rack.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub struct VoterRack {

@@ -34,7 +34,6 @@ impl GroupLag {
 }
 
 /// A topic's bytes on disk, and its bytes per second.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct TopicUsage {

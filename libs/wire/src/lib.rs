@@ -12,7 +12,6 @@ pub mod clocks;
 pub mod compaction;
 mod compat;
 pub mod compression;
-#[doc(hidden)]
 pub mod diagnosis;
 pub mod error;
 pub mod exposure;
@@ -22,21 +21,14 @@ pub mod group_rebalance;
 pub mod header;
 pub mod health;
 pub mod history;
-#[doc(hidden)]
 pub mod holds;
 pub mod inspect;
-#[doc(hidden)]
 pub mod limit;
-#[doc(hidden)]
 pub mod link;
-#[doc(hidden)]
 pub mod message_set;
 pub mod messages;
-#[doc(hidden)]
 pub mod obstacles;
-#[doc(hidden)]
 pub mod paths;
-#[doc(hidden)]
 pub mod pause;
 pub mod placement;
 mod question;
@@ -44,13 +36,10 @@ pub mod queues;
 pub mod re2;
 pub mod records;
 pub mod replicas;
-#[doc(hidden)]
 pub mod reset;
 pub mod tiering;
 
-#[doc(hidden)]
 pub use api::Api;
 pub use codec::{DecodeError, DecodeErrorKind, EncodeError, Message, Reader, Request};
 pub use compat::{ApiKey, ExtendedApiKey, extended_api};
-#[doc(hidden)]
 pub use question::{Question, TypedQuestion, typed};

@@ -12,7 +12,6 @@ use crate::{
 };
 
 /// A question whose answer has one type. The client and the broker both take that type from here.
-#[doc(hidden)]
 pub trait TypedQuestion {
     const QUESTION: Question;
     type Answer: Serialize + DeserializeOwned;
@@ -27,7 +26,6 @@ macro_rules! questions {
     ($($(#[$meta:meta])* $name:ident = $code:literal $(=> $answer:ty)?,)+) => {
         /// What an Inspect request asks or orders. Answers are JSON, and so is a subject that is not a name. Both are empty
         /// unless stated.
-        #[doc(hidden)]
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[repr(i8)]
         pub enum Question {
@@ -45,7 +43,6 @@ macro_rules! questions {
         }
 
         /// A [`TypedQuestion`] for each question whose row in the table has the type of its answer.
-        #[doc(hidden)]
         pub mod typed {
             use super::*;
 

@@ -17,24 +17,18 @@ pub struct QueueReport {
     /// Available for delivery, now or after a retry delay. `None` before the first fetch, or if the leader did not respond.
     pub waiting_count: Option<u64>,
     /// The waiting records whose retry delay has not ended.
-    #[doc(hidden)]
     pub delayed_count: u64,
     /// So many records are delayed that no new one is delivered.
-    #[doc(hidden)]
     pub is_delay_limit_reached: bool,
     /// With `share.ordering=key`: the waiting records that the leader has found behind an earlier record with their key.
-    #[doc(hidden)]
     pub blocked_count: u64,
     /// So many records are blocked that the leader reads no further. The record at this offset blocks the most.
-    #[doc(hidden)]
     pub blocking_offset: Option<i64>,
     /// Locked by a member.
     pub in_flight_count: u64,
     /// The locks that have expired under this leader, since the last ten minutes in which none did.
-    #[doc(hidden)]
     pub expired_lock_count: u64,
     /// The time since the last of them expired.
-    #[doc(hidden)]
     pub expired_lock_age_ms: Option<i64>,
     /// Rejected or out of attempts, and not yet in the dead-letter topic.
     pub dead_letter_pending_count: u64,

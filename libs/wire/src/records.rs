@@ -21,9 +21,7 @@ mod rewrite;
 pub use builder::{BuildError, RecordBatchBuilder};
 pub use check::{CheckedBatch, ProduceRules, TimestampWindow, check_produced, first_record_above};
 pub use control::ControlRecord;
-#[doc(hidden)]
 pub use fields::RecordFields;
-#[doc(hidden)]
 pub use indexed::IndexedBatch;
 pub use rewrite::{RawRecord, UnpackedBatch, replace_header, rewrite_batch, stored_unpacked_bytes_max};
 

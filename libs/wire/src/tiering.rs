@@ -82,10 +82,8 @@ pub struct BucketHealth {
     /// At most one for each cause.
     pub problems: Vec<BucketProblem>,
     /// Why the broker's last check could not read the bucket.
-    #[doc(hidden)]
     pub access_error: Option<String>,
     /// Other brokers can read the bucket, so this one is not ready and leaves the lead to them.
-    #[doc(hidden)]
     pub is_excluded: bool,
 }
 
@@ -123,7 +121,6 @@ pub enum ProblemCause {
 }
 
 /// What the bucket saves on one broker's disks, and in moves.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -136,7 +133,6 @@ pub struct TieredSpace {
     pub replicas: Vec<TieredReplica>,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub struct TieredReplica {

@@ -16,7 +16,6 @@ use thalweg_model::Timestamp;
 
 use crate::fs::PinnedDir;
 
-#[doc(hidden)]
 pub mod blocks;
 mod real;
 mod recent_writes;
@@ -27,7 +26,6 @@ mod watched;
 pub use real::{RealDisk, create_dir_durable, preallocate};
 pub use sim::{Fault, Operation, PendingOp, SimDisk, Survival};
 pub use waiting::{may_wait, without_waiting};
-#[doc(hidden)]
 pub use watched::{Watch, WatchedDisk};
 
 /// A file system.
@@ -43,7 +41,6 @@ pub trait Disk: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// `NotFound` if the parent is missing, and whatever the file system says.
-    #[doc(hidden)]
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         path.parent().map(|parent| self.list(parent)).transpose()?;
         self.create_dir_all(path)
@@ -72,13 +69,11 @@ pub trait Disk: fmt::Debug + Send + Sync {
 
     /// Keeps all operations below `path` on the directory that is there now, until the answer is dropped. `None` on a disk without
     /// mounts.
-    #[doc(hidden)]
     fn pin(&self, _path: &Path) -> io::Result<Option<PinnedDir>> {
         Ok(None)
     }
 
     /// As [`crate::fs::check_pinned`].
-    #[doc(hidden)]
     fn check_pinned(&self, _path: &Path) -> io::Result<()> {
         Ok(())
     }
@@ -108,7 +103,6 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// `UnexpectedEof` if the file was shortened, and those of [`DiskFile::read_at`].
-    #[doc(hidden)]
     fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
         if self.read_at(buffer, position)? < buffer.len() {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -130,7 +124,6 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
 
     /// As [`DiskFile::write_out`], and waits until the disk has taken the bytes. They are not durable yet. An error is that of a
     /// sync.
-    #[doc(hidden)]
     fn finish_write_out(&self, _position: u64, _len: u64) -> io::Result<()> {
         Ok(())
     }
@@ -158,7 +151,6 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// `Unsupported` without a [`DiskFile::fd`], and those of the disk and the socket.
-    #[doc(hidden)]
     fn send_to(&self, socket: BorrowedFd<'_>, mut position: u64, len: usize) -> io::Result<usize> {
         let fd = self.fd().ok_or(io::ErrorKind::Unsupported)?;
         Ok(rustix::fs::sendfile(socket, fd, Some(&mut position), len)?)

@@ -8,14 +8,10 @@ pub mod clock;
 pub mod descriptors;
 #[cfg(target_os = "linux")]
 pub mod disk;
-#[doc(hidden)]
 pub mod fs;
-#[doc(hidden)]
 pub mod lasting;
-#[doc(hidden)]
 pub mod names;
 pub mod net;
-#[doc(hidden)]
 pub mod race;
 #[cfg(target_os = "linux")]
 pub mod send;
@@ -23,9 +19,7 @@ pub mod send;
 mod shortage;
 #[cfg(target_os = "linux")]
 pub mod socket_owner;
-#[doc(hidden)]
 pub mod sync;
-#[doc(hidden)]
 pub mod whole_file;
 
 pub use clock::Clock;

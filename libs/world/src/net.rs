@@ -11,7 +11,6 @@ use tokio::net::{TcpListener, TcpStream};
 ///
 /// # Errors
 /// The address is in use or not ours.
-#[doc(hidden)]
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = bind(address, open)?;
     socket.listen(BACKLOG)?;
@@ -23,7 +22,6 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 ///
 /// # Errors
 /// As [`listen`].
-#[doc(hidden)]
 pub fn try_bind(address: SocketAddr) -> io::Result<()> {
     bind(address, open).map(drop)
 }
@@ -47,13 +45,11 @@ fn open(domain: Domain) -> io::Result<Socket> {
 }
 
 /// Where this machine reaches its own listener on `bound`. For `[::]` that is 127.0.0.1 too, because containers often lack `::1`.
-#[doc(hidden)]
 pub fn own_address(bound: SocketAddr) -> SocketAddr {
     if bound.ip().is_unspecified() { (Ipv4Addr::LOCALHOST, bound.port()).into() } else { bound }
 }
 
 /// An end of an accepted connection, with `::ffff:a.b.c.d` of a listener on `[::]` as the IPv4 address that it is.
-#[doc(hidden)]
 pub fn canonical(mut address: SocketAddr) -> SocketAddr {
     address.set_ip(address.ip().to_canonical());
     address
@@ -82,7 +78,6 @@ pub fn end_after_silence(stream: &TcpStream, silence: Duration) -> io::Result<()
 ///
 /// # Errors
 /// The connection has ended.
-#[doc(hidden)]
 pub fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(stream);
     let idle = socket.tcp_keepalive_time()?.clamp(Duration::from_secs(1), IDLE_MAX);
@@ -90,7 +85,6 @@ pub fn keep_alive(stream: &TcpStream) -> io::Result<()> {
 }
 
 /// How many connections the kernel queues for a listener.
-#[doc(hidden)]
 pub const BACKLOG: i32 = 1_024;
 /// Load balancers and NAT gateways of clouds forget a connection after four minutes or more.
 const IDLE_MAX: Duration = Duration::from_secs(120);

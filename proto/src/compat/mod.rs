@@ -1,4 +1,3 @@
 //! Released items that only other programs use.
 
-#[doc(hidden)]
 pub mod extension;

@@ -28,7 +28,6 @@ pub struct Gaps {
 ///
 /// # Errors
 /// As [`Gaps::offsets`].
-#[doc(hidden)]
 pub async fn behind_transactions(
     client: &Client,
     partitions: &BTreeSet<TopicPartition>,

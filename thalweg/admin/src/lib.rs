@@ -2,7 +2,6 @@
 //!
 //! A type named `…View` is the form of a report that programs read. Its field names are keys of the JSON and YAML output,
 //! so they must not change. `None` appears as `null`, unless the field is skipped or flattened.
-#![doc(hidden)]
 
 pub mod acl;
 pub mod broker;

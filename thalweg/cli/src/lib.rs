@@ -3,7 +3,6 @@
 //!
 //! Data goes to stdout, everything else to stderr. Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found,
 //! 4 no cluster there, 5 no waiting helps, 130 interrupted before the end.
-#![doc(hidden)]
 
 mod acl;
 mod broker;

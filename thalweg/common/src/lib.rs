@@ -1,5 +1,4 @@
 //! Text, values, small files and the search of records, for every other part.
-#![doc(hidden)]
 
 pub mod conditions;
 pub mod file_argument;

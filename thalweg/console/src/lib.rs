@@ -2,7 +2,6 @@
 //!
 //! The console is a Kafka client of its own node. It uses the credentials of the person who logged in, so the brokers
 //! authorize and audit every request.
-#![doc(hidden)]
 
 mod assets;
 mod call;

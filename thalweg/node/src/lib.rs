@@ -1,5 +1,4 @@
 //! The node of the `thalweg` binary. Not an API: see `thalweg-client`.
-#![doc(hidden)]
 
 // The module's name is part of every log target.
 #[path = "mod.rs"]

@@ -12,7 +12,6 @@ use crate::machine::api::authorizer::Groups;
 
 impl Services {
     /// Returns a test of whether the stored password of `user` is still the present one. A deletion counts as a change.
-    #[doc(hidden)]
     pub fn watch_password(self: &Arc<Self>, user: &str) -> Arc<dyn Fn() -> bool + Send + Sync> {
         let (services, user) = (Arc::clone(self), user.to_owned());
         let credentials = move || {
@@ -29,7 +28,6 @@ impl Services {
     }
 
     /// As [`Services::proxy_would_widen_access`], for a user with `groups`.
-    #[doc(hidden)]
     pub fn proxy_would_widen_access_of_member(&self, principal: &str, groups: &Groups, client: IpAddr) -> bool {
         if !self.authorizer.is_enabled || self.authorizer.is_super_user(principal) {
             return false;

@@ -43,7 +43,6 @@ impl SchemaAccess {
 
     /// Whether the broker may yet be refused for lack of an authorizer setting. The registry refuses all callers
     /// meanwhile.
-    #[doc(hidden)]
     pub fn is_undecided(services: &Services) -> bool {
         let image = services.next_image();
         let is_admitted = |id| image.brokers.contains_key(&id) && !image.authorizers.contains(&id);

@@ -35,7 +35,6 @@ impl Services {
     ///
     /// # Errors
     /// As a CreateTopics request.
-    #[doc(hidden)]
     pub async fn create_configured_topic(
         &self,
         name: &str,

@@ -22,7 +22,6 @@ use crate::partition::worker::Append;
 
 impl Services {
     /// Weak, because the registry holds these services.
-    #[doc(hidden)]
     pub fn validate_schemas_with(&self, registry: Weak<dyn RegisteredIds>) {
         self.registered_ids.get_or_init(|| registry);
     }

@@ -12,7 +12,6 @@ use crate::link::schemas::LinkedRegistry;
 
 impl Services {
     /// Weak, because the registry holds these services.
-    #[doc(hidden)]
     pub fn link_schemas_with(&self, registry: Weak<dyn LinkedRegistry>) {
         self.links.registry.get_or_init(|| registry);
     }

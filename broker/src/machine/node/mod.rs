@@ -4,5 +4,4 @@ pub mod catch_up;
 pub(crate) mod feed_lag;
 pub mod lease;
 pub(crate) mod stop_wait;
-#[doc(hidden)]
 pub mod stuck_disk;

@@ -17,7 +17,6 @@ use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, MinIsr, MonoTime, NodeI
 
 pub(crate) use self::handing_over::OwnOffsets;
 use self::slow_follower::Exclusion;
-#[doc(hidden)]
 pub use self::slow_follower::SlowBroker;
 use super::follower::{EpochEnd, FetchPosition};
 use super::handover::{Cause, Handover};

@@ -28,10 +28,8 @@ pub(crate) mod catch_up_pace;
 pub(crate) mod client_strain;
 pub(crate) mod copy_times;
 pub mod follower;
-#[doc(hidden)]
 pub mod follower_lease;
 pub mod follower_session;
-#[doc(hidden)]
 pub mod handover;
 pub mod isr;
 pub mod leader;

@@ -320,7 +320,6 @@ impl Replica {
     }
 
     /// Comes before [`Replica::registered`], from the same metadata.
-    #[doc(hidden)]
     pub fn set_handover_request(&mut self, request: Request) {
         self.handover_request = request;
     }
@@ -332,7 +331,6 @@ impl Replica {
 
     /// Advances the handover, and returns the proposal that it needs sent (H2, H3). Comes before [`Replica::proposal`], and after the
     /// acknowledgements that are due. `is_forced` ends the wait for the followers.
-    #[doc(hidden)]
     pub fn handover_proposal(
         &mut self,
         now: MonoTime,
@@ -346,13 +344,11 @@ impl Replica {
         leader.handover_proposal(self.handover_request, self.is_stopping, &mut self.worker_wait, own, is_forced, by)
     }
 
-    #[doc(hidden)]
     pub fn handover(&self) -> Handover {
         self.leader().map_or(Handover::Idle, Leader::handover)
     }
 
     /// What a handover means for new batches. Comes before [`Replica::admit`].
-    #[doc(hidden)]
     pub fn admission(&self, now: MonoTime) -> Admission {
         self.leader().map_or(Admission::Open, |leader| leader.admission(now))
     }
@@ -433,7 +429,6 @@ impl Replica {
     }
 
     /// Tells a leader how far the bucket's records go (REPLICATION S6). To be repeated in each leader epoch.
-    #[doc(hidden)]
     pub fn set_uploaded_end(&mut self, uploaded_end: Option<Offset>) {
         if let Role::Leader(leader) = &mut self.role {
             leader.set_uploaded_end(uploaded_end);
@@ -442,7 +437,6 @@ impl Replica {
 
     /// Tells a leader of the last unclean election, if replicas may have evicted records before it (REPLICATION S5). To be repeated in
     /// each leader epoch.
-    #[doc(hidden)]
     pub fn set_loss_epoch(&mut self, loss_epoch: Option<LeaderEpoch>) {
         if let Role::Leader(leader) = &mut self.role {
             leader.set_loss_epoch(loss_epoch);
@@ -450,7 +444,6 @@ impl Replica {
     }
 
     /// Tells a leader which followers have stopped sending fetches (REPLICATION L5). Comes before [`Replica::proposal`].
-    #[doc(hidden)]
     pub fn set_silent(&mut self, is_silent: impl Fn(NodeId) -> bool) {
         if let Role::Leader(leader) = &mut self.role {
             leader.set_silent(is_silent);
@@ -458,7 +451,6 @@ impl Replica {
     }
 
     /// Comes before [`Replica::proposal`] (REPLICATION D5).
-    #[doc(hidden)]
     pub fn set_slow_brokers(&mut self, now: MonoTime, slow: impl Iterator<Item = SlowBroker>) {
         if let Role::Leader(leader) = &mut self.role {
             leader.set_slow_brokers(now, slow);
@@ -467,14 +459,12 @@ impl Replica {
 
     /// Whether the high watermark waits for a follower outside the ISR (REPLICATION D6). [`Replica::proposal`] may end a wait, so the
     /// driver advances it after that call.
-    #[doc(hidden)]
     pub fn awaits_rejoin(&self) -> bool {
         self.leader().is_some_and(|leader| leader.awaited_followers().next().is_some())
     }
 
     /// A leader that waited for the bucket serves from now on (REPLICATION S7). If its log was replaced meanwhile,
     /// [`Replica::truncated`] has reported that, and the driver begins the epoch in the log again.
-    #[doc(hidden)]
     pub fn resumed(&mut self, now: MonoTime) {
         if let Role::Leader(leader) = &mut self.role {
             leader.resumed(now, self.log_end_offset);

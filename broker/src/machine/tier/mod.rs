@@ -3,9 +3,7 @@
 pub(crate) mod bucket_maintenance;
 pub(crate) mod chunk_admission;
 pub(crate) mod reach;
-#[doc(hidden)]
 pub mod replica;
 pub(crate) mod space;
 pub(crate) mod torn_transactions;
-#[doc(hidden)]
 pub mod upload;

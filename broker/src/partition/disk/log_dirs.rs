@@ -233,7 +233,6 @@ impl LogDirs {
     }
 
     /// Of the directories that were opened, also those that have gone offline since.
-    #[doc(hidden)]
     pub fn paths(&self) -> Vec<PathBuf> {
         self.dirs.iter().map(|dir| dir.path().to_owned()).collect()
     }

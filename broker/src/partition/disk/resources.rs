@@ -115,7 +115,6 @@ impl Resources {
 impl ReplicaManager {
     /// Why the bucket keeps this broker from being ready. It leaves out the error, because the readiness check needs no
     /// login.
-    #[doc(hidden)]
     pub fn bucket_obstacle(&self) -> Option<&'static str> {
         self.image().bucket_url()?;
         match self.resources.reach().standing() {

@@ -20,7 +20,6 @@ impl ReplicaManager {
     }
 
     /// Whether followers grant this broker a partition. One that leads none serves if its metadata is as good as any other's.
-    #[doc(hidden)]
     pub fn serves_without_coordinators(&self) -> bool {
         let mut led = self.partitions.all();
         led.retain(|partition| partition.leader_epoch().is_some());

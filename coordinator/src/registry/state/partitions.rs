@@ -53,7 +53,6 @@ impl State {
     }
 
     /// The replica to which the partition's leader is asked to hand over (REPLICATION H1).
-    #[doc(hidden)]
     pub fn successor(&self, topic: TopicId, index: i32) -> Option<NodeId> {
         self.partitions.successors.get(&(topic, index)).copied()
     }

@@ -10,7 +10,6 @@ use super::State;
 
 impl State {
     /// Every record that the state consists of, in a fixed order. Replaying them into an empty state gives an equal one.
-    #[doc(hidden)]
     pub fn all_records(&self) -> impl Iterator<Item = Record> {
         self.selected_records(true)
     }
@@ -111,7 +110,6 @@ impl State {
 }
 
 /// Whether brokers keep records of this kind.
-#[doc(hidden)]
 pub fn is_for_brokers(record: &Record) -> bool {
     match &record.kind {
         Some(

@@ -45,7 +45,6 @@ pub struct Joined {
 }
 
 /// What the process that hosts a coordinator knows beyond [`CoordinatorConfig`].
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Host {
     /// The coordinator fails instead of joining a cluster that refuses this broker.

@@ -108,7 +108,6 @@ impl ClockGuard {
     }
 
     /// As [`ClockGuard::restored`], with the [`ClockGuard::gaps`] that belong to `saved`.
-    #[doc(hidden)]
     pub fn resumed(saved: SavedClock, gaps: &[Gap], is_same_boot: bool, now: Reading) -> ClockGuard {
         let is_continuous = is_same_boot && now.uptime_ms >= saved.reading.uptime_ms;
         let is_same_clock = is_continuous && agree(now.boot_ms(), saved.reading.boot_ms());
@@ -146,7 +145,6 @@ impl ClockGuard {
     }
 
     /// The steps of the wall clock that wait to be accepted, oldest first.
-    #[doc(hidden)]
     pub fn gaps(&self) -> &[Gap] {
         &self.gaps.0
     }

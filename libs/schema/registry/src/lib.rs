@@ -7,7 +7,6 @@ mod store;
 mod threads;
 
 pub use self::access::{Access, Caller, Operation, Unrestricted};
-#[doc(hidden)]
 pub use self::server::link;
 pub use self::server::{Metrics, Registry};
 pub use self::store::{Store, StoreError};

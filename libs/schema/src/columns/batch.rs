@@ -51,7 +51,6 @@ impl Batch {
     }
 
     /// For null, and for bytes that name no schema.
-    #[doc(hidden)]
     pub fn append_plain(&mut self, bytes: Option<&[u8]>) -> Outcome {
         let Some(bytes) = bytes else {
             self.rows.push_untyped(None, [None; 3]);
@@ -61,7 +60,6 @@ impl Batch {
     }
 
     /// As [`Batch::append_plain`], but JSON takes the first of these JSON schemas that it fits. Each comes with its id.
-    #[doc(hidden)]
     pub fn append_plain_json(&mut self, bytes: Option<&[u8]>, schemas: &[(i32, Arc<Schema>)]) -> Outcome {
         let (Some(bytes), Some(((id, schema), others))) = (bytes, schemas.split_first()) else {
             return self.append_plain(bytes);
@@ -76,18 +74,15 @@ impl Batch {
         self.fall_back(None, bytes, Some(&json), &format!("the JSON does not fit schema {id}: {misfit}"))
     }
 
-    #[doc(hidden)]
     pub fn append_raw(&mut self, id: Option<i32>, bytes: &[u8], reason: &str) -> Outcome {
         self.fall_back(id, bytes, None, reason)
     }
 
-    #[doc(hidden)]
     pub fn has_columns_of(&self, id: i32) -> bool {
         self.layout.plans.range((id, 0)..=(id, usize::MAX)).next().is_some()
     }
 
     /// The row keeps `bytes` if the frame does not fit the columns.
-    #[doc(hidden)]
     pub fn append_frame(&mut self, bytes: &[u8], Frame { id, payload }: Frame<'_>, schema: &Schema) -> Outcome {
         let Err(misfit) = self.append_typed(id, schema, payload) else { return Outcome::Decoded };
         match schema.to_json(payload) {

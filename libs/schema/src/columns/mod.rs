@@ -14,7 +14,6 @@ mod matching;
 mod merge;
 mod naming;
 mod shred;
-#[doc(hidden)]
 pub mod stored;
 #[cfg(test)]
 mod tests;
@@ -55,7 +54,6 @@ pub struct Version {
 }
 
 /// A version with what its schema says beyond its type.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Described {
     pub version: Version,
@@ -92,7 +90,6 @@ impl Layout {
 
     /// Extends the typed columns in `slots`, so that they hold all `versions` and their earlier rows stay readable.
     /// The layout has the written ones, and then those of [`Layout::extra_slots`].
-    #[doc(hidden)]
     pub fn continuing(name: &str, versions: &[Described], slots: &mut Vec<Slot>, target: Target) -> (Layout, Findings) {
         let members = versions.iter().enumerate().map(|(index, Described { version, hint })| {
             Part { schema_id: version.id, kind: &version.kind, hint }.as_member(index, name)
@@ -111,7 +108,6 @@ impl Layout {
         (Layout { columns, chunks, plans }, findings)
     }
 
-    #[doc(hidden)]
     pub fn extra_slots(name: &str) -> [Slot; 4] {
         EXTRA_COLUMNS.map(|(suffix, leaf)| Slot::leaf(&format!("{name}_{suffix}"), leaf))
     }

@@ -125,7 +125,6 @@ impl NodeTls {
     }
 
     /// Whether the holder of a revoked certificate may not have learned of that yet.
-    #[doc(hidden)]
     pub fn has_recent_revocation(&self) -> bool {
         self.revoked_at.read().is_some_and(|time| time.elapsed() < Duration::from_secs(30))
     }

@@ -71,7 +71,6 @@ impl Endpoint {
     }
 
     /// As [`Endpoint::fetch`]. A server gets the token, also over plain HTTP.
-    #[doc(hidden)]
     pub fn fetch_with(&self, bearer: Option<&Secret>) -> Result<Vec<u8>, FetchError> {
         match &self.0 {
             Location::File(path) | Location::TokenFile(path) => {
@@ -150,7 +149,6 @@ impl Endpoint {
 
 impl FetchError {
     /// The HTTP status of a refusal.
-    #[doc(hidden)]
     pub fn status(&self) -> Option<u16> {
         self.status
     }

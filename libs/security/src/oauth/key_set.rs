@@ -27,7 +27,6 @@ pub(super) struct Key {
 }
 
 /// An entry of a JWKS that verifies no token. Displays its name and the reason.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DroppedKey {
     pub(super) id: Option<String>,
@@ -72,12 +71,10 @@ impl KeySet {
     }
 
     /// Of the usable keys, for a log: each one's quoted id, or else its position.
-    #[doc(hidden)]
     pub fn names(&self) -> Vec<&str> {
         self.keys.iter().take(NAMED_MAX).map(|key| key.name.as_str()).collect()
     }
 
-    #[doc(hidden)]
     pub fn dropped(&self) -> &[DroppedKey] {
         &self.dropped
     }

@@ -11,10 +11,8 @@ mod validation;
 
 pub use endpoint::{Endpoint, FetchError};
 pub use groups::ClaimedGroups;
-#[doc(hidden)]
 pub use key_set::DroppedKey;
 pub use key_set::KeySet;
 pub use token_source::TokenSource;
-#[doc(hidden)]
 pub use validation::TokenRefusal;
 pub use validation::{Grant, TokenError, TokenRules};

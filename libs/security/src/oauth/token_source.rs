@@ -78,7 +78,6 @@ impl TokenSource {
     }
 
     /// Drops a token that a server has refused before its end, so that the next call gets another. Blocks like [`TokenSource::token`].
-    #[doc(hidden)]
     pub fn discard(&self, refused: &Secret) {
         let mut cached = self.0.cached.lock().unwrap_or_else(PoisonError::into_inner);
         // A concurrent request may have replaced it already.

@@ -63,7 +63,6 @@ pub enum TokenError {
 
 /// A [`TokenError`] with the values behind it. They come from the JWKS or from claims that the issuer has signed, so a
 /// stranger cannot choose them, and they do not suffice to log in.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenRefusal {
     pub error: TokenError,
@@ -82,13 +81,11 @@ impl KeySet {
     }
 
     /// [`KeySet::validate`], with a refusal that is meant for the server's log.
-    #[doc(hidden)]
     pub fn check(&self, token: &str, rules: &TokenRules, now: Duration) -> Result<Grant, TokenRefusal> {
         self.check_member(token, rules, None, now).map(|(grant, _)| grant)
     }
 
     /// [`KeySet::check`], with the groups in `groups_claim` if that is given.
-    #[doc(hidden)]
     pub fn check_member(
         &self,
         token: &str,

@@ -174,7 +174,6 @@ impl LogDir {
     }
 
     /// For a dir whose path no longer leads to it (REPLICATION G12). Its files go on working, so no operation notices.
-    #[doc(hidden)]
     pub fn take_offline(&self, cause: &io::Error) {
         self.state.fail("checking the directory", cause);
     }

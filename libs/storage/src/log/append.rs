@@ -116,7 +116,6 @@ impl PartitionLog {
     }
 
     /// As [`PartitionLog::append_many`], without an allocation for a few batches.
-    #[doc(hidden)]
     pub fn append_batches(
         &mut self,
         batches: &[&[u8]],
@@ -139,7 +138,6 @@ impl PartitionLog {
 
     /// Appends verified batches of another cluster's log as [`AppendOrigin::Replica`] does, but with `leader_epoch` in place of their
     /// own.
-    #[doc(hidden)]
     pub fn append_linked(
         &mut self,
         batches: &[&[u8]],

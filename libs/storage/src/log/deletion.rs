@@ -69,7 +69,6 @@ impl PartitionLog {
     ///
     /// # Errors
     /// [`LogError::LogDirOffline`].
-    #[doc(hidden)]
     pub fn apply_retention_holding(
         &mut self,
         now: Timestamp,
@@ -158,7 +157,6 @@ impl PartitionLog {
     }
 
     /// The time that the age of the first segment above `offset` counts from, if it can be read.
-    #[doc(hidden)]
     pub fn segment_time(&self, offset: Offset, now: Timestamp) -> Option<Timestamp> {
         let segment = self.segments.iter().find(|segment| segment.end().next_offset > offset)?;
         self.dated(segment, now).ok()?

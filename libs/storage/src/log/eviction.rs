@@ -64,7 +64,6 @@ impl PartitionLog {
     ///
     /// # Errors
     /// As for that.
-    #[doc(hidden)]
     pub fn eviction_end(
         &mut self,
         now: Timestamp,
@@ -104,13 +103,11 @@ impl PartitionLog {
     }
 
     /// Makes retention leave the files of the segments that it deletes, until [`PartitionLog::take_removal`].
-    #[doc(hidden)]
     pub fn defer_removal(&mut self) {
         self.defers_removal = true;
     }
 
     /// Ends [`PartitionLog::defer_removal`], and returns the work that is left.
-    #[doc(hidden)]
     pub fn take_removal(&mut self) -> Option<Eviction> {
         self.defers_removal = false;
         let segment_count = self.eviction.pending.lock().len();
@@ -154,7 +151,6 @@ impl Eviction {
 
     /// The base offset of each segment that [`PartitionLog::evict`] took, and the limit that it had passed. Only the caller knows
     /// where the limits come from, so it logs them.
-    #[doc(hidden)]
     pub fn reasons(&self) -> &[(Offset, DeleteReason)] {
         &self.reasons
     }

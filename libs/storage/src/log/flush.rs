@@ -45,19 +45,16 @@ impl FlushTicket {
     }
 
     /// The bytes of the active segment that the flush would cover after [`FlushTicket::extend`].
-    #[doc(hidden)]
     pub fn extended_bytes(&self) -> usize {
         self.work.segment.end().size.max(self.work.end.size).saturating_sub(self.work.start) as usize
     }
 
     /// Takes in the records that were appended while the ticket waited. If they are too many, the journal no longer takes it.
-    #[doc(hidden)]
     pub fn extend(&mut self) {
         self.work.extend();
     }
 
     /// Starts the writeback that [`FlushTicket::sync`] waits for.
-    #[doc(hidden)]
     pub fn write_out(&self) {
         self.work.files.iter().for_each(|file| file.write_out(0, u64::from(u32::MAX)));
     }
@@ -198,7 +195,6 @@ impl PartitionLog {
     }
 
     /// The bytes of the active segment that need another flush than the one in flight.
-    #[doc(hidden)]
     pub fn bytes_after_flush(&self) -> u64 {
         self.flush.unclaimed_bytes(&self.active).into()
     }

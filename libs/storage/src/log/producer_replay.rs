@@ -113,7 +113,6 @@ impl ProducerReplay {
     }
 
     /// As [`ProducerReplay::apply`], and adds the transactions that the batches abort to `aborted`.
-    #[doc(hidden)]
     pub fn apply_noting_aborts(&mut self, batches: &[u8], aborted: &mut Vec<AbortedTxn>) {
         for (header, batch) in Batches::new(batches).flatten() {
             let is_marker = header.is_control() && batch.len() <= CONTROL_BATCH_MAX;

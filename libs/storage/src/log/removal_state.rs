@@ -64,7 +64,6 @@ impl PartitionLog {
     }
 
     /// Whether a salvage has lost records of this compacted log. It asks the disk, and an error counts as yes.
-    #[doc(hidden)]
     pub fn is_salvaged(&self) -> bool {
         let opened = self.partition_dir.disk.open(&self.partition_dir.path.join(SALVAGE_MARKER), OpenMode::Read);
         !opened.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
@@ -74,7 +73,6 @@ impl PartitionLog {
     ///
     /// # Errors
     /// [`LogError::LogDirOffline`].
-    #[doc(hidden)]
     pub fn forget_salvage(&mut self) -> Result<(), LogError> {
         self.change(|log| log.partition_dir.remove_named(SALVAGE_MARKER).map(drop))
     }

@@ -32,7 +32,6 @@ impl PartitionLog {
     ///
     /// # Errors
     /// [`AppendError::LogDirOffline`], [`AppendError::DiskFull`].
-    #[doc(hidden)]
     pub fn roll_unless_empty(&mut self, now: Timestamp) -> Result<(), AppendError> {
         if self.active.size > 0 { self.roll(now) } else { Ok(()) }
     }

@@ -175,7 +175,6 @@ impl ProducerState {
     }
 
     /// Whether [`ProducerState::check`] may accept a batch at `sequence` although this replica has not seen the batch before it.
-    #[doc(hidden)]
     pub fn may_accept_gap(&self, id: ProducerId, epoch: ProducerEpoch, sequence: i32) -> bool {
         let adjoins = |stored: &StoredBatch| {
             sequence == stored.first_sequence() || sequence == add_sequence(stored.last_sequence, 1)

@@ -13,13 +13,11 @@ use crate::segment::{Segment, SegmentEnd};
 
 impl ReadView {
     /// The offsets and sizes of all segments, oldest first and without their times. Reads no file.
-    #[doc(hidden)]
     pub fn segment_extents(&self) -> Vec<SegmentAge> {
         self.segments.load().iter().map(|segment| extent_of(segment)).collect()
     }
 
     /// [`ReadView::segment_extents`], each with the path of its records.
-    #[doc(hidden)]
     pub fn segment_files(&self) -> Vec<(SegmentAge, PathBuf)> {
         let path = |segment: &Segment| segment.partition_dir.file_path(segment.base_offset, LOG);
         self.segments.load().iter().map(|segment| (extent_of(segment), path(segment))).collect()

@@ -36,7 +36,6 @@ pub trait Field: Sized {
     fn shorten_strings(&mut self) {}
 
     /// [`Structure::map_error_codes`] on each structure in this field.
-    #[doc(hidden)]
     fn map_nested_error_codes(&mut self, _map: &dyn Fn(i16) -> i16) {}
 }
 
@@ -85,7 +84,6 @@ pub trait Structure: Sized + Default {
     fn shorten_fields(&mut self) {}
 
     /// Applies `map` to the fields `error_code` and `partition_error_code`, at every depth.
-    #[doc(hidden)]
     fn map_error_codes(&mut self, _map: &dyn Fn(i16) -> i16) {}
 
     /// Reads the section of tagged fields; skips what is unknown.

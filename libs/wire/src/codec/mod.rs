@@ -34,7 +34,6 @@ use crate::{Api, ApiKey, ExtendedApiKey};
 /// A request or response body: what follows the header in a frame.
 pub trait Message: Structure {
     /// The message's API. The default serves implementations outside this crate.
-    #[doc(hidden)]
     const API: Api = Api::of_released(Self::KEY, Self::EXTENDED_KEY);
     /// For a message with an [`Message::EXTENDED_KEY`], that key's carrier.
     const KEY: ApiKey;

@@ -75,7 +75,6 @@ use crate::codec::{DecodeError, EncodeError, FieldSpec, Message, Request, Struct
 pub use crate::compat::{MessageInfo, all, extended};
 
 /// One message as data: for tests, fuzzers and dumps that go over all of them.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct MessageSpec {
     pub api: Api,
@@ -132,7 +131,6 @@ macro_rules! apis {
         )+
 
         /// Every message, by key, request before response.
-        #[doc(hidden)]
         pub fn specs() -> Vec<MessageSpec> {
             vec![$(
                 info::<$request>(stringify!($request), true),

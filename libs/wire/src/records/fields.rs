@@ -13,7 +13,6 @@ pub struct RecordFields<'a> {
 
 impl UnpackedBatch<'_> {
     /// For a batch that passed [`check_produced`](super::check_produced). Otherwise it ends at the first unreadable record.
-    #[doc(hidden)]
     #[inline]
     pub fn fields(&self) -> impl Iterator<Item = RecordFields<'_>> {
         let mut rest = &*self.records;

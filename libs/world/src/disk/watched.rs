@@ -76,13 +76,11 @@ impl Watch {
     }
 
     /// The bytes that syncs have brought to the disk, in whole pages. The file system's own writes are not included.
-    #[doc(hidden)]
     pub fn written_bytes(&self) -> u64 {
         self.written_bytes.load(Ordering::Relaxed)
     }
 
     /// The syncs of files that had something to write.
-    #[doc(hidden)]
     pub fn sync_count(&self) -> u64 {
         self.sync_count.load(Ordering::Relaxed)
     }

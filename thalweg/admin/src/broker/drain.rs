@@ -67,7 +67,6 @@ pub async fn is_empty(admin: &Admin, id: i32, notes: &mut Notes) -> Result<bool,
 }
 
 /// The placement, confirmed by the coordinators if it ends the drain.
-#[doc(hidden)]
 pub async fn read_placement(admin: &Admin, id: i32) -> Result<PlacementReport, ClientError> {
     admin.confirmed_placement(|report| is_undrained(report, id) || held_by(report, &[id]).is_empty()).await
 }
@@ -77,7 +76,6 @@ fn is_undrained(report: &PlacementReport, id: i32) -> bool {
 }
 
 /// [`is_empty`] for a result of [`read_placement`].
-#[doc(hidden)]
 pub fn is_empty_in(report: &PlacementReport, id: i32, notes: &mut Notes) -> Result<bool, Failure> {
     let left = held_by(report, &[id]);
     if left.is_empty() {

@@ -123,7 +123,6 @@ pub fn problems(status: &LinkStatus, commands: &Commands) -> Vec<Problem> {
 }
 
 /// Lines that name the items which only warn below level 13, and fail the health check from then on.
-#[doc(hidden)]
 pub fn finalize_notice(status: &LinkStatus) -> Vec<String> {
     let mut items = open_items(status);
     items.retain(|item| !item.is_unread());

@@ -20,7 +20,6 @@ pub(super) fn start_queues() -> io::Result<()> {
 }
 
 /// Waits a few seconds at most for the output that is still queued.
-#[doc(hidden)]
 pub fn drain() {
     STDOUT.get().into_iter().chain(STDERR.get()).for_each(|queue| queue.drain());
 }

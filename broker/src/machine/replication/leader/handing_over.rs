@@ -16,7 +16,6 @@ pub(crate) struct OwnOffsets {
 }
 
 impl Leader {
-    #[doc(hidden)]
     pub fn handover(&self) -> Handover {
         self.handover
     }

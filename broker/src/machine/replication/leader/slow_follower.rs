@@ -9,7 +9,6 @@ use crate::machine::replication::handover::Handover;
 use crate::machine::replication::rejoin::{Position, Standing};
 
 /// A broker that the coordinators have excluded for being slow, or have recalled since.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlowBroker {
     pub id: NodeId,
@@ -40,7 +39,6 @@ impl Leader {
     }
 
     /// The excluded follower, if the coordinators must recall it because it has fallen behind (D7).
-    #[doc(hidden)]
     pub fn lagging_follower(&self) -> Option<NodeId> {
         self.exclusion.filter(|exclusion| exclusion.has_lagged).map(|exclusion| exclusion.id)
     }

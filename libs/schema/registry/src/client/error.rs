@@ -21,7 +21,6 @@ impl Error {
     }
 
     /// The server's certificate comes from a CA that is not trusted.
-    #[doc(hidden)]
     pub fn has_unknown_issuer(&self) -> bool {
         // The released variant holds only a text, so rustls supplies its own words to compare with.
         let cause = rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer).to_string();

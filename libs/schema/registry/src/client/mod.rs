@@ -40,7 +40,6 @@ impl Client {
 
     /// # Errors
     /// As [`Client::new`].
-    #[doc(hidden)]
     pub fn check_url(url: &str) -> Result<Url> {
         let base = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let base =

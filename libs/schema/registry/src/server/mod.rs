@@ -3,7 +3,6 @@
 mod cache;
 mod error;
 mod ids;
-#[doc(hidden)]
 pub mod link;
 mod parser;
 mod replica;

@@ -15,7 +15,6 @@ use crate::client::{Error, Result, deleted};
 /// By topic and name, with the time of the answer.
 pub(super) type Ids = Mutex<HashMap<(String, Name), (Result<i32>, Instant)>>;
 
-#[doc(hidden)]
 impl Resolver {
     /// # Errors
     /// See [`Error::concerns_one_schema`].
@@ -84,7 +83,6 @@ impl Resolver {
     }
 }
 
-#[doc(hidden)]
 impl Decoded {
     pub fn of(id: i32, schema: &Schema, payload: &[u8]) -> Decoded {
         match schema.to_json(payload) {
