@@ -3,8 +3,8 @@
 //! The variants of `ClientError` are released and cannot gain a field, and brokers tell some refusals apart only by their message.
 //! No other module reads these texts. This crate writes its own phrases from the constants below.
 
+use thalweg_inspect::Question;
 use thalweg_model::ErrorCode;
-use thalweg_wire::Question;
 
 use crate::ClientError;
 

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_inspect::obstacles::RefusalCause;
 use thalweg_model::TopicPartition;
 use thalweg_model::quota::QuotaKey;
-use thalweg_wire::obstacles::RefusalCause;
 
 use super::caller::Caller;
 use super::services::Services;

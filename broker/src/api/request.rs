@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use thalweg_inspect::Question;
 use thalweg_model::limits::STRING_BYTES_MAX;
 use thalweg_wire::codec::Reader;
 use thalweg_wire::header::{EncodeFrameError, Header};
-use thalweg_wire::{Api, DecodeError, Message, Question, header};
+use thalweg_wire::{Api, DecodeError, Message, header};
 use thalweg_world::send::Part;
 use thiserror::Error;
 

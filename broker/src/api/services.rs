@@ -6,12 +6,12 @@ use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use thalweg_inspect::clocks::ClockReport;
+use thalweg_inspect::health::MetadataLag;
+use thalweg_inspect::obstacles::RefusalCause;
+use thalweg_inspect::report::ClientReport;
 use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, PartitionIndex};
-use thalweg_wire::clocks::ClockReport;
-use thalweg_wire::health::MetadataLag;
-use thalweg_wire::inspect::ClientReport;
 use thalweg_wire::message_set::Format;
-use thalweg_wire::obstacles::RefusalCause;
 use thalweg_world::Clock;
 use thalweg_world::sync::Mutex;
 

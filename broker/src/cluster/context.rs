@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
+use thalweg_inspect::obstacles::OverruledSetting;
 use thalweg_model::{ErrorCode, MonoTime, NodeId, PartitionIndex, TopicConfig, TopicPartition, file_defaults};
 use thalweg_node_tls::NodeTls;
-use thalweg_wire::obstacles::OverruledSetting;
 use thalweg_world::Clock;
 use thalweg_world::sync::Mutex;
 use tokio::sync::{Notify, watch};

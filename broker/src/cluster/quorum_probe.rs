@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use thalweg_inspect::health::{QuorumReport, VoterRack};
 use thalweg_model::Backoff;
 use thalweg_model::collect::CollectTree;
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::{DescribeCoordinatorsRequest, DescribeCoordinatorsResponse};
-use thalweg_wire::health::{QuorumReport, VoterRack};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use thalweg_wire::obstacles::{Resource, Saturated};
+use thalweg_inspect::obstacles::{Resource, Saturated};
 use thalweg_world::Clock;
 use thalweg_world::sync::Mutex;
 

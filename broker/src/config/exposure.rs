@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use thalweg_inspect::exposure::{CertificateReport, ExposureReport, OpenPort};
 use thalweg_model::Timestamp;
 use thalweg_security::authority;
 use thalweg_security::tls::FileStatus;
-use thalweg_wire::exposure::{CertificateReport, ExposureReport, OpenPort};
 use thalweg_world::sync::Mutex;
 
 use super::security::{Protocol, authenticates, client_auth};

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
+use thalweg_inspect::link::{ConfigValue, HeldTopic, PartitionRewind};
 use thalweg_model::TopicId;
 use thalweg_proto::LEVEL_OF_STANDBY;
 use thalweg_proto::link_kinds::Change as Kind;
 use thalweg_proto::v1::{self, LinkRecord};
-use thalweg_wire::link::{ConfigValue, HeldTopic, PartitionRewind};
 
 use crate::cluster::context::ClusterContext;
 use crate::machine::image::{ConfigScope, Image};

@@ -10,11 +10,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use serde_json::json;
+use thalweg_inspect::link::LoginOffer;
+use thalweg_inspect::{TypedQuestion, typed};
 use thalweg_model::{BrokerEpoch, ErrorCode, NodeId};
 use thalweg_node_tls::Mode;
 use thalweg_proto::v1::LinkRecord;
-use thalweg_wire::link::LoginOffer;
-use thalweg_wire::{TypedQuestion, typed};
 use tracing::info;
 
 use super::Links;

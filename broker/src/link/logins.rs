@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use thalweg_inspect::link::LinkLogin;
 use thalweg_proto::v1;
-use thalweg_wire::link::LinkLogin;
 use thalweg_world::fs;
 use thalweg_world::whole_file::{self, Access};
 use tokio::sync::{Mutex, Notify};

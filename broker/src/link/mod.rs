@@ -60,7 +60,7 @@ impl Links {
     ///
     /// # Errors
     /// This broker lacks the link's current login.
-    pub async fn login(&self, link: &v1::LinkRecord) -> Result<Option<thalweg_wire::link::LinkLogin>, String> {
+    pub async fn login(&self, link: &v1::LinkRecord) -> Result<Option<thalweg_inspect::link::LinkLogin>, String> {
         if !link.has_login {
             return Ok(None);
         }

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_inspect::link::{
+    FailedPartition, LinkReport, LinkSettings, LinkSummary, LinkedState, LinkedTopic, TopicLink,
+};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{PartitionIndex, TopicId};
 use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::v1::linked_item_record::Item;
 use thalweg_proto::v1::{LinkRecord, LinkedTopicRecord, LinkedTopicState};
-use thalweg_wire::link::{FailedPartition, LinkReport, LinkSettings, LinkSummary, LinkedState, LinkedTopic, TopicLink};
 
 use super::Links;
 use crate::machine::image::{ConfigScope, Image};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use thalweg_client::Client;
+use thalweg_inspect::link::{LinkLogin, LinkWarning, PlannedTopic, RegistryLogin};
 use thalweg_proto::LEVEL_OF_LINKED_SCHEMAS;
 use thalweg_proto::v1::LinkRecord;
-use thalweg_wire::link::{LinkLogin, LinkWarning, PlannedTopic, RegistryLogin};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use thalweg_client::{Client, ClientConfig, ClientError, OAuthEndpoint, SaslMechanism, Security, TokenSource};
+use thalweg_inspect::link::LinkLogin;
 use thalweg_proto::v1;
 use thalweg_security::stores::ClientStores;
-use thalweg_wire::link::LinkLogin;
 
 /// Does not check which cluster answers.
 pub(crate) async fn connect(name: &str, bootstrap: &[String], login: Option<&LinkLogin>) -> Result<Client, String> {

@@ -3,9 +3,9 @@
 use std::io;
 use std::time::Duration;
 
+use thalweg_inspect::obstacles::RefusalCause;
 use thalweg_wire::frame::FrameError;
 use thalweg_wire::header::HeaderError;
-use thalweg_wire::obstacles::RefusalCause;
 use thiserror::Error;
 use tracing::{debug, info, warn};
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use thalweg_inspect::obstacles::{RefusalCause, Resource};
 use thalweg_model::ErrorCode;
 use thalweg_security::oauth::{TokenError, TokenRefusal};
 use thalweg_security::sasl::{CredentialStore, SaslError, SaslMechanism, ServerExchange, ServerStep};
@@ -16,7 +17,6 @@ use thalweg_wire::header::{self, HeaderError};
 use thalweg_wire::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use thalweg_wire::obstacles::{RefusalCause, Resource};
 use thalweg_world::send::Part;
 use thiserror::Error;
 use tokio::net::TcpStream;

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use thalweg_inspect::obstacles::Resource;
 use thalweg_model::collect::CollectTree;
-use thalweg_wire::obstacles::Resource;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use thalweg_wire::obstacles::{DirWrites, DiskDelay, Resource};
+use thalweg_inspect::obstacles::{DirWrites, DiskDelay, Resource};
 use thalweg_world::disk::Watch;
 use thalweg_world::lasting::Lasting;
 use tokio::runtime::Handle;

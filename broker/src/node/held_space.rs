@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use thalweg_inspect::Question;
 use thalweg_model::{NodeId, Offset};
 use thalweg_storage::retention::SegmentAge;
-use thalweg_wire::Question;
 use thalweg_world::disk::blocks;
 use thalweg_world::lasting::Lasting;
 use tokio::task::spawn_blocking;

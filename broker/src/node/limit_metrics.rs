@@ -6,7 +6,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use thalweg_wire::limit::{LimitReport, LimitUsage};
+use thalweg_inspect::limit::{LimitReport, LimitUsage};
 
 type Labels = Vec<(&'static str, String)>;
 

@@ -3,7 +3,7 @@
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
-use thalweg_wire::link::{LinkReport, LinkedState};
+use thalweg_inspect::link::{LinkReport, LinkedState};
 
 use super::topic_metrics::MetricsDetail;
 use crate::link::{Links, report};

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_wire::history::GroupLag;
+use thalweg_inspect::history::GroupLag;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 

@@ -3,7 +3,7 @@
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use thalweg_wire::obstacles::{Resource, Saturated};
+use thalweg_inspect::obstacles::{Resource, Saturated};
 
 pub(super) fn register(registry: &mut Registry, report: &[Saturated]) {
     let [saturated, shares] = [(); 2].map(|()| Family::<Vec<(&str, String)>, Gauge>::default());

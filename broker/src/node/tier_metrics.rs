@@ -4,7 +4,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
-use thalweg_wire::tiering::ProblemCause;
+use thalweg_inspect::tiering::ProblemCause;
 
 use super::topic_metrics::MetricsDetail;
 use crate::partition::manager::ReplicaManager;

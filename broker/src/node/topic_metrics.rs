@@ -13,9 +13,9 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use thalweg_inspect::queues::QueueReport;
 use thalweg_model::{Offset, PartitionIndex, Timestamp};
 use thalweg_proto::v1;
-use thalweg_wire::queues::QueueReport;
 use tokio::time::Instant;
 use tracing::debug;
 

@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use thalweg_inspect::holds::GroupHold;
 use thalweg_model::{MonoTime, Offset, Timestamp};
 use thalweg_proto::v1::ObjectEntry;
 use thalweg_storage::PartitionLog;
-use thalweg_wire::holds::GroupHold;
 use thalweg_world::sync::Mutex;
 use tracing::warn;
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use thalweg_bucket::BucketError;
+use thalweg_inspect::Question;
+use thalweg_inspect::tiering::{TieredReplica, TieredSpace};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{NodeId, Offset, PartitionIndex, TopicId};
 use thalweg_storage::AppendError;
-use thalweg_wire::Question;
-use thalweg_wire::tiering::{TieredReplica, TieredSpace};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;

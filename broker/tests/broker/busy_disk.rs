@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_broker::Broker;
+use thalweg_inspect::Question;
+use thalweg_inspect::obstacles::{Obstacles, Resource, Saturated};
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_wire::Question;
 use thalweg_wire::messages::ProduceRequest;
-use thalweg_wire::obstacles::{Obstacles, Resource, Saturated};
 use thalweg_world::disk::{Disk, OpenMode, SimDisk, WatchedDisk};
 use tokio::io::AsyncWriteExt;
 

@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
 use thalweg_coordinator::CoordinatorSettings;
+use thalweg_inspect::Question;
+use thalweg_inspect::obstacles::Obstacles;
 use thalweg_model::{ErrorCode, NodeId, Timestamp};
-use thalweg_wire::Question;
 use thalweg_wire::messages::create_partitions::CreatePartitionsTopic;
 use thalweg_wire::messages::create_topics::CreatableTopic;
 use thalweg_wire::messages::describe_configs::DescribeConfigsResource;
@@ -21,7 +22,6 @@ use thalweg_wire::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest, DescribeTopicPartitionsRequest,
     IncrementalAlterConfigsRequest, MetadataRequest, OffsetCommitRequest,
 };
-use thalweg_wire::obstacles::Obstacles;
 use thalweg_world::disk::{DirEntry, Disk, DiskFile, DiskLock, OpenMode, SimDisk};
 
 use crate::replication::Three;

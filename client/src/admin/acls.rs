@@ -1,13 +1,13 @@
 //! Access control lists.
 
 use serde_json::json;
+use thalweg_inspect::access::{AccessReport, AccessRequest, Rights, RightsRequest};
+use thalweg_inspect::{TypedQuestion, typed};
 use thalweg_model::NodeId;
 use thalweg_model::acl::{ANY, Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
-use thalweg_wire::access::{AccessReport, AccessRequest, Rights, RightsRequest};
 use thalweg_wire::messages::create_acls::AclCreation;
 use thalweg_wire::messages::delete_acls::DeleteAclsFilter;
 use thalweg_wire::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
-use thalweg_wire::{TypedQuestion, typed};
 
 use super::{Admin, missing};
 use crate::error::{ClientError, Result};
@@ -146,7 +146,7 @@ impl Admin {
     /// # Errors
     /// No broker responds.
     #[doc(hidden)]
-    pub async fn caller(&self) -> Result<Option<thalweg_wire::access::CallerReport>> {
+    pub async fn caller(&self) -> Result<Option<thalweg_inspect::access::CallerReport>> {
         match self.inspect_any::<typed::Caller>("", "the caller").await {
             Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { .. }) => Ok(None),
             report => report.map(Some),

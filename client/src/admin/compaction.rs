@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use thalweg_inspect::Question;
+use thalweg_inspect::compaction::{CompactionRequest, KeyDigest, ReplicaCompaction};
 use thalweg_model::{NodeId, Offset, PartitionIndex, TopicPartition};
-use thalweg_wire::Question;
-use thalweg_wire::compaction::{CompactionRequest, KeyDigest, ReplicaCompaction};
 
 use super::Admin;
 use crate::client::Lane;

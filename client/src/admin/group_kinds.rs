@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_inspect::group_rebalance::GroupPlan;
+use thalweg_inspect::{TypedQuestion, typed};
 use thalweg_model::ErrorCode;
-use thalweg_wire::group_rebalance::GroupPlan;
 use thalweg_wire::messages::consumer_group_describe::Assignment;
 use thalweg_wire::messages::{ConsumerGroupDescribeRequest, ShareGroupDescribeRequest};
-use thalweg_wire::{TypedQuestion, typed};
 
 use super::{Admin, GroupDescription, GroupMember, StreamsDetails, missing};
 use crate::consumer::protocol::TopicPartitions;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use thalweg_inspect::reset::{LastReset, SEEK_GENERATION};
+use thalweg_inspect::typed;
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 use thalweg_wire::messages::leave_group::MemberIdentity;
 use thalweg_wire::messages::{LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest, OffsetCommitResponse};
-use thalweg_wire::reset::{LastReset, SEEK_GENERATION};
-use thalweg_wire::typed;
 
 use super::Admin;
 use super::groups::GroupMember;

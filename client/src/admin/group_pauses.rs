@@ -1,7 +1,7 @@
 //! Pauses of groups. Thalweg only.
 
-use thalweg_wire::pause::{PauseOrder, PauseOutcome, PauseStatus};
-use thalweg_wire::typed;
+use thalweg_inspect::pause::{PauseOrder, PauseOutcome, PauseStatus};
+use thalweg_inspect::typed;
 
 use super::Admin;
 use crate::error::Result;

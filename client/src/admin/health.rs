@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use thalweg_inspect::clocks::ClockReport;
+use thalweg_inspect::exposure::ExposureReport;
+use thalweg_inspect::health::{BrokerHealth, MetadataLag, QuorumReport, VoterRack};
+use thalweg_inspect::holds::GroupHold;
+use thalweg_inspect::obstacles::Obstacles;
+use thalweg_inspect::paths::TriedPath;
+use thalweg_inspect::tiering::{BucketHealth, PartitionTier, TieredSpace};
+use thalweg_inspect::{Question, TypedQuestion, typed};
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_wire::clocks::ClockReport;
-use thalweg_wire::exposure::ExposureReport;
-use thalweg_wire::health::{BrokerHealth, MetadataLag, QuorumReport, VoterRack};
-use thalweg_wire::holds::GroupHold;
-use thalweg_wire::obstacles::Obstacles;
-use thalweg_wire::paths::TriedPath;
-use thalweg_wire::tiering::{BucketHealth, PartitionTier, TieredSpace};
-use thalweg_wire::{Question, TypedQuestion, typed};
 
 use super::Admin;
 use super::inspect::answer;

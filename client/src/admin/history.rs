@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_inspect::history::{GroupLag, ThroughputSample};
+use thalweg_inspect::typed;
 use thalweg_model::NodeId;
-use thalweg_wire::history::{GroupLag, ThroughputSample};
-use thalweg_wire::typed;
 
 use super::Admin;
 use crate::error::Result;
@@ -31,7 +31,7 @@ impl Admin {
     /// # Errors
     /// A broker before 0.7.0 does not know the request (42).
     #[doc(hidden)]
-    pub async fn topic_usage(&self, node: NodeId) -> Result<BTreeMap<String, thalweg_wire::history::TopicUsage>> {
+    pub async fn topic_usage(&self, node: NodeId) -> Result<BTreeMap<String, thalweg_inspect::history::TopicUsage>> {
         self.inspect::<typed::Usage>(node, "", format!("broker {node}")).await
     }
 

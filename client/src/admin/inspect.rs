@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use thalweg_inspect::diagnosis::Diagnoses;
+use thalweg_inspect::placement::{Order, PlacementReport};
+use thalweg_inspect::report::{GroupReport, NodeReport, TopicReport, TrafficReport};
+use thalweg_inspect::{Question, TypedQuestion, typed};
 use thalweg_model::NodeId;
-use thalweg_wire::diagnosis::Diagnoses;
-use thalweg_wire::inspect::{GroupReport, NodeReport, TopicReport, TrafficReport};
 use thalweg_wire::messages::api_versions::ApiVersion;
 use thalweg_wire::messages::{ApiVersionsRequest, InspectResponse};
-use thalweg_wire::placement::{Order, PlacementReport};
-use thalweg_wire::{Question, TypedQuestion, typed};
 
 use super::Admin;
 use crate::client::Lane;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use thalweg_inspect::limit::{LimitOrder, LimitReport};
+use thalweg_inspect::typed;
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_wire::limit::{LimitOrder, LimitReport};
-use thalweg_wire::typed;
 
 use super::Admin;
 use crate::error::{ClientError, Result};

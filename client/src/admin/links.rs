@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use thalweg_inspect::link::{LinkOrder, LinkReport, TopicLink};
+use thalweg_inspect::{Question, typed};
 use thalweg_model::NodeId;
-use thalweg_wire::link::{LinkOrder, LinkReport, TopicLink};
-use thalweg_wire::{Question, typed};
 
 use super::Admin;
 use super::inspect::read;

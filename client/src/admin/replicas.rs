@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use thalweg_model::{NodeId, Offset, TopicPartition};
-use thalweg_wire::Question;
-use thalweg_wire::replicas::{
+use thalweg_inspect::Question;
+use thalweg_inspect::replicas::{
     AutomaticPlan, ReplicaChecksum, ReplicaExtent, ReplicaProblem, ReplicaProducers, ReplicaRequest,
 };
+use thalweg_model::{NodeId, Offset, TopicPartition};
 
 use super::Admin;
 use crate::client::Lane;

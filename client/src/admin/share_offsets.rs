@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_inspect::queues::QueueReport;
+use thalweg_inspect::typed;
 use thalweg_model::{Offset, TopicPartition};
 use thalweg_wire::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -11,8 +13,6 @@ use thalweg_wire::messages::describe_share_group_offsets::DescribeShareGroupOffs
 use thalweg_wire::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
 };
-use thalweg_wire::queues::QueueReport;
-use thalweg_wire::typed;
 
 use super::{Admin, missing};
 use crate::consumer::topic_partition;

@@ -1,7 +1,7 @@
 //! Reads the schema registry of a source that is a Thalweg cluster.
 
+use thalweg_inspect::Question;
 use thalweg_model::ErrorCode;
-use thalweg_wire::Question;
 
 use crate::client::Client;
 use crate::error::{ClientError, Result};

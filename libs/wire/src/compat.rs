@@ -7,11 +7,11 @@ use bytes::{Bytes, BytesMut};
 use thalweg_model::ErrorCode;
 use thiserror::Error;
 
+use crate::Api;
 use crate::codec::{DecodeError, FieldSpec, Reader};
 use crate::error::ToErrorCode;
 use crate::header::{self, Header, HeaderError};
 use crate::messages::{self, MessageSpec, TranscodeError};
-use crate::{Api, Question};
 
 /// The Kafka APIs that were added after [`ApiKey`] was released.
 pub mod extended_api {
@@ -328,74 +328,6 @@ fn message_info(spec: &MessageSpec) -> MessageInfo {
     }
 }
 
-/// What a request is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InspectKind {
-    /// A group by id: [`crate::inspect::GroupReport`].
-    Group,
-    /// A topic by name, as far as the broker leads it: [`crate::inspect::TopicReport`].
-    Topic,
-    /// The broker itself: [`crate::inspect::NodeReport`].
-    Node,
-    /// Where replicas lie: [`crate::placement::PlacementReport`].
-    Placement,
-    /// Carries out the [`crate::placement::Order`] that is the subject; the answer is an empty document.
-    Order,
-    /// What clients write to and read from partitions that the broker leads: [`crate::inspect::TrafficReport`].
-    Traffic,
-}
-
-impl InspectKind {
-    pub const ALL: [InspectKind; 6] = [
-        InspectKind::Group,
-        InspectKind::Topic,
-        InspectKind::Node,
-        InspectKind::Placement,
-        InspectKind::Order,
-        InspectKind::Traffic,
-    ];
-
-    /// The number on the wire.
-    pub fn code(self) -> i8 {
-        match self {
-            InspectKind::Group => Question::Group.code(),
-            InspectKind::Topic => Question::Topic.code(),
-            InspectKind::Node => Question::Node.code(),
-            InspectKind::Placement => Question::Placement.code(),
-            InspectKind::Order => Question::Order.code(),
-            InspectKind::Traffic => Question::Traffic.code(),
-        }
-    }
-
-    /// `None` for one that this version does not know.
-    pub fn from_code(code: i8) -> Option<InspectKind> {
-        InspectKind::ALL.into_iter().find(|kind| kind.code() == code)
-    }
-}
-
-pub const KIND_ACCESS: i8 = Question::Access.code();
-pub const KIND_CLOCKS: i8 = Question::Clocks.code();
-pub const KIND_COMPACTION: i8 = Question::Compaction.code();
-pub const KIND_EXPOSURE: i8 = Question::Exposure.code();
-pub const KIND_PLAN: i8 = Question::GroupPlan.code();
-pub const KIND_APPLY: i8 = Question::GroupRebalance.code();
-pub const KIND_QUORUM: i8 = Question::Quorum.code();
-pub const KIND_BROKER: i8 = Question::BrokerHealth.code();
-pub const KIND_DELETE_STRAY: i8 = Question::DeleteStray.code();
-pub const KIND_METADATA_LAG: i8 = Question::MetadataLag.code();
-pub const KIND_DIAGNOSTICS: i8 = Question::Diagnostics.code();
-pub const KIND_THROUGHPUT: i8 = Question::Throughput.code();
-pub const KIND_LAG_HISTORY: i8 = Question::LagHistory.code();
-pub const KIND_LAGS: i8 = Question::Lags.code();
-pub const KIND_LINKS: i8 = Question::Links.code();
-pub const KIND_LINK_ORDER: i8 = Question::LinkOrder.code();
-pub const KIND_TOPIC_LINK: i8 = Question::TopicLink.code();
-pub const KIND_LOGIN_OFFER: i8 = Question::LoginOffer.code();
-pub const KIND_QUEUES: i8 = Question::Queues.code();
-pub const KIND_REPLICAS: i8 = Question::Replicas.code();
-pub const KIND_TIERS: i8 = Question::Tiers.code();
-pub const KIND_BUCKET: i8 = Question::BucketHealth.code();
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -434,13 +366,5 @@ mod tests {
         assert_eq!(read(&frame, ExtendedApiKey::StreamsGroupHeartbeat), unknown(1));
         frame[3] = 2;
         assert_eq!(read(&frame, ExtendedApiKey::StreamsGroupDescribe), unknown(2));
-    }
-
-    #[test]
-    fn kinds_read_back() {
-        for kind in InspectKind::ALL {
-            assert_eq!(InspectKind::from_code(kind.code()), Some(kind));
-        }
-        assert_eq!(InspectKind::from_code(0), None);
     }
 }

@@ -7,10 +7,10 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Output};
 
 use rustix::process::Signal;
+use thalweg_inspect::Question;
 use thalweg_tests::cli::Running;
 use thalweg_tests::node::{binary, free_addr};
 use thalweg_tests::{Cli, Conn, tethered, until};
-use thalweg_wire::Question;
 
 use crate::secured::fixture::{ready, stop};
 

@@ -8,8 +8,8 @@ use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::PlacedBroker;
 use thalweg_client::{BrokerInfo, Metadata, Result};
+use thalweg_inspect::history::{GroupLag, ThroughputSample, TopicUsage};
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_wire::history::{GroupLag, ThroughputSample, TopicUsage};
 
 use crate::Notes;
 use crate::broker::describe::LogDirView;

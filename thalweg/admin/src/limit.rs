@@ -1,8 +1,8 @@
 //! Limits on the partitions, replicas and bytes of the topics under some prefixes.
 
 use thalweg_client::admin::Admin;
-use thalweg_wire::limit::LimitOrder;
-pub use thalweg_wire::limit::{Limit, LimitUsage};
+use thalweg_inspect::limit::LimitOrder;
+pub use thalweg_inspect::limit::{Limit, LimitUsage};
 
 use crate::commands::Commands;
 use crate::failure::Failure;

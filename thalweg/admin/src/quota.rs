@@ -7,8 +7,8 @@ use serde::Serialize;
 use thalweg_client::Client;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::quota::{EntityName, QuotaEntity, QuotaKey};
+pub use thalweg_inspect::limit::ThrottledUser;
 use thalweg_model::acl::GROUP_PREFIX;
-pub use thalweg_wire::limit::ThrottledUser;
 
 use crate::commands::Commands;
 use crate::failure::{Failure, is_denial};

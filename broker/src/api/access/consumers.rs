@@ -1,8 +1,8 @@
 //! Authorization of the requests of consumer groups (KIP-848). The heartbeat handler filters a pattern's matches.
 
+use thalweg_inspect::group_rebalance::GroupPlan;
 use thalweg_model::acl::ResourceType::{Group, Topic};
 use thalweg_wire::Api;
-use thalweg_wire::group_rebalance::GroupPlan;
 use thalweg_wire::messages::consumer_group_describe::DescribedGroup;
 use thalweg_wire::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,

@@ -3,19 +3,20 @@
 use std::ops::ControlFlow::{Break, Continue};
 
 use serde_json::json;
+use thalweg_inspect::compaction::CompactionRequest;
+use thalweg_inspect::holds::GroupHold;
+use thalweg_inspect::limit::LimitOrder;
+use thalweg_inspect::obstacles::RefusedRequests;
+use thalweg_inspect::pause::PauseOrder;
+use thalweg_inspect::placement::Order;
+use thalweg_inspect::replicas::ReplicaRequest;
+use thalweg_inspect::report::GroupReport;
+use thalweg_inspect::{Question, link};
 use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
 use thalweg_model::audit::{Change, NONE, by_partition, list, shortened};
 use thalweg_model::{ErrorCode, NodeId, TopicId};
-use thalweg_wire::compaction::CompactionRequest;
-use thalweg_wire::holds::GroupHold;
-use thalweg_wire::inspect::GroupReport;
-use thalweg_wire::limit::LimitOrder;
+use thalweg_wire::Api;
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
-use thalweg_wire::obstacles::RefusedRequests;
-use thalweg_wire::pause::PauseOrder;
-use thalweg_wire::placement::Order;
-use thalweg_wire::replicas::ReplicaRequest;
-use thalweg_wire::{Api, Question, link};
 
 use super::Access;
 use super::guard::{Admission, Guarded, whole};

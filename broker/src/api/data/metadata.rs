@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
+use thalweg_inspect::obstacles::RefusalCause;
 use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName};
@@ -21,7 +22,6 @@ use thalweg_wire::messages::metadata::{
     MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use thalweg_wire::messages::{MetadataRequest, MetadataResponse};
-use thalweg_wire::obstacles::RefusalCause;
 
 use crate::api::access::{Access, audit};
 use crate::api::admin_calls::ANSWER_BYTES_MAX;

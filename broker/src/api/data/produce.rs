@@ -21,6 +21,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use thalweg_inspect::obstacles::{RefusalCause, Resource};
 use thalweg_model::topic_config::TimestampType;
 use thalweg_model::{
     ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicConfig, TopicId,
@@ -33,7 +34,6 @@ use thalweg_wire::header;
 use thalweg_wire::message_set::{self, Format};
 use thalweg_wire::messages::ProduceRequest;
 use thalweg_wire::messages::produce::TopicProduceData;
-use thalweg_wire::obstacles::{RefusalCause, Resource};
 use thalweg_wire::records::{ProduceRules, TimestampWindow, check_produced, first_record_above};
 use tokio::time::Instant;
 

@@ -5,13 +5,13 @@
 //!   on (KIP-848); earlier clients expect 22.
 //! - Null metadata counts as empty.
 
+use thalweg_inspect::reset::SEEK_GENERATION;
 use thalweg_model::{ErrorCode, PartitionIndex};
 use thalweg_proto::v1;
 use thalweg_wire::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use thalweg_wire::messages::{OffsetCommitRequest, OffsetCommitResponse};
-use thalweg_wire::reset::SEEK_GENERATION;
 
 use super::member_request::MemberRequest;
 use crate::api::access::audit;

@@ -1,8 +1,8 @@
 //! The Inspect requests that explain a principal's rights.
 
+use thalweg_inspect::access::{AccessReport, AccessRequest, CallerReport, Membership, Rights, RightsRequest};
 use thalweg_model::acl::{CLUSTER_NAME, GROUP_PREFIX, Operation, ResourceType};
 use thalweg_wire::Api;
-use thalweg_wire::access::{AccessReport, AccessRequest, CallerReport, Membership, Rights, RightsRequest};
 
 use crate::api::access::Access;
 use crate::api::access::table::{Action, TABLE};

@@ -1,8 +1,8 @@
-//! Inspect requests about the compaction of this broker's replicas: see [`thalweg_wire::compaction`].
+//! Inspect requests about the compaction of this broker's replicas: see [`thalweg_inspect::compaction`].
 
 use serde_json::{Value, json};
+use thalweg_inspect::compaction::{CompactionRequest, ReplicaCompaction};
 use thalweg_model::{ErrorCode, Offset, PartitionIndex};
-use thalweg_wire::compaction::{CompactionRequest, ReplicaCompaction};
 
 use crate::api::admin_calls::Refusal;
 use crate::api::services::Services;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_inspect::diagnosis::{Diagnoses, Diagnosis, EventMember, OffsetChange, TimelineEvent};
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
 use thalweg_proto::v1;
 use thalweg_wire::Api;
-use thalweg_wire::diagnosis::{Diagnoses, Diagnosis, EventMember, OffsetChange, TimelineEvent};
 
 use super::pauses;
 use crate::api::access::Access;

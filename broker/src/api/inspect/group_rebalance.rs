@@ -1,8 +1,8 @@
 //! The Inspect requests of `thalweg group rebalance`.
 
+use thalweg_inspect::group_rebalance::{GroupPlan, MemberLoad, PlannedMove};
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
-use thalweg_wire::group_rebalance::{GroupPlan, MemberLoad, PlannedMove};
 
 use crate::api::access::Access;
 use crate::api::group_gateway::code_and_message;

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use thalweg_inspect::health::{BrokerHealth, QuorumReport, Stray, VoterRack};
+use thalweg_inspect::obstacles::{Obstacles, Slowness};
 use thalweg_model::{ErrorCode, PartitionIndex};
 use thalweg_proto::v1::SlowStage;
-use thalweg_wire::health::{BrokerHealth, QuorumReport, Stray, VoterRack};
-use thalweg_wire::obstacles::{Obstacles, Slowness};
 use tracing::info;
 
 use crate::api::access::Access;

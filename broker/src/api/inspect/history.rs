@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use thalweg_inspect::history::GroupLag;
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
 use thalweg_wire::Api;
-use thalweg_wire::history::GroupLag;
 use tokio::time::timeout;
 
 use super::Refused;

@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 use serde_json::{Value, json};
+use thalweg_inspect::holds::GroupHold;
+use thalweg_inspect::report::SegmentReport;
 use thalweg_model::topic_config::retention_groups;
 use thalweg_model::{ErrorCode, Offset, Timestamp};
 use thalweg_storage::LogConfig;
 use thalweg_storage::retention::{KeepReason, SegmentAge, Verdict};
-use thalweg_wire::holds::GroupHold;
-use thalweg_wire::inspect::SegmentReport;
 
 use super::{Refused, segment_report};
 use crate::api::access::Access;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use thalweg_inspect::limit::LimitOrder;
 use thalweg_model::ErrorCode;
 use thalweg_proto::LEVEL_OF_LIMITS;
 use thalweg_proto::v1::limits_client::LimitsClient;
 use thalweg_proto::v1::{ChangeLimit, LimitRecord};
-use thalweg_wire::limit::LimitOrder;
 
 use crate::api::admin_calls::{Refusal, refused};
 use crate::api::services::Services;

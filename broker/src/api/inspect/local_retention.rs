@@ -1,10 +1,10 @@
 //! Why the segments of a tiered log are still on disk (REPLICATION S4).
 
+use thalweg_inspect::report::SegmentReport;
 use thalweg_model::topic_config::TierConfig;
 use thalweg_model::{Offset, Timestamp};
 use thalweg_storage::LogConfig;
 use thalweg_storage::retention::{self, DeleteReason, SegmentAge, Verdict};
-use thalweg_wire::inspect::SegmentReport;
 
 use super::segment_report;
 use crate::partition::partitions::Partition;

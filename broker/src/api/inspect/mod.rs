@@ -26,18 +26,18 @@ mod tier;
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use thalweg_inspect::history::TopicUsage;
+use thalweg_inspect::report::{
+    CauseReport, GroupReport, MemberReport, MoveReport, PartitionReport, PartitionTraffic, ProgressReport,
+    RebalanceReport, SegmentReport, TopicReport, TrafficReport,
+};
+use thalweg_inspect::{Question, TypedQuestion, typed};
 use thalweg_model::acl::ResourceType;
 use thalweg_model::{ErrorCode, Timestamp};
 use thalweg_proto::v1;
 use thalweg_storage::retention::{DeleteReason, KeepReason, SegmentAge, Verdict};
 use thalweg_storage::{LogConfig, LogError};
-use thalweg_wire::history::TopicUsage;
-use thalweg_wire::inspect::{
-    CauseReport, GroupReport, MemberReport, MoveReport, PartitionReport, PartitionTraffic, ProgressReport,
-    RebalanceReport, SegmentReport, TopicReport, TrafficReport,
-};
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
-use thalweg_wire::{Question, TypedQuestion, typed};
 
 use self::local_retention::LocalRetention;
 use crate::api::access::Access;

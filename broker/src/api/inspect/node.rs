@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use rustix::process::{Resource, getrlimit};
-use thalweg_model::NodeId;
-use thalweg_wire::inspect::{
+use thalweg_inspect::report::{
     AdvertisedReport, ArrivalReport, BrokerReport, DirReport, EndpointReport, ListenerReport, NodeReport, ToldReport,
 };
+use thalweg_model::NodeId;
 
 use crate::api::request::{ConnectionInfo, RequestContext};
 use crate::api::services::Services;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use thalweg_inspect::paths::{BrokerIdentity, TriedPath};
 use thalweg_model::NodeId;
-use thalweg_wire::paths::{BrokerIdentity, TriedPath};
 use tokio::time::timeout;
 
 use crate::api::services::Services;

@@ -1,9 +1,9 @@
 //! The Inspect requests of `thalweg group pause` and `resume`, without the topics that the caller may not describe.
 
+use thalweg_inspect::pause::{Holder, Pause, PauseOrder, PauseOutcome, PauseStatus, Topics};
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
 use thalweg_proto::{LEVEL_OF_PAUSES, v1};
-use thalweg_wire::pause::{Holder, Pause, PauseOrder, PauseOutcome, PauseStatus, Topics};
 
 use super::{INVALID, Refused, diagnoses};
 use crate::api::access::Access;

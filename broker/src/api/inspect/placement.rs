@@ -1,11 +1,11 @@
 //! Answers the Inspect questions about replica placement and moves, and passes on operators' changes.
 
-use thalweg_model::{ErrorCode, MinIsr, NodeId, PartitionIndex, TopicId};
-use thalweg_proto::v1;
-use thalweg_wire::placement::{
+use thalweg_inspect::placement::{
     Order, PlacedBroker, PlacedPartition, PlacedTopic, PlacementReport, PlanReport, PlanStep, StepProgress,
 };
-use thalweg_wire::replicas::AutomaticPlan;
+use thalweg_inspect::replicas::AutomaticPlan;
+use thalweg_model::{ErrorCode, MinIsr, NodeId, PartitionIndex, TopicId};
+use thalweg_proto::v1;
 use v1::operate_request::Kind;
 
 use crate::api::admin_calls::{self, Refusal};

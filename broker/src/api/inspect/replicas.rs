@@ -1,15 +1,15 @@
-//! Inspect requests about the integrity of this broker's replicas: see [`thalweg_wire::replicas`].
+//! Inspect requests about the integrity of this broker's replicas: see [`thalweg_inspect::replicas`].
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use thalweg_inspect::replicas::{ReplicaChecksum, ReplicaExtent, ReplicaProblem, ReplicaRequest};
 use thalweg_model::{ErrorCode, Offset, PartitionIndex, ProducerId, TopicName, TopicPartition};
 use thalweg_proto::v1::replicas_client::ReplicasClient;
 use thalweg_proto::{LEVEL_OF_REPAIR, v1};
 use thalweg_storage::LogConfig;
-use thalweg_wire::replicas::{ReplicaChecksum, ReplicaExtent, ReplicaProblem, ReplicaRequest};
 
 use crate::api::admin_calls::{self, Refusal, refused};
 use crate::api::services::Services;

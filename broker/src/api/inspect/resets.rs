@@ -1,10 +1,10 @@
 //! The Inspect request of `thalweg group seek --undo`, without the topics that OffsetFetch would hide.
 
+use thalweg_inspect::reset::{LastReset, ResetPartition};
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
 use thalweg_proto::{LEVEL_OF_RESETS, v1};
 use thalweg_wire::Api;
-use thalweg_wire::reset::{LastReset, ResetPartition};
 
 use super::Refused;
 use crate::api::access::Access;

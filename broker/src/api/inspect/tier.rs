@@ -1,8 +1,8 @@
 //! The Inspect requests about the disk space and the lost objects of tiered replicas.
 
 use serde_json::{Value, json};
+use thalweg_inspect::tiering::TieredSpace;
 use thalweg_model::{ErrorCode, PartitionIndex};
-use thalweg_wire::tiering::TieredSpace;
 
 use super::Refused;
 use crate::api::services::Services;

@@ -4,13 +4,13 @@
 
 use std::collections::HashSet;
 
+use thalweg_inspect::queues::QueueReport;
 use thalweg_model::{ErrorCode, PartitionIndex, TopicId};
 use thalweg_wire::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequestTopic as RequestTopic, DescribeShareGroupOffsetsResponseGroup as Group,
     DescribeShareGroupOffsetsResponsePartition as Partition, DescribeShareGroupOffsetsResponseTopic as Topic,
 };
 use thalweg_wire::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
-use thalweg_wire::queues::QueueReport;
 
 use super::reports;
 use crate::api::request::RequestContext;

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
+use thalweg_inspect::Question;
+use thalweg_inspect::queues::QueueReport;
 use thalweg_model::acl::ResourceType;
 use thalweg_model::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 use thalweg_proto::v1;
-use thalweg_wire::queues::QueueReport;
-use thalweg_wire::{Api, Question};
+use thalweg_wire::Api;
 use tokio::time::Instant;
 
 use super::topic_id;

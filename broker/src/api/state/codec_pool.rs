@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_wire::obstacles::Resource;
+use thalweg_inspect::obstacles::Resource;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 

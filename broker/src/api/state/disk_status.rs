@@ -3,7 +3,7 @@
 use std::sync::{MutexGuard, OnceLock};
 use std::time::Duration;
 
-use thalweg_wire::obstacles::{DirWrites, DiskDelay};
+use thalweg_inspect::obstacles::{DirWrites, DiskDelay};
 use thalweg_world::sync::Mutex;
 use tokio::sync::watch;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use thalweg_inspect::limit::{LimitReport, LimitUsage};
 use thalweg_model::MonoTime;
 use thalweg_proto::LEVEL_OF_LIMITS;
-use thalweg_wire::limit::{LimitReport, LimitUsage};
 use thalweg_world::sync::Mutex;
 
 use crate::cluster::context::ClusterContext;

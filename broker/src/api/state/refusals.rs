@@ -1,6 +1,6 @@
 //! Reports refused connections and requests, in the log and to health checks.
 
-use thalweg_wire::obstacles::{ReachedLimit, RefusalCause, RefusedRequests};
+use thalweg_inspect::obstacles::{ReachedLimit, RefusalCause, RefusedRequests};
 use thalweg_world::sync::Mutex;
 use tracing::warn;
 

@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_wire::health::MetadataLag;
+use thalweg_inspect::Question;
+use thalweg_inspect::health::MetadataLag;
+use thalweg_wire::Api;
 use thalweg_wire::messages::MetadataRequest;
-use thalweg_wire::{Api, Question};
 use thalweg_world::sync::Mutex;
 
 use crate::api::request::{RequestContext, question_of};

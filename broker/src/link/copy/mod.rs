@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_wire::link::LinkedPartitionStatus;
+use thalweg_inspect::link::LinkedPartitionStatus;
 use thalweg_world::sync::Mutex;
 use tokio::task::JoinSet;
 use tracing::error;

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use thalweg_inspect::link::SupervisorStatus;
 use thalweg_proto::v1;
-use thalweg_wire::link::SupervisorStatus;
 use thalweg_world::lasting::Lasting;
 use thalweg_world::sync::Mutex;
 use tokio::task::{AbortHandle, JoinSet};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use thalweg_client::Client;
 use thalweg_client::link::catalog::LogBound;
+use thalweg_inspect::link::{LinkPlan, PlannedTopic};
 use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1;
-use thalweg_wire::link::{LinkPlan, PlannedTopic};
 
 use super::source::{Denials, Source};
 use crate::link::Links;

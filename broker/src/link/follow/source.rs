@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use thalweg_client::link::catalog::{self, LogBound};
 use thalweg_client::link::groups;
 use thalweg_client::{Client, ClientError, Metadata, TopicInfo};
+use thalweg_inspect::limit::LimitReport;
+use thalweg_inspect::link::LinkedTopic;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, MinIsr, NodeId};
 use thalweg_proto::v1;
-use thalweg_wire::limit::LimitReport;
-use thalweg_wire::link::LinkedTopic;
 use thalweg_wire::messages::describe_configs::DescribeConfigsResourceResult;
 
 use crate::cluster::context::ClusterContext;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_wire::inspect::ClientReport;
+use thalweg_inspect::report::ClientReport;
 
 /// Connection counts by software and version, since the broker started.
 #[derive(Debug, Default)]

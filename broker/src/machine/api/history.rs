@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use thalweg_inspect::history::{GroupLag, ThroughputSample};
 use thalweg_model::collect::CollectTree;
-use thalweg_wire::history::{GroupLag, ThroughputSample};
 
 #[derive(Debug, Default)]
 pub struct History {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use thalweg_inspect::obstacles::{RefusalCause, RefusedRequests};
 use thalweg_model::limits::prefix;
 use thalweg_model::{ErrorCode, MonoTime};
-use thalweg_wire::obstacles::{RefusalCause, RefusedRequests};
 
 /// One refused request, or the part of one that concerns a topic.
 #[derive(Clone, Copy, Debug)]

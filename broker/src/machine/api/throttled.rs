@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use thalweg_inspect::limit::ThrottledUser;
 use thalweg_model::MonoTime;
 use thalweg_model::quota::QuotaKey;
-use thalweg_wire::limit::ThrottledUser;
 
 /// By user and quota, the sum of the pauses and the start of the last. A full table forgets its oldest entry.
 #[derive(Debug, Default)]

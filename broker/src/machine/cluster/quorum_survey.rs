@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_inspect::health::{MemberHealth, MemberState, QuorumReport};
 use thalweg_proto::v1::{CoordinatorNode, DescribeCoordinatorsResponse};
-use thalweg_wire::health::{MemberHealth, MemberState, QuorumReport};
 
 /// The responses of one round, by the address that was queried.
 pub type Responses = BTreeMap<String, DescribeCoordinatorsResponse>;

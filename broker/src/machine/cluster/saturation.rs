@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use thalweg_inspect::obstacles::{ClientShare, Resource, Saturated};
 use thalweg_model::MonoTime;
-use thalweg_wire::obstacles::{ClientShare, Resource, Saturated};
 
 /// The resources that work has waited for in the last [`WINDOW_SECONDS`]. One is saturated if that happened in most of them.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! The properties of a broker's file of which the cluster has one value.
 
+use thalweg_inspect::obstacles::OverruledSetting;
 use thalweg_model::{MinIsr, NodeId, file_defaults};
-use thalweg_wire::obstacles::OverruledSetting;
 
 use super::{ConfigScope, Image};
 use crate::config::keys;

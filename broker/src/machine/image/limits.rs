@@ -2,8 +2,8 @@
 
 use std::ops::Bound;
 
+use thalweg_inspect::limit::Limit;
 use thalweg_proto::v1::LimitRecord;
-use thalweg_wire::limit::Limit;
 
 use super::{Image, TopicImage};
 

@@ -20,10 +20,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use thalweg_inspect::link::LinkedPartitionStatus;
 use thalweg_model::late::LateRange;
 use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 use thalweg_wire::batch::BatchHeader;
-use thalweg_wire::link::LinkedPartitionStatus;
 
 pub use self::expiry::{Expired, Retention};
 use self::partition::PartitionCopy;

@@ -23,9 +23,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use regex::bytes::{RegexSet, RegexSetBuilder};
+use thalweg_inspect::link::LinkWarning;
 use thalweg_model::{MonoTime, NodeId, TopicId, TopicName};
 use thalweg_proto::v1::{self, LinkedTopicState};
-use thalweg_wire::link::LinkWarning;
 use thalweg_wire::re2::{Alphabet, translate};
 
 pub(crate) use self::configs::SourceValue;

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_wire::obstacles::Resource;
+use thalweg_inspect::obstacles::Resource;
 use thalweg_world::lasting::Lasting;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::{Instant, sleep, timeout};

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use siphasher::sip128::SipHasher13;
+use thalweg_inspect::compaction::KeyDigest;
 use thalweg_model::Offset;
 use thalweg_storage::{AbortedTxn, ReadView, without_tail_buffer};
 use thalweg_wire::batch::Batches;
-use thalweg_wire::compaction::KeyDigest;
 use thalweg_wire::records::{Record, Records};
 use tokio_util::sync::CancellationToken;
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use thalweg_inspect::compaction::ReplicaCompaction;
 use thalweg_model::TopicConfig;
 use thalweg_storage::cleaner::{CleanLimit, CleanerStatus, Tombstones};
-use thalweg_wire::compaction::ReplicaCompaction;
 
 use super::{Disabled, check_enabled};
 use crate::machine::partition::tombstones::awaited_replicas;

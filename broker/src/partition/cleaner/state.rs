@@ -3,8 +3,8 @@
 use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, Ordering};
 
+use thalweg_inspect::compaction::KeyDigest;
 use thalweg_model::Offset;
-use thalweg_wire::compaction::KeyDigest;
 use thalweg_world::sync::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;

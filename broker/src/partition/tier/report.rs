@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_bucket::BucketError;
+use thalweg_inspect::tiering::{BucketHealth, BucketProblem, PartitionTier, ProblemCause, UploadState};
 use thalweg_model::topic_config::TierConfig;
 use thalweg_model::{NodeId, Timestamp};
-use thalweg_wire::tiering::{BucketHealth, BucketProblem, PartitionTier, ProblemCause, UploadState};
 
 use super::state::{Activity, TierStatus};
 use crate::cluster::tier::bucket::{BucketStatus, Duty};

@@ -1,8 +1,8 @@
 //! Fits a leader's responses to the speed of the link, and reports a link that is saturated.
 
 use bytes::Bytes;
+use thalweg_inspect::obstacles::Resource;
 use thalweg_wire::messages::FetchResponse;
-use thalweg_wire::obstacles::Resource;
 
 use super::ReplicaFetcher;
 use crate::machine::replication::timed_size::ResponseTimes;

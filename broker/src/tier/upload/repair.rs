@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use thalweg_bucket::copies;
 use thalweg_bucket::survey::Survey;
+use thalweg_inspect::Question;
 use thalweg_model::Offset;
-use thalweg_wire::Question;
 use tokio::time::timeout;
 
 use super::term::{Failure, Term, registration};

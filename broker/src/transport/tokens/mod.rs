@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use thalweg_inspect::obstacles::{GroupsClaim, TokenKeys};
 use thalweg_model::{Timestamp, jittered};
 use thalweg_security::Secret;
 use thalweg_security::oauth::{ClaimedGroups, Grant, KeySet, TokenError, TokenRefusal};
-use thalweg_wire::obstacles::{GroupsClaim, TokenKeys};
 use thalweg_world::Clock;
 use thalweg_world::lasting::Lasting;
 use tokio::sync::{Notify, watch};

@@ -21,9 +21,9 @@ pub(crate) mod txn_repair;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use thalweg_inspect::replicas::{ReplicaProducer, ReplicaProducers};
 use thalweg_model::{MonoTime, Offset, ProducerEpoch, ProducerId, Timestamp, mutant};
 use thalweg_wire::batch::BatchHeader;
-use thalweg_wire::replicas::{ReplicaProducer, ReplicaProducers};
 
 use crate::config::LogConfig;
 use crate::error::ProducerError;

@@ -1,7 +1,7 @@
 //! Inspect (key 1000): Thalweg's own, for its command line. Kafka has no such API, and it is not advertised to Kafka
 //! clients.
 //!
-//! `kind` is the code of a `crate::Question`, which says what `subject` and `document` hold.
+//! `kind` is the code of a `thalweg_inspect::Question`, which says what `subject` and `document` hold.
 
 message! {
     InspectRequest: Inspect, 0..=0, flexible 0; {

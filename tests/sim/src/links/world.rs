@@ -7,11 +7,11 @@ use thalweg_broker::machine::link::copy::{
     Answer, Assignment, Effect, Event, Expired, LinkCopy, LocalError, Mode, News, Read, Report, Retention, SourceTopic,
     Tail, Ticket, batches,
 };
+use thalweg_inspect::link::LinkedPartitionStatus;
 use thalweg_model::late::{self, LateRange};
 use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 use thalweg_wire::batch::{BatchHeader, Batches, verify_crc};
 use thalweg_wire::compression::Compression;
-use thalweg_wire::link::LinkedPartitionStatus;
 use thalweg_wire::records::{RecordBatchBuilder, Records};
 
 use crate::rng::Rng;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use thalweg_client::admin::Admin;
 use thalweg_client::{Metadata, PartitionInfo};
 use thalweg_common::format::list;
+use thalweg_inspect::health::{BrokerHealth, MemberHealth, MemberState, QuorumReport};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{MinIsr, NodeId};
-use thalweg_wire::health::{BrokerHealth, MemberHealth, MemberState, QuorumReport};
 
 use crate::failure::{Failure, is_denial};
 use crate::health::brokers::replacement;

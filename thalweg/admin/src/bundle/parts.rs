@@ -6,7 +6,7 @@ use thalweg_client::admin::placement::{PlacedPartition, PlacedTopic, PlanReport}
 use thalweg_client::admin::report::NodeReport;
 use thalweg_client::admin::{ConfigEntry, GroupListing};
 use thalweg_common::redact::{HIDDEN, is_secret_name};
-use thalweg_wire::health::{BrokerHealth, QuorumReport};
+use thalweg_inspect::health::{BrokerHealth, QuorumReport};
 
 use crate::broker::describe::LogDirView;
 use crate::doctor::findings::Finding;

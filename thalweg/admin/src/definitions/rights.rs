@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use thalweg_common::text::shell_word;
+use thalweg_inspect::access::CallerReport;
 use thalweg_model::acl::Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
 use thalweg_model::acl::ResourceType::{Cluster, Group, Topic};
 use thalweg_model::acl::{Acl, CLUSTER_NAME, Hosts, Operation, Permission, ResourceType};
-use thalweg_wire::access::CallerReport;
 
 use super::Definitions;
 use super::step::Step;

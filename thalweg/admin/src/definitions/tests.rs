@@ -1,6 +1,6 @@
 use thalweg_client::{PartitionInfo, TopicInfo};
+use thalweg_inspect::access::CallerReport;
 use thalweg_model::{LeaderEpoch, TopicId};
-use thalweg_wire::access::CallerReport;
 
 use super::current::Current;
 use super::plan::compare;

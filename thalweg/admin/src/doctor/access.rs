@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource};
 use thalweg_common::text::printable;
+use thalweg_inspect::obstacles::TokenKeys;
 use thalweg_model::NodeId;
 use thalweg_model::acl::{Acl, GROUP_PREFIX, Permission};
 use thalweg_model::collect::CollectTree;
-use thalweg_wire::obstacles::TokenKeys;
 
 use super::findings::Finding;
 use crate::acl;

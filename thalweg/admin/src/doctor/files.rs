@@ -1,7 +1,7 @@
 //! Values in a broker's file that are not in effect.
 
+use thalweg_inspect::obstacles::OverruledSetting;
 use thalweg_model::{NodeId, file_defaults};
-use thalweg_wire::obstacles::OverruledSetting;
 
 use super::findings::Finding;
 use crate::commands::Commands;

@@ -7,8 +7,8 @@ use thalweg_client::admin::report::NodeReport;
 use thalweg_client::{Metadata, TopicInfo};
 use thalweg_common::format::bytes;
 use thalweg_common::time;
+use thalweg_inspect::obstacles::DirWrites;
 use thalweg_model::{NodeId, Timestamp};
-use thalweg_wire::obstacles::DirWrites;
 
 use super::clients;
 use crate::commands::Commands;

@@ -6,8 +6,8 @@ use thalweg_client::admin::Admin;
 use thalweg_common::format::bytes;
 use thalweg_common::text::shell_word;
 use thalweg_common::time;
+use thalweg_inspect::holds::GroupHold;
 use thalweg_model::{NodeId, Timestamp};
-use thalweg_wire::holds::GroupHold;
 
 use super::findings::{Finding, Level};
 use crate::Notes;

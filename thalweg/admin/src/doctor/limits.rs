@@ -3,7 +3,7 @@
 use thalweg_common::format::bytes;
 use thalweg_common::text::printable;
 use thalweg_common::time;
-use thalweg_wire::limit::{LimitReport, LimitUsage, ThrottledUser};
+use thalweg_inspect::limit::{LimitReport, LimitUsage, ThrottledUser};
 
 use super::findings::{Finding, Level};
 use crate::commands::Commands;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use thalweg_client::admin::Admin;
 use thalweg_common::format::list;
+use thalweg_inspect::paths::TriedPath;
 use thalweg_model::NodeId;
-use thalweg_wire::paths::TriedPath;
 
 use super::findings::Finding;
 

@@ -7,7 +7,7 @@ use futures_util::stream::FuturesUnordered;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::PlacementReport;
 use thalweg_client::{ClientError, Metadata};
-use thalweg_wire::health::VoterRack;
+use thalweg_inspect::health::VoterRack;
 
 use super::findings::Finding;
 use crate::broker::obstacles::first_names;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use thalweg_common::text::printable;
 use thalweg_common::time;
-use thalweg_wire::obstacles::{RefusalCause, RefusedRequests};
+use thalweg_inspect::obstacles::{RefusalCause, RefusedRequests};
 
 use super::findings::Finding;
 use crate::commands::Commands;

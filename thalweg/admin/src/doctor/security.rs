@@ -2,8 +2,8 @@
 
 use thalweg_client::admin::Admin;
 use thalweg_common::time;
+use thalweg_inspect::exposure::CertificateReport;
 use thalweg_model::NodeId;
-use thalweg_wire::exposure::CertificateReport;
 
 use super::findings::Finding;
 

@@ -8,8 +8,8 @@ use thalweg_client::admin::{
 };
 use thalweg_client::consumer::{CommittedOffset, topic_partition};
 use thalweg_client::{Client, ClientError};
+use thalweg_inspect::pause::{Holder, Pause, PauseStatus};
 use thalweg_model::TopicPartition;
-use thalweg_wire::pause::{Holder, Pause, PauseStatus};
 
 use super::diagnosis::{self, DiagnosisView};
 use super::lag::{self, Commits, Lag};

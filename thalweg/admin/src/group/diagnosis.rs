@@ -10,9 +10,9 @@ use thalweg_client::{ClientError, ErrorCode};
 use thalweg_common::format::grouped;
 use thalweg_common::text::printable;
 use thalweg_common::time;
+use thalweg_inspect::diagnosis::{Diagnoses, Diagnosis, EventMember, TimelineEvent};
+use thalweg_inspect::pause::Pause;
 use thalweg_model::group::Condition;
-use thalweg_wire::diagnosis::{Diagnoses, Diagnosis, EventMember, TimelineEvent};
-use thalweg_wire::pause::Pause;
 
 use self::remedy::Remedies;
 use super::pause::pause_text;

@@ -11,8 +11,8 @@ use thalweg_client::{Client, ClientError, ErrorCode, Isolation, OffsetSpec};
 use thalweg_common::format::list;
 use thalweg_common::text::{last_argument, printable, shell_word};
 use thalweg_common::time;
+use thalweg_inspect::pause::{Holder, Pause, PauseOrder, PauseStatus, Topics, includes};
 use thalweg_model::Timestamp;
-use thalweg_wire::pause::{Holder, Pause, PauseOrder, PauseStatus, Topics, includes};
 use tokio::time::{Instant, sleep};
 
 use super::diagnosis::named;

@@ -9,7 +9,7 @@ use thalweg_client::admin::{Admin, GroupKind, GroupListing, QueueReport};
 use thalweg_common::format::grouped;
 use thalweg_common::text::{last_argument, printable, shell_word};
 use thalweg_common::time;
-use thalweg_wire::pause::Pause;
+use thalweg_inspect::pause::Pause;
 use tokio::time::timeout;
 
 use crate::commands::Commands;

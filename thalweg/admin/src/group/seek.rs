@@ -8,9 +8,9 @@ use thalweg_client::consumer::CommittedOffset;
 use thalweg_client::{Client, ClientError, Isolation};
 use thalweg_common::text::{last_argument, printable, shell_word};
 use thalweg_common::time;
+use thalweg_inspect::pause::{Holder, PauseStatus, Topics};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
-use thalweg_wire::pause::{Holder, PauseStatus, Topics};
 
 use super::history::GroupHistory;
 use super::intent::Intent;

@@ -6,8 +6,8 @@ use thalweg_client::admin::report::{ArrivalReport, BrokerReport};
 use thalweg_client::admin::{Admin, LogDir};
 use thalweg_client::{ClientError, Metadata};
 use thalweg_common::format::bytes;
+use thalweg_inspect::health::MetadataLag;
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_wire::health::MetadataLag;
 
 use super::{ADMIN_BROKER, Check, Examination, Fault, RequestError, in_time, replicas};
 use crate::commands::Commands;

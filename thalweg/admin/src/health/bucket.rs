@@ -4,8 +4,8 @@ use thalweg_client::Metadata;
 use thalweg_client::admin::Admin;
 use thalweg_common::format::bytes;
 use thalweg_common::time::span;
+use thalweg_inspect::tiering::{BucketHealth, BucketProblem, ProblemCause};
 use thalweg_model::NodeId;
-use thalweg_wire::tiering::{BucketHealth, BucketProblem, ProblemCause};
 
 use super::{Check, Examination, Fault};
 use crate::commands::Commands;

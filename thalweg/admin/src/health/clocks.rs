@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use thalweg_client::Metadata;
 use thalweg_client::admin::Admin;
 use thalweg_common::time::span;
+use thalweg_inspect::clocks::{ClockDoubt, DoubtCause};
 use thalweg_model::collect::CollectTree;
-use thalweg_wire::clocks::{ClockDoubt, DoubtCause};
 
 use super::{Check, Examination, Fault};
 use crate::commands::Commands;

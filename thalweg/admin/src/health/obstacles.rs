@@ -9,9 +9,9 @@ use thalweg_client::admin::Admin;
 use thalweg_client::{Metadata, PartitionInfo};
 use thalweg_common::format::list;
 use thalweg_common::time::span;
+use thalweg_inspect::obstacles::{DiskDelay, Obstacles, Resource, Saturated, Slowness};
 use thalweg_model::NodeId;
 use thalweg_model::collect::CollectTree;
-use thalweg_wire::obstacles::{DiskDelay, Obstacles, Resource, Saturated, Slowness};
 use tokio::time::timeout;
 
 use super::{Check, Examination, Fault, RequestError, brokers, in_time, token_keys};

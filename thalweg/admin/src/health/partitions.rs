@@ -129,7 +129,7 @@ const SHOWN_MAX: usize = 10;
 
 #[cfg(test)]
 mod tests {
-    use thalweg_wire::obstacles::{Obstacles, Slowness};
+    use thalweg_inspect::obstacles::{Obstacles, Slowness};
 
     use super::*;
     use crate::health::fixture;

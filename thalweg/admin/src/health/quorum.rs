@@ -9,8 +9,8 @@ use thalweg_client::admin::Admin;
 use thalweg_client::admin::report::BrokerReport;
 use thalweg_client::{ClientError, Metadata};
 use thalweg_common::text::shell_word;
+use thalweg_inspect::health::{MemberHealth, MemberState, QuorumReport};
 use thalweg_model::NodeId;
-use thalweg_wire::health::{MemberHealth, MemberState, QuorumReport};
 
 use super::obstacles::Survey;
 use super::{Check, NO_QUORUM};

@@ -2,8 +2,8 @@
 
 use thalweg_client::ClientError;
 use thalweg_client::admin::Admin;
+use thalweg_inspect::replicas::ReplicaProblem;
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_wire::replicas::ReplicaProblem;
 
 use super::Check;
 use crate::commands::Commands;

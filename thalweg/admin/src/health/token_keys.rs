@@ -2,8 +2,8 @@
 
 use thalweg_common::text::printable;
 use thalweg_common::time::span;
+use thalweg_inspect::obstacles::TokenKeys;
 use thalweg_model::NodeId;
-use thalweg_wire::obstacles::TokenKeys;
 
 use super::Fault;
 use super::obstacles::Survey;

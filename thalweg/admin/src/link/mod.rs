@@ -11,8 +11,8 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use thalweg_client::cause::Refusal;
 use thalweg_client::{Client, ClientError};
 use thalweg_common::text::printable;
+use thalweg_inspect::link::{LinkLogin, LinkOrder, LinkSummary, LinkWarning};
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_wire::link::{LinkLogin, LinkOrder, LinkSummary, LinkWarning};
 
 use crate::failure::{Failure, is_denial};
 

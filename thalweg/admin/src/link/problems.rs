@@ -1,7 +1,7 @@
 //! What is wrong with a link, for `link status` and the health checks.
 
 use thalweg_common::time::span;
-use thalweg_wire::link::LinkWarning;
+use thalweg_inspect::link::LinkWarning;
 
 use super::status::{LinkStatus, TopicStatus};
 use super::warning_line;

@@ -7,12 +7,12 @@ use futures_util::future::join_all;
 use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_client::{Client, Metadata};
-use thalweg_model::NodeId;
-use thalweg_model::collect::CollectTree;
-use thalweg_wire::link::{
+use thalweg_inspect::link::{
     FailedPartition, LinkReport, LinkSettings, LinkSummary, LinkWarning, LinkedPartitionStatus, LinkedState,
     LinkedTopic, Missing, SupervisorStatus,
 };
+use thalweg_model::NodeId;
+use thalweg_model::collect::CollectTree;
 use tokio::time::timeout;
 
 use super::problems::problems;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::{PlacementReport, PlanStep, StepProgress};
+use thalweg_inspect::placement::PlacedPartition;
 use thalweg_model::{NodeId, TopicId};
-use thalweg_wire::placement::PlacedPartition;
 
 use crate::broker::obstacles::first_names;
 

@@ -7,8 +7,8 @@ use thalweg_client::ClientError;
 use thalweg_client::admin::placement::PlacementReport;
 use thalweg_client::admin::{Admin, LogDir};
 use thalweg_coordinator::planner::{Broker, Cluster, Flow, Partition};
+use thalweg_inspect::tiering::TieredSpace;
 use thalweg_model::NodeId;
-use thalweg_wire::tiering::TieredSpace;
 use tokio::time::{Instant, sleep};
 
 use crate::Notes;

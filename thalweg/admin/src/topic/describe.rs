@@ -7,10 +7,10 @@ use serde::Serialize;
 use thalweg_client::admin::{ConfigEntry, ConfigResource};
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Client, ClientError, Isolation, PartitionInfo, TopicInfo};
+use thalweg_inspect::link::{LinkedState, TopicLink};
+use thalweg_inspect::tiering::PartitionTier;
 use thalweg_model::acl::ResourceType;
 use thalweg_model::{ErrorCode, Offset};
-use thalweg_wire::link::{LinkedState, TopicLink};
-use thalweg_wire::tiering::PartitionTier;
 
 use super::tiers::Tiers;
 use crate::Notes;

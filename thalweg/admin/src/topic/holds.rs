@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use thalweg_client::admin::Admin;
+use thalweg_inspect::holds::GroupHold;
 use thalweg_model::NodeId;
-use thalweg_wire::holds::GroupHold;
 use tokio::time::timeout;
 
 use crate::Notes;

@@ -8,11 +8,11 @@ use thalweg_client::TopicInfo;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::report::{PartitionReport, TopicReport};
 use thalweg_client::consumer::topic_partition;
+use thalweg_inspect::compaction::ReplicaCompaction;
+use thalweg_inspect::holds::GroupHold;
+use thalweg_inspect::tiering::PartitionTier;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_wire::compaction::ReplicaCompaction;
-use thalweg_wire::holds::GroupHold;
-use thalweg_wire::tiering::PartitionTier;
 
 use super::holds;
 use super::tiers::Tiers;

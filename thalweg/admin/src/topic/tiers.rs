@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use thalweg_client::TopicInfo;
 use thalweg_client::admin::Admin;
+use thalweg_inspect::tiering::{PartitionTier, UploadState};
 use thalweg_model::NodeId;
 use thalweg_model::collect::CollectTree;
-use thalweg_wire::tiering::{PartitionTier, UploadState};
 use tokio::time::timeout;
 
 use crate::Notes;

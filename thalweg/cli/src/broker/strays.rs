@@ -6,8 +6,8 @@ use thalweg_admin::broker::live_broker;
 use thalweg_admin::failure::Failure;
 use thalweg_common::format::bytes;
 use thalweg_common::text::shell_word;
+use thalweg_inspect::health::Stray;
 use thalweg_model::NodeId;
-use thalweg_wire::health::Stray;
 
 use crate::shared::confirm::Confirm;
 use crate::shared::connection::Connection;

@@ -4,9 +4,9 @@ use clap::Args;
 use serde_json::json;
 use thalweg_admin::failure::Failure;
 use thalweg_broker::quorum_probe;
+use thalweg_inspect::health::MemberState;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::{CoordinatorNode, DescribeCoordinatorsRequest};
-use thalweg_wire::health::MemberState;
 
 use crate::shared::connection::coordinators::{Connect, with_timeout};
 use crate::shared::output::{self, Output, Table};

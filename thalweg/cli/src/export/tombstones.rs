@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use thalweg_client::{Client, ClientError};
+use thalweg_inspect::compaction::ReplicaCompaction;
 use thalweg_model::{ErrorCode, NodeId, Offset, TopicName};
-use thalweg_wire::compaction::ReplicaCompaction;
 
 use crate::shared::output::note;
 

@@ -10,8 +10,8 @@ use thalweg_admin::failure::Failure;
 use thalweg_admin::link::status::LinkStatus;
 use thalweg_admin::link::{distribute_login, order};
 use thalweg_client::Client;
+use thalweg_inspect::link::{CreatedLink, LinkOrder, LinkPlan, LinkSettings, LinkWarning};
 use thalweg_model::collect::CollectTree;
-use thalweg_wire::link::{CreatedLink, LinkOrder, LinkPlan, LinkSettings, LinkWarning};
 
 use super::settings::{Settings, local_config};
 use super::status::{print_findings, print_section};

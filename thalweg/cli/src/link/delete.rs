@@ -4,7 +4,7 @@ use clap::Args;
 use serde::de::IgnoredAny;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::link::order;
-use thalweg_wire::link::LinkOrder;
+use thalweg_inspect::link::LinkOrder;
 
 use crate::shared::confirm::Confirm;
 use crate::shared::connection::Connection;

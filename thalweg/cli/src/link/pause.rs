@@ -3,7 +3,7 @@
 use clap::Args;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::link::order;
-use thalweg_wire::link::{LinkChanges, LinkOrder, LinkSummary};
+use thalweg_inspect::link::{LinkChanges, LinkOrder, LinkSummary};
 
 use crate::shared::connection::Connection;
 use crate::shared::output::note;

@@ -13,7 +13,7 @@ use thalweg_admin::link::status::{LinkStatus, TopicStatus};
 use thalweg_admin::link::{order, warning_line};
 use thalweg_client::Client;
 use thalweg_common::text::printable;
-use thalweg_wire::link::{LinkOrder, LinkedState, RepeatedJobs};
+use thalweg_inspect::link::{LinkOrder, LinkedState, RepeatedJobs};
 
 use super::patterns::TopicChoice;
 use crate::shared::confirm::Confirm;

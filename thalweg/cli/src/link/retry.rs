@@ -5,7 +5,7 @@ use serde::de::IgnoredAny;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::link::order;
 use thalweg_admin::link::status::LinkStatus;
-use thalweg_wire::link::LinkOrder;
+use thalweg_inspect::link::LinkOrder;
 
 use super::patterns::TopicChoice;
 use crate::shared::connection::Connection;

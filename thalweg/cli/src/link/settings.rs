@@ -3,8 +3,8 @@
 use clap::{Arg, Args};
 use thalweg_admin::failure::Failure;
 use thalweg_client::Security;
+use thalweg_inspect::link::{LinkChanges, LinkLogin, LinkSettings, LinkSummary};
 use thalweg_schema_registry::client as registry;
-use thalweg_wire::link::{LinkChanges, LinkLogin, LinkSettings, LinkSummary};
 
 use super::patterns::split;
 use crate::shared::connection::credentials::properties::ClientProperties;

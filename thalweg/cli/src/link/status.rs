@@ -10,8 +10,8 @@ use thalweg_admin::link::warning_line;
 use thalweg_common::format::list;
 use thalweg_common::text::printable;
 use thalweg_common::time::span;
+use thalweg_inspect::link::{LinkWarning, Missing, SupervisorStatus};
 use thalweg_model::collect::CollectTree;
-use thalweg_wire::link::{LinkWarning, Missing, SupervisorStatus};
 
 use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, print_line, print_report, with_notes};

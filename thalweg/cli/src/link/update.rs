@@ -6,7 +6,7 @@ use thalweg_admin::link::status::LinkStatus;
 use thalweg_admin::link::{distribute_login, order};
 use thalweg_admin::revert;
 use thalweg_common::text::{last_argument, shell_word};
-use thalweg_wire::link::{LinkChanges, LinkOrder, LinkSettings, LinkSummary};
+use thalweg_inspect::link::{LinkChanges, LinkOrder, LinkSettings, LinkSummary};
 
 use super::settings::{Settings, local_config};
 use crate::shared::connection::Connection;

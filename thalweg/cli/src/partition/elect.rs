@@ -9,8 +9,8 @@ use thalweg_admin::failure::Failure;
 use thalweg_admin::selection::{Selection, existing};
 use thalweg_client::admin::{Admin, ConfigResource};
 use thalweg_common::format::list;
+use thalweg_inspect::replicas::ReplicaExtent;
 use thalweg_model::{ErrorCode, NodeId, TopicPartition};
-use thalweg_wire::replicas::ReplicaExtent;
 
 use self::from_bucket::Revival;
 use super::{POLL_INTERVAL, offset_range};

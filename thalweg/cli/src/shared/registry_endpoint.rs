@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use thalweg_admin::failure::Failure;
 use thalweg_common::file_argument;
+use thalweg_inspect::link::RegistryLogin;
 use thalweg_schema_registry::client::Options;
 use thalweg_security::Secret;
 use thalweg_security::stores::{ClientStores, Store};
 use thalweg_security::tls::TlsError;
-use thalweg_wire::link::RegistryLogin;
 
 use super::connection::credentials::properties::ClientProperties;
 use super::connection::credentials::read_password_file;

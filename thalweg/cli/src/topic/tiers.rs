@@ -4,7 +4,7 @@ use thalweg_admin::failure::Failure;
 use thalweg_admin::topic::tiers::Tiers;
 use thalweg_common::format::bytes;
 use thalweg_common::time::span;
-use thalweg_wire::tiering::PartitionTier;
+use thalweg_inspect::tiering::PartitionTier;
 
 use crate::shared::output::{Table, print_line};
 

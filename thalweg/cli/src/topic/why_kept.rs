@@ -6,9 +6,9 @@ use thalweg_admin::topic::retention::Retention;
 use thalweg_client::admin::report::{PartitionReport, SegmentReport, TopicReport};
 use thalweg_common::format::bytes;
 use thalweg_common::time;
+use thalweg_inspect::compaction::ReplicaCompaction;
+use thalweg_inspect::holds::GroupHold;
 use thalweg_model::Timestamp;
-use thalweg_wire::compaction::ReplicaCompaction;
-use thalweg_wire::holds::GroupHold;
 
 use super::tiers::print_tiers;
 use crate::shared::connection::Connection;

@@ -18,8 +18,8 @@ use thalweg_broker::machine::image::Image;
 use thalweg_broker::machine::node::catch_up::CatchUp;
 use thalweg_broker::{Services, quorum_probe};
 use thalweg_coordinator::Coordinator;
+use thalweg_inspect::health::MemberState;
 use thalweg_model::NodeId;
-use thalweg_wire::health::MemberState;
 use thalweg_world::net::own_address;
 
 use crate::node::config::NodeConfig;

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 
+use thalweg_inspect::obstacles::RefusalCause;
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
 use thalweg_model::audit::{Change, Changes, joined, shortened};
-use thalweg_wire::obstacles::RefusalCause;
 use thalweg_wire::{Api, Request};
 use tracing::{field, info};
 

@@ -4,6 +4,7 @@
 //! the broker therefore reads on from their end. Otherwise the client would ask for the same offset for ever.
 
 use bytes::Bytes;
+use thalweg_inspect::obstacles::RefusalCause;
 use thalweg_model::{ErrorCode, Offset};
 use thalweg_wire::Api;
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchError, BatchHeader};
@@ -11,7 +12,6 @@ use thalweg_wire::fetch_response::{self, FetchAnswer, encode_with_records};
 use thalweg_wire::header::EncodeFrameError;
 use thalweg_wire::message_set::{Format, MessageWriter, WriteLimits};
 use thalweg_wire::messages::FetchRequest;
-use thalweg_wire::obstacles::RefusalCause;
 use thalweg_world::send::{FileSlice, Part};
 use tokio::time::Instant;
 

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
+use thalweg_inspect::link::LinkedPartitionStatus;
 use thalweg_model::{Backoff, LeaderEpoch, MonoTime, NodeId, Offset, Timestamp, mutant};
 use thalweg_wire::batch::BatchHeader;
-use thalweg_wire::link::LinkedPartitionStatus;
 
 use super::completeness::{Completeness, millis};
 use super::{Assignment, Effect, Expired, LocalError, Mode, News, Outbox, Read, Report, SourceTopic, Tail, Ticket};

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_inspect::link::LinkWarning;
 use thalweg_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use thalweg_model::collect::CollectTree;
 use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
 use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::v1;
-use thalweg_wire::link::LinkWarning;
 
 use super::offsets::Offsets;
 use super::topics::is_new;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_inspect::link::{LinkWarning, Missing};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::limits::prefix;
 use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::v1;
-use thalweg_wire::link::{LinkWarning, Missing};
 
 use super::{Local, group_settings, warning};
 use crate::machine::image::Image;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_inspect::link::LinkWarning;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{MonoTime, NodeId};
 use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::{LEVEL_OF_COMPLETE_LINKS, v1};
-use thalweg_wire::link::LinkWarning;
 
 use super::findings::Findings;
 use super::offsets::{Offsets, Unread};

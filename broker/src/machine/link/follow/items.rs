@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_inspect::link::LinkWarning;
 use thalweg_model::MonoTime;
 use thalweg_model::acl::{Acl, Permission, ResourceType, WILDCARD, are_opposed};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::quota::{EntityName, QuotaEntity, QuotaKey};
 use thalweg_proto::v1;
 use thalweg_proto::v1::linked_item_record::Item;
-use thalweg_wire::link::LinkWarning;
 use thalweg_wire::messages::alter_client_quotas::EntityData;
 use thalweg_wire::messages::describe_acls::DescribeAclsResource;
 use thalweg_wire::messages::describe_client_quotas::EntryData;

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_inspect::link::LinkWarning;
 use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::v1::{LimitRecord, LinkedItemRecord};
-use thalweg_wire::link::LinkWarning;
 
 use super::{Local, warning};
 

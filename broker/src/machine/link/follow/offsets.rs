@@ -5,10 +5,10 @@ use std::mem::take;
 use std::time::Duration;
 
 use prost::Message;
+use thalweg_inspect::link::{LinkedGroupStatus, RepeatedJobs};
 use thalweg_model::MonoTime;
 use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1;
-use thalweg_wire::link::{LinkedGroupStatus, RepeatedJobs};
 
 use super::findings::Findings;
 use super::{Ends, Local, RETRY_PAUSE, batches, warning};

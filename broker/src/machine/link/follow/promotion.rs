@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::mem::{replace, take};
 use std::time::Duration;
 
+use thalweg_inspect::link::{LateWrite, LinkedState, LinkedTopic, PromotionWait};
 use thalweg_model::MonoTime;
 use thalweg_proto::v1::LinkedTopicState::{Promoted, Promoting};
-use thalweg_wire::link::{LateWrite, LinkedState, LinkedTopic, PromotionWait};
 
 use super::findings::{Findings, concerns};
 use super::offsets::Offsets;

@@ -1,8 +1,8 @@
 //! What to do about a diagnosis. A remedy must help in the state that was diagnosed, and says what it discards.
 
 use thalweg_common::text::{last_argument, shell_word};
+use thalweg_inspect::diagnosis::Diagnosis;
 use thalweg_model::group::Condition;
-use thalweg_wire::diagnosis::Diagnosis;
 
 use crate::commands::Commands;
 
@@ -194,7 +194,7 @@ const ASSIGN: &str = "--set classic.assignment=coordinator";
 
 #[cfg(test)]
 mod tests {
-    use thalweg_wire::diagnosis::EventMember;
+    use thalweg_inspect::diagnosis::EventMember;
 
     use super::*;
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use thalweg_broker::machine::link::stays_local;
+use thalweg_inspect::link::ConfigValue;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::topic_config::protection;
-use thalweg_wire::link::ConfigValue;
 
 /// A topic's effective values in one cluster.
 pub type Values = BTreeMap<String, ConfigValue>;

@@ -14,8 +14,8 @@ use clap::Args;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::link::{distribute_login, order};
 use thalweg_client::{Client, ClientConfig};
+use thalweg_inspect::link::{CreatedLink, LinkChanges, LinkOrder, LinkPlan, LinkSettings, LinkSummary};
 use thalweg_model::ErrorCode;
-use thalweg_wire::link::{CreatedLink, LinkChanges, LinkOrder, LinkPlan, LinkSettings, LinkSummary};
 
 use self::files::Folder;
 use self::logs::Site;

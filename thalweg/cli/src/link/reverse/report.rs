@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use thalweg_admin::failure::Failure;
-use thalweg_wire::link::{LinkWarning, Missing};
+use thalweg_inspect::link::{LinkWarning, Missing};
 
 use super::configs::Difference;
 use crate::link::status::{print_findings, print_section};

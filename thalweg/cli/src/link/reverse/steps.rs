@@ -8,9 +8,9 @@ use thalweg_admin::Notes;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::link::order;
 use thalweg_admin::link::status::LinkStatus;
+use thalweg_inspect::link::{Held, HeldTopic, LinkOrder, PartitionRewind};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, Offset};
-use thalweg_wire::link::{Held, HeldTopic, LinkOrder, PartitionRewind};
 use thalweg_wire::records::Record;
 
 use super::files::{Folder, RecordFile};

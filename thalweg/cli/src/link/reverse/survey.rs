@@ -8,8 +8,8 @@ use thalweg_admin::link::status::LinkStatus;
 use thalweg_client::link::catalog::topic_configs;
 use thalweg_client::link::groups::group_offsets;
 use thalweg_client::{Client, Metadata, TopicInfo};
+use thalweg_inspect::link::{ConfigValue, LinkPlan, LinkSettings, LinkSummary, LinkedState, LinkedTopic};
 use thalweg_model::collect::CollectTree;
-use thalweg_wire::link::{ConfigValue, LinkPlan, LinkSettings, LinkSummary, LinkedState, LinkedTopic};
 use thalweg_wire::re2::Alphabet;
 
 use super::configs::{self, Comparison, Values};

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use thalweg_client::admin::Admin;
 use thalweg_common::format::list;
+use thalweg_inspect::compaction::ReplicaCompaction;
 use thalweg_model::{NodeId, Offset, TopicPartition};
-use thalweg_wire::compaction::ReplicaCompaction;
 
 use super::{Comparison, Problem};
 

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use thalweg_admin::failure::Failure;
 use thalweg_client::{Client, ClientError, Isolation, TopicInfo};
+use thalweg_inspect::compaction::ReplicaCompaction;
 use thalweg_model::{ErrorCode, NodeId, Offset, TopicPartition};
-use thalweg_wire::compaction::ReplicaCompaction;
 
 use crate::shared::output::note;
 use crate::shared::suggest;

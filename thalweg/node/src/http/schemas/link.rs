@@ -3,11 +3,11 @@
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 use thalweg_broker::{LinkedRegistry, SchemaFollower, SchemaPass, SchemaReport, SubjectUse};
+use thalweg_inspect::link::RegistryLogin;
 use thalweg_schema_registry::client::{Client, Options};
 use thalweg_schema_registry::{Registry, link};
 use thalweg_security::Secret;
 use thalweg_security::stores::ClientStores;
-use thalweg_wire::link::RegistryLogin;
 
 pub struct ForLinks(pub Registry);
 

@@ -12,11 +12,11 @@ use thalweg_client::{Identity, OAuthEndpoint, SaslMechanism, Security, TokenSour
 use thalweg_common::password_file::{outer_spaces_warning, password_in};
 use thalweg_common::text::shell_word;
 use thalweg_common::{file_argument, values};
+use thalweg_inspect::link::LinkLogin;
 use thalweg_schema_registry::client::Options;
 use thalweg_security::Secret;
 use thalweg_security::stores::ClientStores;
 use thalweg_security::tls::TlsError;
-use thalweg_wire::link::LinkLogin;
 
 use self::tls_settings::{TlsFiles, TlsSettings};
 use super::variable;

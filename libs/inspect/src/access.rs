@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::KIND_ACCESS as INSPECT_KIND;
-
 /// An operation to decide on. The numbers are those of [`thalweg_model::acl`].
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct AccessRequest {

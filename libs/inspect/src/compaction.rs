@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::KIND_COMPACTION as INSPECT_KIND;
-
 /// The subject of `Question::Compaction`. It gains no variants: a new question is a variant of `Question`.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(tag = "request", rename_all = "snake_case")]

@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::KIND_CLOCKS as INSPECT_KIND;
-
 /// The nodes that do not trust their wall clocks, as far as one broker knows.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]

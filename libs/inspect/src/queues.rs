@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::KIND_QUEUES as INSPECT_KIND;
-
 /// One partition of a share group. The counts are of offsets, so transaction markers and compaction gaps that the group has not
 /// reached yet count as waiting.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]

@@ -4,8 +4,6 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::KIND_REPLICAS as INSPECT_KIND;
-
 /// The subject of `Question::Replicas`. It gains no variants: a new question is a variant of `Question`.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(tag = "request", rename_all = "snake_case")]

@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::{KIND_APPLY, KIND_PLAN};
-
 /// Loads are the bytes per second that producers write.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]

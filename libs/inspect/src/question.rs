@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use thalweg_wire::messages::InspectRequest;
 
-use crate::messages::InspectRequest;
 use crate::{
-    access, clocks, diagnosis, exposure, group_rebalance, health, history, holds, inspect, limit, link, obstacles,
-    paths, pause, placement, queues, reset, tiering,
+    access, clocks, diagnosis, exposure, group_rebalance, health, history, holds, limit, link, obstacles, paths, pause,
+    placement, queues, report, reset, tiering,
 };
 
 /// A question whose answer has one type. The client and the broker both take that type from here.
@@ -60,14 +60,14 @@ macro_rules! questions {
 
 questions! {
     /// The subject is a group id.
-    Group = 1 => inspect::GroupReport,
+    Group = 1 => report::GroupReport,
     /// The subject is a topic. Covers the partitions that the broker leads.
-    Topic = 2 => inspect::TopicReport,
-    Node = 3 => inspect::NodeReport,
+    Topic = 2 => report::TopicReport,
+    Node = 3 => report::NodeReport,
     Placement = 4 => placement::PlacementReport,
     /// Carries out the `placement::Order` that is the subject.
     Order = 5,
-    Traffic = 6 => inspect::TrafficReport,
+    Traffic = 6 => report::TrafficReport,
     VoterRacks = 29 => Vec<health::VoterRack>,
     Quorum = 30 => health::QuorumReport,
     BrokerHealth = 31 => health::BrokerHealth,

@@ -1,9 +1,6 @@
-//! The documents of the Inspect API. Fields are only ever added, and each has a default: the two ends may be of
-//! different versions.
+//! The reports on a group, a topic, a node and its traffic. Fields are only ever added, and each has a default.
 
 use serde::{Deserialize, Serialize};
-
-pub use crate::compat::InspectKind;
 
 /// What a group went through lately.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]

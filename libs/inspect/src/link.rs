@@ -5,8 +5,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::{KIND_LINK_ORDER, KIND_LINKS, KIND_LOGIN_OFFER, KIND_TOPIC_LINK};
-
 /// Returns an empty document, except where stated.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 #[serde(tag = "order", rename_all = "snake_case")]

@@ -4,8 +4,6 @@
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::{KIND_LAG_HISTORY, KIND_LAGS, KIND_THROUGHPUT};
-
 /// Client traffic per second, in the interval that ends at `time_ms`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::{KIND_BROKER, KIND_DELETE_STRAY, KIND_DIAGNOSTICS, KIND_METADATA_LAG, KIND_QUORUM};
-
 /// The coordinators, as seen from the node that queried them.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
