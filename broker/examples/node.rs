@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use thalweg_broker::config::Properties;
+use thalweg_broker::config::{Properties, keys};
 use thalweg_broker::{Broker, BrokerConfig, ListenerConfig, Readiness};
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorSettings, MemStore};
 use thalweg_world::Clock;
@@ -35,7 +35,7 @@ fn main() -> Result<(), AnyError> {
 
 async fn coordinator(properties: &Properties) -> Result<Coordinator, AnyError> {
     let settings = CoordinatorSettings {
-        default_partitions: i32::try_from(properties.number("num.partitions"))?,
+        default_partitions: i32::try_from(properties.read(keys::NUM_PARTITIONS))?,
         group_initial_rebalance_delay_ms: 0,
         ..Default::default()
     };

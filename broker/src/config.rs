@@ -12,7 +12,6 @@ use thalweg_model::NodeId;
 use self::network::narrowest;
 
 pub(crate) mod authorizer;
-mod compat;
 pub(crate) mod connections;
 pub mod exposure;
 pub(crate) mod group_keys;

@@ -5,7 +5,6 @@
 
 pub mod api;
 mod cluster;
-mod compat;
 pub mod config;
 pub mod error;
 mod link;
@@ -26,7 +25,6 @@ pub use cluster::coordinator_client::CoordinatorClient;
 pub use cluster::endpoints::{Interface, interfaces};
 pub use cluster::quorum_probe;
 pub use cluster::schema_client::SchemaClient;
-pub use compat::{services, shell, tiers, tiers::Tier};
 pub use config::{Advertised, BrokerConfig, ListenerConfig};
 pub use error::BrokerError;
 pub use link::schemas::{LinkedRegistry, SchemaFollower, SchemaPass, SchemaReport};
@@ -40,4 +38,5 @@ pub use node::broker::Broker;
 pub use node::safeguards::check_safeguards;
 pub use node::topic_metrics;
 pub use partition::disk::log_dirs::{Identity, boot_id, stored_identity};
+pub use partition::partitions::Partition;
 pub use readiness::Readiness;

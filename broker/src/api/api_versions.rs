@@ -23,7 +23,6 @@ use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::request::RequestContext;
 use super::services::Services;
-pub use crate::compat::api::api_versions::handle;
 use crate::machine::image::VERSION_FEATURE;
 use crate::machine::network::libraries::Library;
 
@@ -33,7 +32,7 @@ pub(crate) fn library(cx: &RequestContext, body: &Bytes) -> Library {
     Library::of(&request.client_software_name, cx.client_id())
 }
 
-pub(crate) async fn respond(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: ApiVersionsRequest,

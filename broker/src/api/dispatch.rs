@@ -79,7 +79,7 @@ handlers! {
     Metadata => data::metadata::handle(MetadataRequest) after data::epoch_wait::metadata;
     SaslHandshake => sasl::handshake::handle(SaslHandshakeRequest);
     SaslAuthenticate => sasl::authenticate::handle(SaslAuthenticateRequest);
-    ApiVersions => api_versions::respond(ApiVersionsRequest);
+    ApiVersions => api_versions::handle(ApiVersionsRequest);
     CreateTopics => admin::create_topics::handle(CreateTopicsRequest);
     DeleteTopics => admin::delete_topics::handle(DeleteTopicsRequest);
     DeleteRecords => data::delete_records::handle(DeleteRecordsRequest);
@@ -137,7 +137,7 @@ handlers! {
     AlterClientQuotas => admin::alter_client_quotas::handle(AlterClientQuotasRequest);
     DescribeUserScramCredentials => admin::describe_user_scram_credentials::handle(DescribeUserScramCredentialsRequest);
     AlterUserScramCredentials => admin::alter_user_scram_credentials::handle(AlterUserScramCredentialsRequest);
-    Inspect => inspect::respond(InspectRequest);
+    Inspect => inspect::handle(InspectRequest);
 }
 
 /// Hands the thread's other tasks to another thread during each poll, so that the broker's heartbeats do not wait for `answer`.

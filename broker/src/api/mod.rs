@@ -40,8 +40,5 @@ mod transactions;
 
 pub(crate) use access::http::HttpRoute;
 pub use access::schemas::{SchemaAccess, SchemaOperation};
-pub use request::{ConnectionInfo, Reply};
+pub(crate) use request::ConnectionInfo;
 pub(crate) use state::denial_limit::DenialLimit;
-
-pub use crate::compat::api::handlers::*;
-pub use crate::compat::api::{CloseReason, RequestContext, answer, context, ends_with_input, is_served};

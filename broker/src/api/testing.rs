@@ -60,6 +60,6 @@ pub fn set_config(records: &mut Vec<Kind>, resource: v1::config_record::Resource
 
 pub fn changed(mut builder: ImageBuilder, records: Vec<Kind>) -> Image {
     let records = records.into_iter().map(|kind| v1::Record { kind: Some(kind) }).collect();
-    builder.apply(&v1::FeedItem { index: 1, records, ..Default::default() });
+    builder.apply(v1::FeedItem { index: 1, records, ..Default::default() });
     builder.image()
 }

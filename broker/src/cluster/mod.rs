@@ -2,7 +2,6 @@
 
 pub mod call_batcher;
 pub(crate) mod catch_up;
-mod compat;
 pub(crate) mod connectivity;
 pub(crate) mod consumer_client;
 pub mod context;

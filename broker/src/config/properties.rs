@@ -414,7 +414,7 @@ mod tests {
             [("log.retention.ms", "5"), ("log.retention.hours", "1")],
             [("log.retention.hours", "1"), ("log.retention.ms", "5")],
         ] {
-            assert_eq!(Properties::parse(pairs).unwrap().number("log.retention.ms"), 5);
+            assert_eq!(Properties::parse(pairs).unwrap().text("log.retention.ms").unwrap().0, "5");
         }
         let hours = Properties::parse([("log.retention.hours", "2")]).unwrap();
         assert_eq!(hours.topic_defaults(), BTreeMap::from([("retention.ms".to_owned(), "7200000".to_owned())]));
@@ -423,7 +423,9 @@ mod tests {
     #[test]
     fn minutes_win_over_hours_and_a_later_value_of_one_key_wins() {
         let (minutes, hours) = (("log.retention.minutes", "2"), ("log.retention.hours", "1"));
-        let retention = |pairs: &[(&str, &str)]| Properties::parse(pairs.to_vec()).unwrap().number("log.retention.ms");
+        let retention = |pairs: &[(&str, &str)]| {
+            Properties::parse(pairs.to_vec()).unwrap().text("log.retention.ms").unwrap().0.parse::<i64>().unwrap()
+        };
         assert_eq!(retention(&[hours, minutes]), 120_000);
         assert_eq!(retention(&[minutes, hours]), 120_000);
         assert_eq!(retention(&[hours, ("log.retention.hours", "-1")]), -1);

@@ -6,7 +6,6 @@
 
 mod builder;
 mod codecs;
-mod compat;
 pub(crate) mod edits;
 mod files;
 pub(crate) mod limits;

@@ -13,5 +13,3 @@ pub mod replication;
 pub mod share;
 pub mod tier;
 pub mod transactions;
-
-pub use crate::compat::machine::*;

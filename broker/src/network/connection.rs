@@ -364,7 +364,7 @@ impl Connection {
         let muted_until = self.throttle.charge_request(&self.services, &cx, frame.bytes.len());
 
         if cx.header.api == Api::Produce {
-            let starting = produce::start(&self.services, cx, &body, frame.share, appends, Some(&mut self.codecs));
+            let starting = produce::start(&self.services, cx, &body, frame.share, appends, &mut self.codecs);
             let mut produce = tokio::select! {
                 biased;
                 started = starting => started?,

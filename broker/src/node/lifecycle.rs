@@ -261,7 +261,7 @@ impl BrokerLifecycle {
                     });
                 }
             };
-            let Some(changes) = builder.fold(item) else { continue };
+            let Some(changes) = builder.apply(item) else { continue };
             let image = Arc::new(builder.image());
             check_level(image.level())?;
             self.services.set_next_image(Arc::clone(&image));

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use thalweg_broker::shell::dirs::stored_identity;
-use thalweg_broker::{Broker, Readiness};
+use thalweg_broker::{Broker, Readiness, stored_identity};
 use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicId};
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_client::AdminClient;

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_broker::Broker;
-use thalweg_broker::shell::partitions::Partition;
+use thalweg_broker::{Broker, Partition};
 use thalweg_client::{
     ClientConfig, Consumer, ConsumerConfig, OffsetReset, Producer, ProducerConfig, ProducerRecord, StartAt,
 };

@@ -330,7 +330,7 @@ impl World {
     /// An item of the feed.
     pub fn feed_item(&mut self, broker: usize, item: &v1::FeedItem) {
         let Some(process) = &mut self.brokers[broker].process else { return };
-        let Some(changes) = process.builder.apply(item) else { return };
+        let Some(changes) = process.builder.apply(item.clone()) else { return };
         process.image = process.builder.image();
         let is_first = !std::mem::replace(&mut process.has_image, true);
         let is_caught_up = process.is_caught_up;

@@ -315,7 +315,7 @@ mod tests {
             let broker = |(id, fenced)| v1::record::Kind::Broker(v1::BrokerRecord { id, fenced, ..Default::default() });
             let records = (1..).zip(fenced).map(|one| v1::Record { kind: Some(broker(one)) }).collect();
             let mut builder = crate::machine::image::ImageBuilder::default();
-            builder.apply(&v1::FeedItem { records, ..Default::default() });
+            builder.apply(v1::FeedItem { records, ..Default::default() });
             listed_brokers(&builder.image()).map(|(id, _)| id.0).collect::<Vec<_>>()
         };
         assert_eq!(listed([true, false]), [2]);
@@ -327,7 +327,7 @@ mod tests {
         let topic = v1::TopicRecord { name: "new".into(), topic_id: vec![1; 16].into(), ..Default::default() };
         let records = vec![v1::Record { kind: Some(v1::record::Kind::Topic(topic)) }];
         let mut builder = crate::machine::image::ImageBuilder::default();
-        builder.apply(&v1::FeedItem { records, ..Default::default() });
+        builder.apply(v1::FeedItem { records, ..Default::default() });
         let error_of = |name: &str| {
             let asked = MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
             answer(&Image::default(), &builder.image(), &asked, &BTreeMap::new()).error_code

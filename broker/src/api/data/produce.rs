@@ -87,8 +87,7 @@ struct Topic {
 
 /// The first phase: decodes, authorizes and validates the request, and adds the accepted batches to `appends`.
 ///
-/// `memory` is the share of the request budget that `body` holds. Without `history`, this never waits and decompresses on
-/// the calling thread.
+/// `memory` is the share of the request budget that `body` holds.
 ///
 /// # Errors
 /// The body is not a Produce request.
@@ -98,7 +97,7 @@ pub(crate) async fn start(
     body: &Bytes,
     memory: BudgetShare,
     appends: &mut Vec<Append>,
-    history: Option<&mut CodecHistory>,
+    history: &mut CodecHistory,
 ) -> Result<PendingProduce, CloseReason> {
     services.metrics.count_api(Api::Produce);
     let request: ProduceRequest = cx.decode(body)?;
@@ -324,7 +323,7 @@ pub(crate) struct Checker<'a> {
     services: &'a Services,
     now: Timestamp,
     version: i16,
-    history: Option<&'a mut CodecHistory>,
+    history: &'a mut CodecHistory,
     /// The time spent on batches that need a codec, without waits for the pool.
     codec_time: Duration,
     /// Only while a limit is full.
@@ -335,7 +334,7 @@ pub(crate) struct Checker<'a> {
 type Checked = Result<(Bytes, BatchHeader), AppendOutcome>;
 
 impl<'a> Checker<'a> {
-    pub fn new(services: &'a Services, version: i16, history: Option<&'a mut CodecHistory>) -> Checker<'a> {
+    pub fn new(services: &'a Services, version: i16, history: &'a mut CodecHistory) -> Checker<'a> {
         let image =
             Some(services.next_image()).filter(|image| !image.full_limits.is_empty()).map(|image| Arc::clone(&*image));
         Checker { services, now: services.clock.bounds().latest, version, history, codec_time: Duration::ZERO, image }
@@ -359,10 +358,11 @@ impl<'a> Checker<'a> {
             check(now, version, partition, batch, unpacked_bytes_max)
         };
         let needs_codec = is_converted || sent != Compression::None || arrived.is_some();
-        let Some(history) = self.history.as_deref_mut().filter(|_| needs_codec) else {
+        if !needs_codec {
             return check(batch, ProduceRules::UNPACKED_BYTES_MAX);
-        };
+        }
 
+        let history = &mut *self.history;
         let is_small = batch.len() <= history.costly_bytes.map_or(INLINE_BYTES_MAX, |bytes| bytes / 2);
         let is_cheap = is_small && !is_converted && self.codec_time < INLINE_TIME_MAX;
         let mut attempt = |unpacked_bytes_max: usize| {

@@ -46,7 +46,6 @@ use crate::api::group_gateway::code_and_message;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::api::shares::reports;
-pub use crate::compat::api::inspect::handle;
 use crate::link;
 use crate::machine::partition::hold::Hold;
 use crate::machine::partition::traffic::Counted;
@@ -56,7 +55,7 @@ use crate::partition::writer::PartitionWriter;
 use crate::replication::follower_lease;
 use crate::tier::reach;
 
-pub(crate) async fn respond(services: &Services, cx: &RequestContext, request: InspectRequest) -> InspectResponse {
+pub(crate) async fn handle(services: &Services, cx: &RequestContext, request: InspectRequest) -> InspectResponse {
     let answer = match Question::from_code(request.kind) {
         Some(question) => answer(services, cx, question, request.subject).await,
         None => Err((ErrorCode::InvalidRequest, Some(format!("nothing is known of kind {}", request.kind)))),

@@ -233,7 +233,7 @@ fn add(batch: &mut RecordBatchBuilder, now: Timestamp, queue: &Queue, letter: &D
 async fn append(services: &Services, topic: &str, index: PartitionIndex, batch: Bytes) -> Option<AppendOutcome> {
     let partition = services.partitions.partition(topic, index)?;
     let mut history = CodecHistory::default();
-    let mut checker = produce::Checker::new(services, PRODUCE_VERSION, Some(&mut history));
+    let mut checker = produce::Checker::new(services, PRODUCE_VERSION, &mut history);
     let (batch, header) = match checker.check(&partition, batch).await {
         Ok(checked) => checked,
         Err(outcome) => return Some(outcome),

@@ -118,7 +118,7 @@ mod tests {
             }));
             let records = kinds.into_iter().map(|kind| v1::Record { kind: Some(kind) }).collect();
             let mut builder = ImageBuilder::default();
-            builder.apply(&v1::FeedItem { records, ..Default::default() });
+            builder.apply(v1::FeedItem { records, ..Default::default() });
             is_managed(&builder.image(), NAME)
         };
         assert!(managed(12, 1, "compact"));

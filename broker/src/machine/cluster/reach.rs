@@ -124,7 +124,7 @@ mod tests {
         let kinds = [broker(1), broker(2), broker(3), Kind::Topic(topic), Kind::Partition(partition)];
         let records = kinds.map(|kind| v1::Record { kind: Some(kind) }).to_vec();
         let mut builder = ImageBuilder::default();
-        builder.apply(&v1::FeedItem { index, records, ..Default::default() }).unwrap();
+        builder.apply(v1::FeedItem { index, records, ..Default::default() }).unwrap();
         builder.image()
     }
 

@@ -49,7 +49,7 @@ impl ImageBuilder {
     /// Applies one feed item. `None` while a whole image is under way.
     ///
     /// Records that this version does not know, or that make no sense, are skipped: the coordinator checked them.
-    pub(crate) fn fold(&mut self, item: v1::FeedItem) -> Option<Changes> {
+    pub fn apply(&mut self, item: v1::FeedItem) -> Option<Changes> {
         if item.image_start {
             self.before.get_or_insert_with(|| std::mem::take(&mut self.image));
             (self.image, self.spares) = Default::default();

@@ -43,8 +43,8 @@ fn name(name: &str) -> TopicName {
 #[test]
 fn a_recreated_topic_has_another_id_and_the_old_one_is_reported_removed() {
     let mut builder = ImageBuilder::default();
-    builder.apply(&item(1, vec![topic("a", 1), partition(1, 0)])).unwrap();
-    let changes = builder.apply(&item(2, vec![topic("a", 2), partition(2, 0)])).unwrap();
+    builder.apply(item(1, vec![topic("a", 1), partition(1, 0)])).unwrap();
+    let changes = builder.apply(item(2, vec![topic("a", 2), partition(2, 0)])).unwrap();
     assert_eq!(changes.removed, [(name("a"), TopicId([1; 16]))]);
     assert_eq!(changes.partitions, BTreeSet::from([(name("a"), PartitionIndex(0))]));
     let image = builder.image();
@@ -56,9 +56,9 @@ fn a_recreated_topic_has_another_id_and_the_old_one_is_reported_removed() {
 #[test]
 fn a_snapshot_does_not_change_after_it_was_taken() {
     let mut builder = ImageBuilder::default();
-    builder.apply(&item(1, vec![topic("a", 1), partition(1, 0)])).unwrap();
+    builder.apply(item(1, vec![topic("a", 1), partition(1, 0)])).unwrap();
     let snapshot = builder.image();
-    builder.apply(&item(2, vec![partition(1, 5)])).unwrap();
+    builder.apply(item(2, vec![partition(1, 5)])).unwrap();
     assert_eq!(snapshot.partition("a", PartitionIndex(0)).unwrap().partition_epoch, PartitionEpoch(0));
     assert_eq!(builder.image().partition("a", PartitionIndex(0)).unwrap().partition_epoch, PartitionEpoch(5));
 }
@@ -66,9 +66,9 @@ fn a_snapshot_does_not_change_after_it_was_taken() {
 #[test]
 fn a_second_whole_image_reports_only_what_differs_and_shows_nothing_half_done() {
     let mut builder = ImageBuilder::default();
-    builder.apply(&item(1, vec![topic("a", 1), partition(1, 0), topic("b", 2), partition(2, 0)])).unwrap();
+    builder.apply(item(1, vec![topic("a", 1), partition(1, 0), topic("b", 2), partition(2, 0)])).unwrap();
     let start = v1::FeedItem { index: 9, records: vec![topic("b", 2)], image_start: true, image_complete: false };
-    assert_eq!(builder.apply(&start), None);
+    assert_eq!(builder.apply(start), None);
     assert!(builder.image().topic("a").is_some(), "the old image stands until the new one is complete");
     let rest = v1::FeedItem {
         index: 9,
@@ -76,7 +76,7 @@ fn a_second_whole_image_reports_only_what_differs_and_shows_nothing_half_done() 
         image_start: false,
         image_complete: true,
     };
-    let changes = builder.apply(&rest).unwrap();
+    let changes = builder.apply(rest).unwrap();
     assert_eq!(changes.removed, [(name("a"), TopicId([1; 16]))]);
     assert_eq!(changes.partitions, BTreeSet::from([(name("c"), PartitionIndex(0))]));
     assert_eq!(builder.image().index, 9);
@@ -87,11 +87,11 @@ fn a_second_whole_image_reports_only_what_differs_and_shows_nothing_half_done() 
 #[test]
 fn half_an_image_is_forgotten_when_another_stream_begins() {
     let mut builder = ImageBuilder::default();
-    builder.apply(&item(1, vec![topic("a", 1), partition(1, 0)])).unwrap();
+    builder.apply(item(1, vec![topic("a", 1), partition(1, 0)])).unwrap();
     let start = v1::FeedItem { image_start: true, ..item(9, vec![topic("b", 2)]) };
-    assert_eq!(builder.apply(&start), None);
+    assert_eq!(builder.apply(start), None);
     assert_eq!(builder.resume(), 1);
-    let changes = builder.apply(&item(2, vec![partition(1, 5)])).unwrap();
+    let changes = builder.apply(item(2, vec![partition(1, 5)])).unwrap();
     assert_eq!(changes.partitions, BTreeSet::from([(name("a"), PartitionIndex(0))]));
     assert!(builder.image().index == 2 && builder.image().topic("b").is_none());
 }
@@ -99,7 +99,7 @@ fn half_an_image_is_forgotten_when_another_stream_begins() {
 #[test]
 fn a_topics_own_value_wins_over_every_default_and_goes_back_when_removed() {
     let mut builder = ImageBuilder::default();
-    builder.apply(&item(1, vec![topic("a", 1), config("a", "retention.ms", Some("7"))])).unwrap();
+    builder.apply(item(1, vec![topic("a", 1), config("a", "retention.ms", Some("7"))])).unwrap();
     let defaults = BTreeMap::from([("retention.ms".to_owned(), "9".to_owned())]);
     let retention = |image: &Image| image.topic_config("a", NodeId(1), &defaults).retention_ms;
     assert_eq!(retention(&builder.image()), 7);
@@ -111,10 +111,10 @@ fn a_topics_own_value_wins_over_every_default_and_goes_back_when_removed() {
             value: value.map(str::to_owned),
         }))
     };
-    let changes = builder.apply(&item(2, vec![config("a", "retention.ms", None), dynamic(Some("8"), "")])).unwrap();
+    let changes = builder.apply(item(2, vec![config("a", "retention.ms", None), dynamic(Some("8"), "")])).unwrap();
     assert_eq!(changes.configs, BTreeSet::from([name("a")]));
     assert_eq!(retention(&builder.image()), 8);
-    builder.apply(&item(3, vec![dynamic(None, "")])).unwrap();
+    builder.apply(item(3, vec![dynamic(None, "")])).unwrap();
     assert_eq!(retention(&builder.image()), 9);
 }
 
@@ -135,15 +135,15 @@ fn replicated_durability_is_a_default_only_where_the_coordinators_know_it() {
     let mut builder = ImageBuilder::default();
     let durability =
         |builder: &ImageBuilder| builder.image().topic_config("a", NodeId(1), &file).durability.to_string();
-    builder.apply(&item(1, vec![level(LEVEL_OF_ONE_DURABILITY), topic("a", 1), set("1")])).unwrap();
+    builder.apply(item(1, vec![level(LEVEL_OF_ONE_DURABILITY), topic("a", 1), set("1")])).unwrap();
     assert_eq!(durability(&builder), "flushed", "one broker's own");
-    builder.apply(&item(2, vec![set("")])).unwrap();
+    builder.apply(item(2, vec![set("")])).unwrap();
     assert_eq!(durability(&builder), "replicated", "that of all");
-    builder.apply(&item(3, vec![level(LEVEL_OF_ONE_DURABILITY - 1)])).unwrap();
+    builder.apply(item(3, vec![level(LEVEL_OF_ONE_DURABILITY - 1)])).unwrap();
     assert_eq!(durability(&builder), "flushed", "the coordinators do not heed it");
-    let changes = builder.apply(&item(4, vec![level(LEVEL_OF_ONE_DURABILITY)])).unwrap();
+    let changes = builder.apply(item(4, vec![level(LEVEL_OF_ONE_DURABILITY)])).unwrap();
     assert_eq!((changes.configs, durability(&builder)), (BTreeSet::from([name("a")]), "replicated".to_owned()));
-    builder.apply(&item(5, vec![config("a", "durability", Some("flushed"))])).unwrap();
+    builder.apply(item(5, vec![config("a", "durability", Some("flushed"))])).unwrap();
     assert_eq!(durability(&builder), "flushed", "the topic's own");
 }
 
@@ -185,9 +185,9 @@ fn a_change_shares_all_other_entries_with_the_image_before() {
         ]
     };
     let mut builder = ImageBuilder::default();
-    builder.apply(&item(1, (1..200).flat_map(one_of_each).collect())).unwrap();
+    builder.apply(item(1, (1..200).flat_map(one_of_each).collect())).unwrap();
     let before = builder.image();
-    let changes = builder.apply(&item(2, one_of_each(200))).unwrap();
+    let changes = builder.apply(item(2, one_of_each(200))).unwrap();
     assert_eq!((changes.partitions.len(), changes.configs.len()), (1, 1));
     for (old, new) in tables(&before).iter().zip(tables(&builder.image())) {
         assert_eq!((new.len(), new.difference(old).count()), (200, 1));
@@ -207,11 +207,11 @@ fn wide_topic(partition_epoch: i32) -> Vec<v1::Record> {
 #[test]
 fn a_series_of_changes_to_a_wide_topic_copies_it_once() {
     let mut builder = ImageBuilder::default();
-    builder.apply(&item(1, wide_topic(0))).unwrap();
+    builder.apply(item(1, wide_topic(0))).unwrap();
     let address = |image: &Image| image.partition("a", PartitionIndex(0)).unwrap().replicas.as_ptr().addr();
     let (mut held, mut addresses, mut decoys) = (builder.image(), BTreeSet::new(), Vec::new());
     for index in 1..100 {
-        builder.apply(&item(2, vec![partition_at(index, 1)])).unwrap();
+        builder.apply(item(2, vec![partition_at(index, 1)])).unwrap();
         held = builder.image();
         addresses.insert(address(&held));
         // Takes the memory of a freed copy, so that the next copy cannot get the same address.
@@ -238,7 +238,7 @@ fn every_image_of_a_wide_topic_has_exactly_the_changes_up_to_its_index() {
                 expected.insert(partition.partition, epoch);
             }
         }
-        builder.apply(&next).unwrap();
+        builder.apply(next).unwrap();
         held.retain(|(until, _, _)| *until > epoch);
         held.push((epoch + if epoch % 11 == 0 { 3 } else { 1 }, builder.image(), expected.clone()));
         for (_, image, expected) in &held {
@@ -260,7 +260,7 @@ fn a_deletion_counts_only_under_its_name_and_until_it_is_displaced() {
     };
     let mut builder = ImageBuilder::default();
     let mut indexes = |records| {
-        builder.apply(&item(8, records)).unwrap();
+        builder.apply(item(8, records)).unwrap();
         ["a", "b"].map(|topic| builder.image().deletion_index(&name(topic), TopicId([1; 16])))
     };
     assert_eq!(indexes(vec![deleted("a", false)]), [Some(7), None]);
@@ -274,7 +274,7 @@ fn a_group_key_is_known_while_any_group_sets_it() {
     let mut set = |group: &str, value: Option<&str>| {
         let (resource, value) = (v1::config_record::Resource::Group.into(), value.map(str::to_owned));
         let config = v1::ConfigRecord { resource, name: group.into(), key: "key".into(), value };
-        builder.apply(&item(1, vec![record(Kind::Config(config))])).unwrap();
+        builder.apply(item(1, vec![record(Kind::Config(config))])).unwrap();
         builder.image().has_group_config("key")
     };
     let known =

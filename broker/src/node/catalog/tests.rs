@@ -24,7 +24,7 @@ impl Fixture {
 
     fn apply(&mut self, kinds: Vec<Kind>) {
         let records = kinds.into_iter().map(|kind| v1::Record { kind: Some(kind) }).collect();
-        self.builder.apply(&v1::FeedItem { index: self.builder.image().index + 1, records, ..Default::default() });
+        self.builder.apply(v1::FeedItem { index: self.builder.image().index + 1, records, ..Default::default() });
         self.writer.update(&self.disk, &self.builder.image());
     }
 

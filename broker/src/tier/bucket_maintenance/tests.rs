@@ -124,7 +124,7 @@ impl World {
     fn apply(&self, kind: Kind) {
         let mut builder = self.builder.lock().unwrap();
         let index = builder.image().index + 1;
-        builder.apply(&v1::FeedItem { index, records: vec![v1::Record { kind: Some(kind) }], ..Default::default() });
+        builder.apply(v1::FeedItem { index, records: vec![v1::Record { kind: Some(kind) }], ..Default::default() });
         self.cluster.set_next_image(Arc::new(builder.image()));
         self.cluster.set_image(builder.image(), index);
     }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use clap::Args;
 use futures_util::future::try_join_all;
-use thalweg_broker::shell::coordinators::CoordinatorClient;
+use thalweg_broker::CoordinatorClient;
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::group_client::GroupClient;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use thalweg_broker::shell::coordinators::CoordinatorClient;
+use thalweg_broker::CoordinatorClient;
 use thalweg_proto::v1;
 use thalweg_proto::v1::lags_client::LagsClient;
 use thalweg_proto::v1::record::Kind;

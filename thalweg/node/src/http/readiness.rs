@@ -128,7 +128,7 @@ mod tests {
 
         let mut builder = ImageBuilder::default();
         let records = kinds.map(|kind| v1::Record { kind: Some(kind) }).to_vec();
-        builder.apply(&v1::FeedItem { index: 1, records, ..Default::default() });
+        builder.apply(v1::FeedItem { index: 1, records, ..Default::default() });
         builder.image()
     }
 

@@ -14,7 +14,7 @@ fn at(seconds: u64) -> MonoTime {
 }
 
 fn apply(builder: &mut ImageBuilder, kind: Kind) -> Image {
-    builder.apply(&v1::FeedItem { records: vec![v1::Record { kind: Some(kind) }], ..Default::default() });
+    builder.apply(v1::FeedItem { records: vec![v1::Record { kind: Some(kind) }], ..Default::default() });
     builder.image()
 }
 

@@ -77,7 +77,7 @@ impl Broker {
         });
         let (mut builder, records) =
             (ImageBuilder::default(), [level, url].map(|kind| v1::Record { kind: Some(kind) }));
-        builder.apply(&v1::FeedItem { index: 1, records: records.into(), ..Default::default() });
+        builder.apply(v1::FeedItem { index: 1, records: records.into(), ..Default::default() });
         manager.set_next_image(Arc::new(builder.image()));
         Broker { manager, clock, disk, bucket_dir }
     }

@@ -35,7 +35,7 @@ fn a_combined_node_gets_its_listeners_quorum_and_directories() {
     assert_eq!(config.coordinator.listen.to_string(), "[::]:9093");
     assert_eq!(config.data_dir, Path::new("/none/a"));
     assert_eq!(config.broker.log_dirs, [Path::new("/none/a/logs"), Path::new("/none/b/logs")]);
-    assert_eq!(config.parsed_properties().unwrap().number("log.retention.ms"), 7_200_000);
+    assert_eq!(config.parsed_properties().unwrap().text("log.retention.ms").unwrap().0, "7200000");
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn tiering_defaults_are_read_and_the_tuning_of_kafkas_plugins_is_skipped() {
     let text = "remote.storage.url=file:///a log.local.retention.ms=1h remote.log.manager.task.interval.ms=5";
     let properties = of_file(text).unwrap().parsed_properties().unwrap();
     assert_eq!(properties.text("remote.storage.url"), Some(("file:///a", true)));
-    assert_eq!(properties.number("log.local.retention.ms"), 3_600_000);
+    assert_eq!(properties.text("log.local.retention.ms").unwrap().0, "3600000");
 }
 
 #[test]
@@ -218,7 +218,11 @@ fn a_mounted_file_is_applied_at_every_start_and_its_coordinator_is_private() {
             let (config, _) = container.start("KAFKA_CFG_NUM_PARTITIONS=3").unwrap();
             assert!(has_login(&config) && config.coordinator.listen.ip().is_loopback(), "{dir}");
             let expected = if dir.starts_with("bitnami") { 2 } else { 3 };
-            assert_eq!(config.parsed_properties().unwrap().number("num.partitions"), expected, "{dir}");
+            assert_eq!(
+                config.parsed_properties().unwrap().read(thalweg_broker::config::keys::NUM_PARTITIONS),
+                expected,
+                "{dir}"
+            );
         }
 
         container.write(&format!("{dir}/server.properties"), "");
