@@ -33,8 +33,5 @@ pub fn read_fencing_index(metadata: &MetadataMap) -> Option<u64> {
     metadata.get(FENCING_INDEX)?.to_str().ok()?.parse().ok()
 }
 
-/// From this level on, the metadata has each broker's fencing index. Below it, the index is 0.
-pub const LEVEL_OF_STAMPS: u32 = 15;
-
 const STAMP: &str = "thalweg-stamp";
 const FENCING_INDEX: &str = "thalweg-fencing-index";

@@ -27,7 +27,7 @@ use super::protection::Protection;
 use super::recovery::registries::Registry;
 use super::recovery::{must_report, unled};
 use super::state::{State, id_bytes, topic_id};
-use super::{error, features, joins, tiering, topics};
+use super::{error, features, tiering, topics};
 
 /// The (leader epoch, log end offset) of each broker's log of one partition.
 type Copies = BTreeMap<NodeId, (i32, i64)>;
@@ -303,7 +303,7 @@ impl Draft<'_> {
         let epoch = i64::try_from(self.recovery.index).unwrap_or(i64::MAX);
         // A new broker's report is its join, so it may replace an absent one (R10).
         let is_new = stored.is_none() && broker.metadata_index == 0;
-        let has_joins = self.state.feature_level(features::VERSION) >= joins::LEVEL;
+        let has_joins = self.state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_JOINS;
         let accepted = BrokerRecord {
             id: broker.broker_id,
             epoch,

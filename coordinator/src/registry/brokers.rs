@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId, TopicId, mutant};
+use thalweg_proto::LEVEL_OF_STAMPS;
 use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::stamp::LEVEL_OF_STAMPS;
 use thalweg_proto::v1::{BrokerRecord, LogDir, RegisterBrokerRequest, RegisterBrokerResponse};
 
 pub use super::compat::brokers::{begin_shutdown, fence, register, unfence};
@@ -99,7 +99,7 @@ pub(crate) fn register_broker(
     }
 
     if let Some(stored) =
-        stored.filter(|stored| level >= features::LEVEL_OF_REPLACEMENTS && !is_same_storage(stored, request))
+        stored.filter(|stored| level >= thalweg_proto::LEVEL_OF_REPLACEMENTS && !is_same_storage(stored, request))
         && let Some(refused) = unaware(stored, context, request)
     {
         return (Outcome::Registered(refused), Vec::new());
@@ -109,7 +109,7 @@ pub(crate) fn register_broker(
     // A broker syncs its logs when it starts (G5). A process that registers with other directories than the stored ones
     // may have been running all along, so it gets no credit for a sync.
     let has_synced =
-        level >= features::LEVEL_OF_SYNCED_CHANGES && stored.is_none_or(|stored| is_same_storage(stored, request));
+        level >= thalweg_proto::LEVEL_OF_SYNCED_CHANGES && stored.is_none_or(|stored| is_same_storage(stored, request));
     // One Raft entry can register two incarnations of a broker, and each needs its own epoch.
     let epoch = (context.index as i64).max(stored.map_or(0, |stored| stored.epoch.saturating_add(1)));
     let broker = BrokerRecord {
@@ -128,13 +128,13 @@ pub(crate) fn register_broker(
         // An operator's cordon or drain survives restarts.
         cordoned: stored.is_some_and(|stored| stored.cordoned),
         draining: stored.is_some_and(|stored| stored.draining),
-        levels: request.levels.filter(|_| level >= features::LEVEL_OF_LEVELS),
+        levels: request.levels.filter(|_| level >= thalweg_proto::LEVEL_OF_LEVELS),
         synced_index: if has_synced { context.index } else { 0 },
         resources: None,
         access: stored.and_then(|stored| stored.access),
         fencing_index: fencing_index(state, context),
         slow_mark: None,
-        joined_epoch: (level >= joins::LEVEL)
+        joined_epoch: (level >= thalweg_proto::LEVEL_OF_JOINS)
             .then(|| stored.map_or(epoch, |stored| joins::kept_epoch(stored, request))),
         file_defaults: file_defaults::to_store(state, &request.file_defaults),
     };
@@ -390,7 +390,7 @@ fn id_for(state: &State, request: &RegisterBrokerRequest) -> NodeId {
     if let Some((id, _)) = state.brokers().find(|(_, stored)| is_same_storage(stored, request)) {
         return id;
     }
-    if state.feature_level(features::VERSION) >= features::LEVEL_OF_NODE_IDS {
+    if state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_NODE_IDS {
         return NodeId(tokens::next_ids(state).next_broker_id);
     }
     NodeId(state.brokers().map(|(id, _)| id.0).max().map_or(1, |id| id.saturating_add(1)))
@@ -407,7 +407,7 @@ fn losses(stored: &BrokerRecord, request: &RegisterBrokerRequest, level: u32) ->
     let missing = if is_whole { Disks::Safe } else { Disks::Wiped };
     let others = known().map(|dir| losses_of(stored, request, dir)).max().unwrap_or(Disks::Safe).max(missing);
     let mut held = BTreeMap::new();
-    if others > Disks::Safe && level >= features::LEVEL_OF_HELD_REPLICAS {
+    if others > Disks::Safe && level >= thalweg_proto::LEVEL_OF_HELD_REPLICAS {
         for dir in known() {
             let disks = losses_of(stored, request, dir);
             for topic in &dir.replicas {

@@ -199,7 +199,7 @@ fn alter_one(state: &State, request: &ConfigResource) -> Result<Vec<Record>, Kaf
         }
         apply(state, resource, change, &mut after)?;
     }
-    if resource == Resource::Broker && state.feature_level(features::VERSION) >= features::LEVEL_OF_CLUSTER_KEYS {
+    if resource == Resource::Broker && state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_CLUSTER_KEYS {
         check_cluster_keys(&request.name, before, &after)?;
     }
     if resource == Resource::Broker {
@@ -208,7 +208,7 @@ fn alter_one(state: &State, request: &ConfigResource) -> Result<Vec<Record>, Kaf
         if !(unsets && min_isr::may_be_unset(state)) {
             keep_common(MIN_ISR, is_count, "a number from 1", &request.name, before, &mut after)?;
         }
-        if state.feature_level(features::VERSION) >= features::LEVEL_OF_ONE_DURABILITY {
+        if state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_ONE_DURABILITY {
             let is_known = |text: &str| text.parse::<Durability>().is_ok();
             keep_common(DURABILITY, is_known, "flushed or replicated", &request.name, before, &mut after)?;
         }
@@ -225,7 +225,7 @@ fn alter_one(state: &State, request: &ConfigResource) -> Result<Vec<Record>, Kaf
     }
     let records = differences(resource, &request.name, before, &after);
     // The leader's precheck does not see other APPENDs that are in progress.
-    if state.feature_level(features::VERSION) >= LEVEL_OF_BOUNDED_LISTS {
+    if state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_BOUNDED_LISTS {
         check_lengths(state, &records)?;
     }
     Ok(records)
@@ -302,7 +302,7 @@ pub(crate) fn set_missing_common(state: &State, min_isr: Option<i32>, durability
         changes.push(set(MIN_ISR, min_isr.to_string()));
     }
     // Earlier versions use the value in a broker's file, which the coordinators do not know.
-    if is_missing(DURABILITY) && state.feature_level(features::VERSION) >= features::LEVEL_OF_ONE_DURABILITY {
+    if is_missing(DURABILITY) && state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_ONE_DURABILITY {
         changes.push(set(DURABILITY, durability.to_string()));
     }
     let brokers = ConfigResource { kind: KIND_BROKER, changes, ..ConfigResource::default() };
@@ -420,7 +420,7 @@ pub const GROW_REPLICAS: &str = "auto.grow.replicas.enable";
 /// cluster that is founded at that level or above stores the value. The rows of a released level never change
 /// (REPLICATION R4).
 const FOUNDING_SETTINGS: &[(u32, &str, &str)] = &[
-    (slow::LEVEL, slow::EXCLUSION_KEY, "true"),
+    (thalweg_proto::LEVEL_OF_SLOW_BROKERS, slow::EXCLUSION_KEY, "true"),
     (thalweg_proto::LEVEL_OF_DISCONNECT_GRACE, "group.consumer.default.disconnect.grace.ms", "12000"),
 ];
 /// As [`FOUNDING_SETTINGS`], for keys that work at every level.
@@ -433,4 +433,3 @@ const KIND_TOPIC: i32 = 2;
 pub const KIND_BROKER: i32 = 4;
 const KIND_GROUP: i32 = 32;
 const KEY_LENGTH_MAX: usize = 249;
-const LEVEL_OF_BOUNDED_LISTS: u32 = 12;

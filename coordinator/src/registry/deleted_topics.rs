@@ -109,7 +109,7 @@ pub(super) fn remember(state: &State, index: u64, mut records: Vec<Record>) -> V
 ///
 /// A recovery forgets the deleted topics, so its floor applies to all names.
 pub(super) fn first_leader_epoch(state: &State, name: &str) -> LeaderEpoch {
-    if state.feature_level(features::VERSION) < LEVEL_OF_CONTINUED_EPOCHS {
+    if state.feature_level(features::VERSION) < thalweg_proto::LEVEL_OF_CONTINUED_EPOCHS {
         return LeaderEpoch(0);
     }
     let floor = state.recovery().map_or(0, |recovery| recovery.epoch_floor);
@@ -117,7 +117,7 @@ pub(super) fn first_leader_epoch(state: &State, name: &str) -> LeaderEpoch {
 }
 
 fn deletion(state: &State, index: u64, removed: &TopicRemoved) -> DeletedTopicRecord {
-    let is_continued = state.feature_level(features::VERSION) >= LEVEL_OF_CONTINUED_EPOCHS;
+    let is_continued = state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_CONTINUED_EPOCHS;
     let id = topic_id(&removed.topic_id).ok().filter(|_| is_continued);
     let epochs = id.into_iter().flat_map(|id| state.partitions_of(id)).map(|(_, partition)| partition.leader_epoch.0);
     let last = epochs.filter(|epoch| *epoch < CONTINUED_EPOCH_MAX).max();
@@ -136,7 +136,6 @@ fn record((index, id): Key) -> DeletedTopicRecord {
 
 /// About 8 MB on each node. The logs of a topic that was deleted before all of these become strays.
 const COUNT_MAX: usize = 30_000;
-const LEVEL_OF_CONTINUED_EPOCHS: u32 = 16;
 /// An adopted log can bring any epoch. One near the end of the 32 bits must not use up those of other topics.
 const CONTINUED_EPOCH_MAX: i32 = 1 << 30;
 

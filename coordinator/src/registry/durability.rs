@@ -29,7 +29,7 @@ pub const DURABILITY: &str = "log.durability";
 /// A topic's own setting, or else the cluster's default.
 pub fn of_topic(state: &State, topic: TopicId) -> Durability {
     let own = state.topic_name(topic).and_then(|name| configs::of_topic(state, name)?.get(OF_TOPIC));
-    if state.feature_level(features::VERSION) < features::LEVEL_OF_ONE_DURABILITY {
+    if state.feature_level(features::VERSION) < thalweg_proto::LEVEL_OF_ONE_DURABILITY {
         let is_replicated = own.is_some_and(|text| *text == Durability::Replicated.to_string());
         return if is_replicated { Durability::Replicated } else { Durability::Flushed };
     }
@@ -48,7 +48,7 @@ pub fn counts_unsynced(state: &State, topic: TopicId, broker: NodeId) -> bool {
 /// Notes the topics that become `flushed` once these configurations are set.
 pub(crate) fn config_consequences(state: &State, context: &Context, configs: &[Record]) -> Vec<Record> {
     let changed = Changed::by(state, configs);
-    let is_remembered = state.feature_level(features::VERSION) >= features::LEVEL_OF_SYNCED_CHANGES;
+    let is_remembered = state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_SYNCED_CHANGES;
     if !is_remembered || !(changed.concerns(OF_TOPIC) || changed.concerns(DURABILITY)) {
         return Vec::new();
     }

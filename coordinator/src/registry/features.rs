@@ -29,7 +29,7 @@ pub const LEVEL: u32 = *thalweg_proto::LEVELS.end();
 pub(crate) fn required_level(kind: &Kind) -> u32 {
     match kind {
         Kind::InitCluster(_) => 0,
-        Kind::ReadmitCoordinator(_) | Kind::AdoptLogs(_) => LEVEL_OF_RECOVERY,
+        Kind::ReadmitCoordinator(_) | Kind::AdoptLogs(_) => thalweg_proto::LEVEL_OF_RECOVERY,
         Kind::VerifyHash(_)
         | Kind::RegisterBroker(_)
         | Kind::FenceBroker(_)
@@ -71,8 +71,8 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
         Kind::Share(_) | Kind::ChangeConsumerGroup(_) | Kind::ExpireUnsubscribed(_) => {
             thalweg_proto::LEVEL_OF_ASSIGNMENT
         }
-        Kind::ReportResources(_) => super::resources::LEVEL,
-        Kind::MarkSlow(_) => super::slow::LEVEL,
+        Kind::ReportResources(_) => thalweg_proto::LEVEL_OF_RESOURCES,
+        Kind::MarkSlow(_) => thalweg_proto::LEVEL_OF_SLOW_BROKERS,
         Kind::WithdrawReplicas(_) | Kind::ElectReplica(_) => thalweg_proto::LEVEL_OF_REPAIR,
         Kind::ChangePause(_) => thalweg_proto::LEVEL_OF_PAUSES,
         Kind::ChangeLimit(_) | Kind::MarkLimit(_) => thalweg_proto::LEVEL_OF_LIMITS,
@@ -214,7 +214,7 @@ pub fn check_registration(state: &State, request: &RegisterBrokerRequest) -> Res
     let level = state.feature_level(VERSION);
     let version = &request.version;
     match request.levels {
-        _ if level < LEVEL_OF_LEVELS => Ok(()),
+        _ if level < thalweg_proto::LEVEL_OF_LEVELS => Ok(()),
         Some(levels) if levels.contains(level) => Ok(()),
         Some(levels) if levels.min > level => Err(format!(
             "this broker (version {version}) works at levels {levels} of thalweg.version, and the cluster is at {level}: first \
@@ -226,23 +226,3 @@ pub fn check_registration(state: &State, request: &RegisterBrokerRequest) -> Res
         )),
     }
 }
-
-/// From this level on, the registries can be recovered, and a coordinator id can be bound to new data.
-pub const LEVEL_OF_RECOVERY: u32 = 8;
-/// From this level on, a registration stores the levels that its broker supports.
-pub const LEVEL_OF_LEVELS: u32 = 4;
-/// From this level on, the cluster-wide keys are checked and applied.
-pub const LEVEL_OF_CLUSTER_KEYS: u32 = 4;
-/// From this level on, the registries assign node ids, and never one twice.
-pub const LEVEL_OF_NODE_IDS: u32 = 4;
-/// From this level on, a registration with other directories must know of the registration that it replaces.
-pub const LEVEL_OF_REPLACEMENTS: u32 = 5;
-/// From this level on, `log.durability` has one value, which all brokers and the coordinators use.
-pub const LEVEL_OF_ONE_DURABILITY: u32 = thalweg_proto::LEVEL_OF_ONE_DURABILITY;
-/// From this level on, a missing log directory loses only the replicas that no other directory has.
-pub const LEVEL_OF_HELD_REPLICAS: u32 = 6;
-/// From this level on, an unclean election chooses a replica with a doubtful disk only if there is no other.
-pub const LEVEL_OF_DOUBTED_LAST: u32 = 6;
-/// From this level on, a topic that becomes `flushed` counts as such on a broker only once that broker has synced the
-/// records that it counted before.
-pub const LEVEL_OF_SYNCED_CHANGES: u32 = 7;

@@ -181,7 +181,7 @@ fn judge(state: &State, context: &Context, topic: TopicId, partition: &Partition
     let recovering = partition.recovering && !wanted.recovered;
     // A move cannot complete while its leader recovers, and the ISR may never change again. So the proposal that ends
     // the recovery must be able to complete the move too.
-    let ends_move = state.feature_level(features::VERSION) >= LEVEL_OF_MOVE_AFTER_RECOVERY;
+    let ends_move = state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_MOVE_AFTER_RECOVERY;
     let before =
         Partition { recovering: if ends_move { recovering } else { partition.recovering }, ..partition.clone() };
     match before.change_with(&isr, &[], rules, succession) {
@@ -237,8 +237,6 @@ fn ids(wanted: &PartitionIsr) -> impl Iterator<Item = NodeId> {
 fn answer(error: KafkaError, partitions: Vec<PartitionIsrResult>) -> Outcome {
     Outcome::AlteredIsr(AlterIsrResponse { error: Some(error), partitions, index: 0 })
 }
-
-const LEVEL_OF_MOVE_AFTER_RECOVERY: u32 = 12;
 
 #[cfg(test)]
 mod tests {

@@ -16,7 +16,7 @@ pub(crate) fn is_same_address(one: &[Endpoint], other: &[Endpoint]) -> bool {
     address(one).eq(address(other))
 }
 
-/// A registration from below [`LEVEL`] shows a join only in the broker's first incarnation.
+/// A registration from below [`thalweg_proto::LEVEL_OF_JOINS`] shows a join only in the broker's first incarnation.
 fn joined_epoch(broker: &BrokerRecord) -> i64 {
     broker.joined_epoch.unwrap_or(if broker.incarnation == 1 { broker.epoch } else { 0 })
 }
@@ -27,6 +27,3 @@ fn address(endpoints: &[Endpoint]) -> impl Iterator<Item = (&str, u32)> {
     let endpoints = endpoints.iter().filter(move |endpoint| Some(&endpoint.listener) == first);
     endpoints.map(|endpoint| (endpoint.host.as_str(), endpoint.port))
 }
-
-/// From this level on, registrations have a `joined_epoch`.
-pub(super) const LEVEL: u32 = 16;

@@ -131,8 +131,8 @@ pub(super) fn decide(
         }
         Election::Unclean => {
             let recovered = match state.feature_level(features::VERSION) {
-                LEVEL_OF_ELR_FIRST.. => partition.recover_from_elr_first(rules),
-                level => partition.recover(rules, level >= features::LEVEL_OF_DOUBTED_LAST),
+                thalweg_proto::LEVEL_OF_ELR_FIRST.. => partition.recover_from_elr_first(rules),
+                level => partition.recover(rules, level >= thalweg_proto::LEVEL_OF_DOUBTED_LAST),
             };
             recovered
                 .ok_or_else(|| error(ErrorCode::EligibleLeadersNotAvailable, "no replica of the partition is alive"))
@@ -147,4 +147,3 @@ fn elected(topic: &str, partition: i32, error: KafkaError) -> ElectedPartition {
 /// How long an election's response and the end of a plan wait for handovers. It covers a leader's first attempt with the longest
 /// hold, and is below the clients' usual timeout of 30 s.
 pub(crate) const HANDOVER_WAIT: Duration = Duration::from_secs(20);
-const LEVEL_OF_ELR_FIRST: u32 = 15;

@@ -59,7 +59,7 @@ pub(crate) fn unregister_broker(state: &State, command: &UnregisterBroker) -> (O
     }
     let removed = Kind::BrokerRemoved(BrokerRemoved { id: id.0 });
     // Without this record, the id could be assigned again.
-    let is_kept = state.feature_level(features::VERSION) >= features::LEVEL_OF_NODE_IDS;
+    let is_kept = state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_NODE_IDS;
     let ids = is_kept.then(|| Kind::NodeIds(tokens::next_ids(state)));
     let mut records = std::iter::once(removed).chain(ids).map(|kind| Record { kind: Some(kind) }).collect();
     super::file_defaults::add_consequences(state, None, &mut records);

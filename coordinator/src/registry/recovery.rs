@@ -55,7 +55,7 @@ pub fn plan(state: &State, source: Source, now: Timestamp, absent_brokers: &[i32
 pub fn records(state: &State, recovery: &RecoveryRecord, now: Timestamp) -> impl Iterator<Item = Record> {
     let kept = state.all_records().filter_map(move |record| reset(record.kind?, state, recovery, now));
     let ids = tokens::next_ids(state);
-    let level = state.feature_level(features::VERSION).max(features::LEVEL_OF_RECOVERY);
+    let level = state.feature_level(features::VERSION).max(thalweg_proto::LEVEL_OF_RECOVERY);
     let added = [
         Kind::Feature(FeatureRecord { name: features::VERSION.to_owned(), level }),
         Kind::ProducerIds(ProducerIdsRecord { next_producer_id: jump(state.next_producer_id(), now) }),

@@ -25,12 +25,12 @@ pub(crate) fn report(state: &State, context: &Context, command: &ReportResources
     };
     let mut records = Vec::new();
     let level = state.feature_level(features::VERSION);
-    let stores_expiry = level >= LEVEL_OF_EXPIRED_CERTIFICATES;
+    let stores_expiry = level >= thalweg_proto::LEVEL_OF_EXPIRED_CERTIFICATES;
     let resources = command.resources.map(|reported| BrokerResources {
         has_expired_certificate: reported.has_expired_certificate && stores_expiry,
         ..reported
     });
-    let access = command.access.filter(|_| level >= LEVEL_OF_ACCESS);
+    let access = command.access.filter(|_| level >= thalweg_proto::LEVEL_OF_ACCESS);
     if stored.resources != resources || stored.access != access {
         let broker = BrokerRecord { resources, access, ..stored.clone() };
         records.push(Record { kind: Some(Kind::Broker(broker)) });
@@ -70,7 +70,8 @@ fn relieved(
 
 /// Whether the command may be proposed and would change anything.
 pub(crate) fn has_effect(state: &State, context: &Context, command: &ReportResources) -> bool {
-    state.feature_level(features::VERSION) >= LEVEL && !report(state, context, command).1.is_empty()
+    state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_RESOURCES
+        && !report(state, context, command).1.is_empty()
 }
 
 /// Of space or file descriptors, or of the access to the bucket that other brokers have.
@@ -133,11 +134,6 @@ fn count<'a>(replicas: impl Iterator<Item = &'a NodeId>) -> BTreeMap<NodeId, u64
     replicas.for_each(|id| *counts.entry(*id).or_default() += 1);
     counts
 }
-
-/// Of thalweg.version. Below it no report is stored, so no rule of this module applies.
-pub(super) const LEVEL: u32 = 8;
-const LEVEL_OF_EXPIRED_CERTIFICATES: u32 = 12;
-const LEVEL_OF_ACCESS: u32 = 14;
 
 #[cfg(test)]
 mod tests {

@@ -43,7 +43,7 @@ pub(crate) fn marks(state: &State) -> impl Iterator<Item = (NodeId, SlowMark)> {
 /// The other broker whose mark keeps this one from `stage`. One broker at most is excluded. The images of earlier releases hold only
 /// one mark of any stage.
 pub(crate) fn rival(state: &State, id: NodeId, stage: SlowStage) -> Option<NodeId> {
-    let allows_several = state.feature_level(features::VERSION) >= LEVEL_OF_SEVERAL_MARKS;
+    let allows_several = state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_SEVERAL_MARKS;
     let conflicts = |other: NodeId| !allows_several || (stage == SlowStage::Excluded && is_excluded(state, other));
     marks(state).map(|(other, _)| other).find(|other| *other != id && conflicts(*other))
 }
@@ -74,5 +74,3 @@ fn other_leader(state: &State, partition: &Partition, rules: Rules<'_>) -> Optio
 }
 
 pub(crate) const EXCLUSION_KEY: &str = "slow.broker.exclusion.enable";
-pub(crate) const LEVEL: u32 = 15;
-const LEVEL_OF_SEVERAL_MARKS: u32 = 16;

@@ -32,9 +32,9 @@ pub(super) fn check(
         topic_config::check_untiered(after).map_err(|cause| error(ErrorCode::InvalidConfig, cause.to_string()))?;
         after.keys().try_for_each(|key| check_key(state, key))?;
     }
-    if state.feature_level(features::VERSION) < LEVEL {
+    if state.feature_level(features::VERSION) < thalweg_proto::LEVEL_OF_COMPACTION {
         if !config.cleanup_policy.delete && !config.cleanup_policy.compact {
-            return Err(not_finalized("an empty cleanup.policy", LEVEL));
+            return Err(not_finalized("an empty cleanup.policy", thalweg_proto::LEVEL_OF_COMPACTION));
         }
         return Ok(config);
     }
@@ -68,7 +68,7 @@ pub(super) fn check_key(state: &State, key: &str) -> Result<(), KafkaError> {
         topic_config::retention_basis::KEY => thalweg_proto::LEVEL_OF_SAFE_DEFAULTS,
         "remote.upload.interval.ms" => thalweg_proto::LEVEL_OF_TIERING,
         _ if topic_config::is_schema_key(key) => thalweg_proto::LEVEL_OF_SCHEMA_VALIDATION,
-        _ if topic_config::is_fixed(key) || topic_config::is_tier_key(key) => LEVEL,
+        _ if topic_config::is_fixed(key) || topic_config::is_tier_key(key) => thalweg_proto::LEVEL_OF_COMPACTION,
         _ => 0,
     };
     if state.feature_level(features::VERSION) < level {
@@ -83,9 +83,6 @@ pub(super) fn not_finalized(subject: &str, level: u32) -> KafkaError {
     );
     error(ErrorCode::InvalidConfig, message)
 }
-
-/// From this level on, topics know every key of Kafka 4.4.
-const LEVEL: u32 = thalweg_proto::LEVEL_OF_COMPACTION;
 const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 const MIN_LAG: &str = "min.compaction.lag.ms";
 const MAX_LAG: &str = "max.compaction.lag.ms";

@@ -99,7 +99,7 @@ pub(super) fn delete_topics(
         named.filter_map(|topic| Some(find(state, topic).ok()?.1)).collect_tree()
     };
     // The broker checks this too, but it may not know a new topic's id yet.
-    let is_checked = state.feature_level(features::VERSION) >= LEVEL_OF_NAME_OR_ID;
+    let is_checked = state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_NAME_OR_ID;
     let named_both_ways = if is_checked { &found(true) & &found(false) } else { BTreeSet::new() };
     let mut gone: BTreeSet<TopicId> = BTreeSet::new();
     let mut results = Vec::with_capacity(topics.len());
@@ -194,7 +194,8 @@ impl Placed {
             records.push(config_record(&topic.name, &entry.key, entry.value.clone()));
         }
         // Earlier levels set a minimum on a topic with fewer replicas than the default; it stayed when the topic grew.
-        let inherits = stored.grows || state.feature_level(features::VERSION) >= LEVEL_OF_INHERITED_MIN_ISR;
+        let inherits =
+            stored.grows || state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_INHERITED_MIN_ISR;
         let factor = self.replicas.first().map_or(1, Vec::len);
         let is_set = topic.configs.iter().any(|entry| entry.key == MIN_ISR && entry.value.is_some());
         if !is_set && !inherits && min_isr::check(min_isr::default(state, context), factor).is_err() {
@@ -267,7 +268,7 @@ pub fn factor_max(state: &State) -> i32 {
 
 /// Whether a new topic is to gain replicas when brokers join.
 pub fn grows(state: &State, topic: &NewTopic) -> bool {
-    let is_known = state.feature_level(features::VERSION) >= features::LEVEL_OF_CLUSTER_KEYS;
+    let is_known = state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_CLUSTER_KEYS;
     is_known && topic.default_factor && topic.assignments.is_empty() && configs::grows_replicas(state)
 }
 
@@ -426,7 +427,7 @@ fn on_live(state: &State, replicas: &[NodeId], min_isr: MinIsr, leader_epoch: Le
     let (isr, others) = partition.isr.iter().copied().partition(|id| state.is_eligible(*id));
     partition.isr = isr;
     if partition.isr.len() < min_isr.of(replicas.len())
-        && state.feature_level(features::VERSION) >= LEVEL_OF_ELIGIBLE_AT_FIRST
+        && state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_ELIGIBLE_AT_FIRST
     {
         partition.elr = others;
     }
@@ -452,10 +453,3 @@ fn config_record(topic: &str, key: &str, value: Option<String>) -> Record {
 fn next_seed(seed: &mut Seed) -> Seed {
     Seed::new(seed.next_u64(), seed.next_u64())
 }
-
-/// The level of `thalweg.version` from which on [`on_live`] makes replicas eligible.
-const LEVEL_OF_ELIGIBLE_AT_FIRST: u32 = 4;
-/// From this level every new topic inherits `min.insync.replicas`, capped at the replica count.
-const LEVEL_OF_INHERITED_MIN_ISR: u32 = 8;
-/// From this level on, a request that names a topic both by name and by id does not delete it.
-const LEVEL_OF_NAME_OR_ID: u32 = 9;

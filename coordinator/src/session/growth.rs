@@ -62,7 +62,7 @@ impl Session {
 
     /// The number of replicas that topics can grow to now, if a partition has fewer.
     fn missing_factor(&self, state: &State) -> Option<usize> {
-        let is_known = state.feature_level(features::VERSION) >= features::LEVEL_OF_CLUSTER_KEYS;
+        let is_known = state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_CLUSTER_KEYS;
         let open = state.brokers().filter(|(id, _)| state.takes_replicas(*id)).count();
         let factor = usize::try_from(self.settings.default_replication_factor).unwrap_or(1).min(open);
         (is_known && state.plan().is_none() && configs::grows_replicas(state) && state.can_grow_to(factor))

@@ -311,7 +311,7 @@ impl LeaderRunner {
         let founders = self.members.describe_levels().await;
         let levels = founders.iter().filter_map(|node| match node.levels {
             Some(levels) => Some(levels.max),
-            None if node.answers => Some(features::LEVEL_OF_LEVELS - 1),
+            None if node.answers => Some(thalweg_proto::LEVEL_OF_LEVELS - 1),
             None => None,
         });
         levels.min().unwrap_or(self.members.levels.max)

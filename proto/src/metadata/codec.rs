@@ -24,7 +24,8 @@ impl CommandBatch {
         let header = generated::CommandBatch { time_ms, seed_high, seed_low, default_min_isr, commands: Vec::new() };
         let mut out = header.encode_to_vec();
         for command in commands {
-            let added = command.kind.as_ref().filter(|kind| cluster_level < LEVEL_OF_OWN_NAMES && kind.is_added());
+            let added =
+                command.kind.as_ref().filter(|kind| cluster_level < crate::LEVEL_OF_OWN_NAMES && kind.is_added());
             let carrier = added.map(|kind| command::Kind::InitCluster(kind.carrier()));
             let kind = carrier.as_ref().or(command.kind.as_ref());
             let length = command_length(command.level, kind);
@@ -87,7 +88,7 @@ impl Record {
     /// As [`Record::encode_at`], appending to `out`.
     pub fn encode_into(&self, cluster_level: u32, out: &mut Vec<u8>) {
         match &self.kind {
-            Some(kind) if cluster_level < LEVEL_OF_OWN_NAMES && kind.is_added() => {
+            Some(kind) if cluster_level < crate::LEVEL_OF_OWN_NAMES && kind.is_added() => {
                 record::Kind::AcceptedLoss(kind.carrier()).encode(out)
             }
             Some(kind) => kind.encode(out),
@@ -220,7 +221,6 @@ released_kinds! {
     ShareGroup ShareMember SharePartition Acl ScramCredential DecoyKey Revocation Quota
 }
 
-const LEVEL_OF_OWN_NAMES: u32 = 13;
 const MARKER: &[u8] = b"thalweg.extension";
 /// 200 field numbers. The low three bits of a protobuf key hold the wire type.
 const KEY_SHIFT: u64 = 200 << 3;

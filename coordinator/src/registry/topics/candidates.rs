@@ -65,7 +65,7 @@ impl Candidates {
         seed: Seed,
     ) -> Vec<Vec<NodeId>> {
         let live_factor = factor.min(self.live.len());
-        let mut placed = if state.feature_level(features::VERSION) >= LEVEL_OF_SPREAD_SUCCESSORS {
+        let mut placed = if state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_SPREAD_SUCCESSORS {
             // The first partitions of a cluster repeat no successor, and consecutive brokers are easiest to read.
             let starts_plain = is_first && state.topics().next().is_none();
             place_spread(&self.live, count, live_factor, seed, starts_plain)
@@ -77,14 +77,11 @@ impl Candidates {
             let away = self.away.iter().map(|one| one.id).cycle();
             replicas.extend(away.skip(index % self.away.len().max(1)).take(missing));
         }
-        if state.feature_level(features::VERSION) >= LEVEL_OF_EVEN_RACKS && !mutant!("replicas-by-rack") {
+        if state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_EVEN_RACKS && !mutant!("replicas-by-rack")
+        {
             let live_min = min_isr.of(factor).max(factor.div_ceil(2));
             even_out_racks(&mut placed, &self.live, &self.away, live_min, seed);
         }
         placed
     }
 }
-
-/// From this level on, followers are not always the leader's neighbours.
-const LEVEL_OF_SPREAD_SUCCESSORS: u32 = 12;
-const LEVEL_OF_EVEN_RACKS: u32 = 13;

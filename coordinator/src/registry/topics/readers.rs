@@ -49,7 +49,7 @@ pub(crate) fn are_first_offsets(offsets: &BTreeMap<i32, CommittedOffset>) -> boo
 
 /// A group that does not subscribe now comes with the time of its last commit in the topic.
 fn readers<'a>(state: &'a State, name: &'a str, topic: &Topic) -> BTreeMap<&'a str, Option<i64>> {
-    if state.feature_level(features::VERSION) < LEVEL {
+    if state.feature_level(features::VERSION) < thalweg_proto::LEVEL_OF_FIRST_RECORDS {
         return BTreeMap::new();
     }
     // Readers that assign themselves partitions never join. A group that a link has brought joined at the source, if at all.
@@ -68,7 +68,6 @@ fn readers<'a>(state: &'a State, name: &'a str, topic: &Topic) -> BTreeMap<&'a s
     readers
 }
 
-const LEVEL: u32 = 16;
 /// Of an offset's record, without its names.
 const ROW_BYTES: usize = 64;
 
@@ -92,7 +91,10 @@ mod tests {
             Kind::ConsumerSubscription(ConsumerSubscriptionRecord { group_id: number.to_string(), id: 1, subscription })
         };
         let first = [
-            Kind::Feature(FeatureRecord { name: features::VERSION.into(), level: LEVEL }),
+            Kind::Feature(FeatureRecord {
+                name: features::VERSION.into(),
+                level: thalweg_proto::LEVEL_OF_FIRST_RECORDS,
+            }),
             Kind::Topic(TopicRecord { name: "t".into(), topic_id: topic_id.clone(), ..Default::default() }),
             Kind::Partition(Partition::new(vec![NodeId(1)]).to_record(&topic_id, 0)),
         ];

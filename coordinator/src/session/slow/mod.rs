@@ -109,7 +109,7 @@ impl SlowWatch {
         }
         self.next_round = now.plus(ROUND_INTERVAL);
         self.drop_outdated(now, state);
-        if state.feature_level(features::VERSION) < slow::LEVEL {
+        if state.feature_level(features::VERSION) < thalweg_proto::LEVEL_OF_SLOW_BROKERS {
             return None;
         }
 

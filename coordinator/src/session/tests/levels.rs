@@ -79,13 +79,16 @@ fn a_level_waits_for_every_registered_broker_and_says_for_which() {
 /// Goal: what brokers used to read from their own files goes on, once the level makes it the cluster's. Method: raise it.
 #[test]
 fn a_level_brings_the_common_values_that_came_with_it() {
-    let mut leader = Leader::at_level(features::LEVEL_OF_ONE_DURABILITY - 1);
+    let mut leader = Leader::at_level(thalweg_proto::LEVEL_OF_ONE_DURABILITY - 1);
     let set = |leader: &Leader| {
         let set = leader.machine.state().config(config_record::Resource::Broker, "");
         set.and_then(|set| set.get("log.durability")).cloned()
     };
     leader.broker(1, 1, Some(Levels::ours()));
-    assert_eq!((leader.raise(features::LEVEL_OF_ONE_DURABILITY, false).0, set(&leader)), (0, Some("flushed".into())));
+    assert_eq!(
+        (leader.raise(thalweg_proto::LEVEL_OF_ONE_DURABILITY, false).0, set(&leader)),
+        (0, Some("flushed".into()))
+    );
 }
 
 /// Goal: the levels that a broker reported count only for that broker epoch. Method: the old version comes back between

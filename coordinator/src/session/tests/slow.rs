@@ -71,8 +71,11 @@ fn only_a_new_cluster_excludes_by_default() {
     assert_eq!(cluster.leaders(), [1, 2, 3]);
 
     let mut upgraded = Leader { machine: Machine::default(), index: 0, ..Leader::new() };
-    upgraded.apply(&command(features::founding_at([9; 16], slow::LEVEL - 1)));
-    upgraded.apply(&command(command::Kind::RaiseLevel(RaiseLevel { level: slow::LEVEL, ..Default::default() })));
+    upgraded.apply(&command(features::founding_at([9; 16], thalweg_proto::LEVEL_OF_SLOW_BROKERS - 1)));
+    upgraded.apply(&command(command::Kind::RaiseLevel(RaiseLevel {
+        level: thalweg_proto::LEVEL_OF_SLOW_BROKERS,
+        ..Default::default()
+    })));
     assert!(!slow::is_exclusion_enabled(upgraded.machine.state()));
 }
 
@@ -175,7 +178,7 @@ fn a_second_slow_disk_of_the_same_partitions_is_named() {
 #[test]
 fn below_level_16_only_one_broker_has_a_mark() {
     let mut cluster = Cluster::new(&[[1, 2, 3], [1, 2, 4]]);
-    let level = FeatureRecord { name: features::VERSION.into(), level: slow::LEVEL };
+    let level = FeatureRecord { name: features::VERSION.into(), level: thalweg_proto::LEVEL_OF_SLOW_BROKERS };
     cluster.leader.plant([record::Kind::Feature(level)]);
     cluster.run(2, healthy);
 

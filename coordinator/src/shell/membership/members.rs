@@ -168,7 +168,7 @@ impl Members {
             },
             Some(known) if known.identity == node.identity => Ok(()),
             // The membership alone decides on votes. Only a spare coordinator needs its record.
-            Some(_) if self.level() < features::LEVEL_OF_RECOVERY => Ok(()),
+            Some(_) if self.level() < thalweg_proto::LEVEL_OF_RECOVERY => Ok(()),
             Some(known) => {
                 self.check_is_gone(id, &known.address, &known.identity).await?;
                 self.decide(Kind::ReadmitCoordinator(admission)).await
@@ -202,7 +202,7 @@ impl Members {
             return Err(refused(ErrorCode::InconsistentClusterId, message));
         }
         let level = self.level();
-        if !who.levels.is_some_and(|levels| levels.contains(level)) && level >= features::LEVEL_OF_LEVELS {
+        if !who.levels.is_some_and(|levels| levels.contains(level)) && level >= thalweg_proto::LEVEL_OF_LEVELS {
             let message = format!(
                 "the cluster is at level {level} of thalweg.version, and coordinator {id} at {address} (version {}) cannot work \
                  at it; start the same version there as elsewhere",
@@ -220,7 +220,7 @@ impl Members {
     pub async fn take_offer(&self, id: u64, address: String) -> Result<(), MembersError> {
         let node = self.identified(id, address).await?;
         let recorded = self.shared.machine().state().coordinator(id).cloned();
-        if self.level() >= features::LEVEL_OF_RECOVERY {
+        if self.level() >= thalweg_proto::LEVEL_OF_RECOVERY {
             self.admit(id, &node).await?;
         } else if let Some(old) = recorded.filter(|old| !old.removed && old.identity != node.identity) {
             // At this level the record cannot be bound to new data, so the node can be a voter but not a spare.
@@ -231,7 +231,7 @@ impl Members {
             let message = format!(
                 "coordinator {id} was rebuilt and cannot be a spare below level {} of thalweg.version; finalize the upgrade, \
                  or make it a voter with `thalweg coordinator add`",
-                features::LEVEL_OF_RECOVERY
+                thalweg_proto::LEVEL_OF_RECOVERY
             );
             return Err(refused(ErrorCode::RequestTimedOut, message));
         }

@@ -12,7 +12,6 @@ use tracing::{info, warn};
 
 use super::members::{Members, MembersError};
 use crate::planner::retirement::{Step, next_steps};
-use crate::registry::features;
 use crate::shell::raft::blocking::blocking_if;
 
 /// Never returns; dropped when the leadership ends.
@@ -21,7 +20,7 @@ pub async fn run(members: &Members) {
     let (coordinators, brokers) = (Lasting::new(), Lasting::new());
     loop {
         sleep(if last.1.elapsed() < LOOK_INTERVAL { BUSY_INTERVAL } else { LOOK_INTERVAL }).await;
-        if members.level() < features::LEVEL_OF_RECOVERY {
+        if members.level() < thalweg_proto::LEVEL_OF_RECOVERY {
             continue;
         }
         if let Err(cause) = retire_coordinators(members).await {

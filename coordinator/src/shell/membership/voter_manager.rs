@@ -15,7 +15,6 @@ use tracing::{info, warn};
 use super::members::Members;
 use crate::planner::coordinators::{Racks, Situation, Voter};
 use crate::registry::configs::COORDINATORS;
-use crate::registry::features;
 
 pub struct Staffing {
     me: u64,
@@ -56,7 +55,7 @@ impl Staffing {
                 continue;
             }
             joint = None;
-            if self.members.level() < features::LEVEL_OF_CLUSTER_KEYS {
+            if self.members.level() < thalweg_proto::LEVEL_OF_CLUSTER_KEYS {
                 continue;
             }
             let _turn = self.members.shared.turns.voters.lock().await;

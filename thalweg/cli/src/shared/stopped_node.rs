@@ -9,7 +9,7 @@ use thalweg_admin::failure::Failure;
 use thalweg_broker::{Identity, stored_identity};
 use thalweg_common::format::list;
 use thalweg_common::time;
-use thalweg_coordinator::registry::features::{LEVEL_OF_RECOVERY, VERSION};
+use thalweg_coordinator::registry::features::VERSION;
 use thalweg_coordinator::shell::backup::Registries;
 use thalweg_coordinator::shell::restore::restore;
 use thalweg_coordinator::store::Snapshots;
@@ -18,6 +18,7 @@ use thalweg_node::config::{self, NodeConfig, Overrides, Role};
 use thalweg_node::data_dir::coordinator::CoordinatorDir;
 use thalweg_node::recovery::rebuild;
 use thalweg_node::{data_dir, identity};
+use thalweg_proto::LEVEL_OF_RECOVERY;
 use thalweg_world::disk::RealDisk;
 
 use super::confirm::Confirm;
