@@ -118,8 +118,8 @@ else
 	CHAOS_BIN_DIR=$(abspath $(TARGET)/debug) tests/run --script 'tests/clients/run thalweg kcat confluent-kafka' \
 	    --script 'tests/compat/real-work --lines $(REAL_WORK_LINES)' --script 'tests/cli/export-under-kills --records $(EXPORT_RECORDS)' \
 	    --script 'tests/compat/evolving-columns --seeds 6' --script 'python3 tests/harness/test_check.py' \
-	    --script 'python3 tests/chaos/parts/disruptions/test_counting.py' --script 'python3 tests/chaos/test_cluster.py' \
-	    --script 'python3 tests/harness/test_setups.py'
+	    --script 'tests/python tests/chaos/parts/disruptions/test_counting.py' --script 'tests/python tests/chaos/test_cluster.py' \
+	    --script 'python3 tests/harness/test_setups.py' --script 'python3 tests/harness/test_imports.py'
 endif
 
 # Regenerates the table of docs/reference/configuration.md.

@@ -8,13 +8,11 @@ import json
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "harness"))
-import nodes  # type: ignore[import-not-found]
+from tests.harness import nodes
 
 BROKER_IDS = (1, 2, 3)
 RECORDS, RATE = 400, 40

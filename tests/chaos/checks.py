@@ -5,14 +5,13 @@ import time
 from functools import partial
 from itertools import pairwise
 
-import protocol
-from cluster import NODES, Broken
-from idle import IdleProducers
-from operated import OperatedCluster, name
-from protocol import Partition
-from tiered import PARTITIONS as TIERED_PARTITIONS
-from tiered import TieredTopic
-from workload import Workload, record_of
+from tests.chaos import protocol
+from tests.chaos.cluster import NODES, Broken
+from tests.chaos.idle import IdleProducers
+from tests.chaos.operated import OperatedCluster, name
+from tests.chaos.protocol import Partition
+from tests.chaos.tiered import PARTITIONS as TIERED_PARTITIONS, TieredTopic
+from tests.chaos.workload import Workload, record_of
 
 # One `cluster health` costs a debug cluster about as much CPU time as a second of the load.
 HEALTH_INTERVAL_S = 1

@@ -6,8 +6,8 @@ import sys
 import time
 from pathlib import Path
 
-import sandbox
-from harness.nodes import until
+from tests.chaos import sandbox
+from tests.harness.nodes import until
 
 HERE = Path(__file__).resolve().parent
 

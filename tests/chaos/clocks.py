@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from cluster import NODES
+from tests.chaos.cluster import NODES
 
 LIBRARY = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
 

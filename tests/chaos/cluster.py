@@ -4,18 +4,15 @@ import json
 import re
 import signal
 import subprocess
-import sys
 import time
 import urllib.error
 import urllib.request
 import uuid
 from datetime import datetime, timezone
 from functools import cached_property
-from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from harness import nodes as harness  # noqa: E402
-from harness.nodes import DEADLINE_S, Broken, binary, free_ports, spawn, until  # noqa: E402, F401 - other scripts take Broken from here
+from tests.harness import nodes as harness
+from tests.harness.nodes import DEADLINE_S, Broken, binary, free_ports, spawn, until  # noqa: F401 - other scripts take Broken from here
 
 NODES = (1, 2, 3)
 KAFKA, RAFT, HTTP = 9092, 9093, 9644

@@ -4,7 +4,7 @@ import re
 import subprocess
 import sys
 
-import sandbox
+from tests.chaos import sandbox
 
 
 class CrashDisk:

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import time
 
-from cluster import LEASE_S, NODES, run, say
+from tests.chaos.cluster import LEASE_S, NODES, run, say
 
 HOLD_S = 15
 

@@ -4,11 +4,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-import protocol
-from cluster import Broken
-from operated import OperatedCluster, name
-from protocol import Partition, Record, Refused
-from workload import Log, Workload
+from tests.chaos import protocol
+from tests.chaos.cluster import Broken
+from tests.chaos.operated import OperatedCluster, name
+from tests.chaos.protocol import Partition, Record, Refused
+from tests.chaos.workload import Log, Workload
 
 T = TypeVar("T")
 # The Kafka errors after which a client sends the same request again.

@@ -5,9 +5,9 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from cluster import NODES, Cluster, Node
-from harness.apache_kafka import STOP_STATUS, Launcher, node_settings, properties_text
-from harness.nodes import DEADLINE_S, ROOT
+from tests.chaos.cluster import NODES, Cluster, Node
+from tests.harness.apache_kafka import STOP_STATUS, Launcher, node_settings, properties_text
+from tests.harness.nodes import DEADLINE_S, ROOT
 
 JVM_FLAGS = ["-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"]
 

@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import TypeVar
 
 from confluent_kafka import KafkaError, KafkaException, Message, Producer, TopicPartition
-from librdkafka import PATIENCE_S, Notes, consumer_of, micros
+
+from tests.chaos.librdkafka import PATIENCE_S, Notes, consumer_of, micros
 
 T = TypeVar("T")
 Partitions = list[tuple[str, int]]

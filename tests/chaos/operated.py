@@ -12,11 +12,11 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any, TypeVar
 
-import protocol
-from clocks import Clocks
-from cluster import Broken, Cluster, Node
-from protocol import Address, Partition, Placement
-from volumes import Volume
+from tests.chaos import protocol
+from tests.chaos.clocks import Clocks
+from tests.chaos.cluster import Broken, Cluster, Node
+from tests.chaos.protocol import Address, Partition, Placement
+from tests.chaos.volumes import Volume
 
 T = TypeVar("T")
 WARNING = re.compile("WARN(?!.*WITHOUT AUTHENTICATION)|ERROR|^thalweg:|panicked")

@@ -11,8 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from harness.nodes import ROOT, TARGET  # noqa: E402
+from tests.harness.nodes import ROOT, TARGET
 
 HERE = Path(__file__).resolve().parent
 NOT_RUN = 77

@@ -2,8 +2,8 @@
 
 import struct
 
-import protocol
-from protocol import Address, Response
+from tests.chaos import protocol
+from tests.chaos.protocol import Address, Response
 
 NULL, NULL_STRUCTURE, NO_TAGS = b"\0", b"\xff", b"\0"
 

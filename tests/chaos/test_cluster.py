@@ -7,7 +7,7 @@ import unittest
 from contextlib import suppress
 from pathlib import Path
 
-from cluster import NODES, Broken, Cluster
+from tests.chaos.cluster import NODES, Broken, Cluster
 
 PANIC = "thread 'worker' (7) panicked at libs/model/src/invariant.rs:58:5:\ninvariant Hw1 is broken"
 # Runs the file NUMBER.toml.act when it gets SIGUSR1, and then removes it.

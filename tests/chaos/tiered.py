@@ -5,10 +5,10 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from cluster import NODES
-from operated import OperatedCluster, name
-from protocol import Partition
-from workload import Workload
+from tests.chaos.cluster import NODES
+from tests.chaos.operated import OperatedCluster, name
+from tests.chaos.protocol import Partition
+from tests.chaos.workload import Workload
 
 TOPIC = "archive"
 PARTITIONS = [(TOPIC, 0), (TOPIC, 1)]

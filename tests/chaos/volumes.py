@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from cluster import run
+from tests.chaos.cluster import run
 
 FIFREEZE, FITHAW = 0xC0045877, 0xC0045878
 GUARD = "CHAOS_THAW_GUARD"

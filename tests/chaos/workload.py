@@ -7,11 +7,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-import protocol
-from cluster import Broken
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
-from operated import OperatedCluster, name
-from protocol import Partition, Record
+
+from tests.chaos import protocol
+from tests.chaos.cluster import Broken
+from tests.chaos.operated import OperatedCluster, name
+from tests.chaos.protocol import Partition, Record
 
 BATCH_BYTES_MAX = 16_000
 IN_FLIGHT_MAX = 200

@@ -7,16 +7,14 @@ import subprocess
 import sys
 import tempfile
 import time
-from pathlib import Path
 
 from confluent_kafka import AcknowledgeType, Consumer, ShareConsumer
 
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from harness.nodes import Node, binary, free_address, running  # noqa: E402
+from tests.harness.nodes import Node, binary, free_address, running
 
-# java.tools reads it on import.
+# tests.clients.java.tools reads it on import.
 os.environ["BROKERS"] = free_address()
-from java.tools import BROKERS, command  # noqa: E402
+from tests.clients.java.tools import BROKERS, command
 
 VALUES = [f"{number:02}" for number in range(20)]
 

@@ -2,12 +2,9 @@
 without trusting any client."""
 
 import contextlib
-import sys
 import time
-from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "chaos"))
-import protocol  # noqa: E402
+from tests.chaos import protocol
 
 # Error codes: of a broker that refers to another, or will soon; of a topic that is not there, or is already.
 UNKNOWN, EXISTS = 3, 36

@@ -14,10 +14,8 @@ from collections import defaultdict
 from pathlib import Path
 from random import Random
 
-from evolving_schemas import FORMATS, fields_of
-
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from harness.nodes import DevNode, binary, free_address, running  # noqa: E402
+from tests.compat.evolving_schemas import FORMATS, fields_of
+from tests.harness.nodes import DevNode, binary, free_address, running
 
 CHANGE_COUNT = 12
 # Steps of a path that are no fields: a map's key, and the branches of a union.

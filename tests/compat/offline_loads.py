@@ -8,7 +8,6 @@ import os
 import re
 import shlex
 import subprocess
-import sys
 import tempfile
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
@@ -25,8 +24,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, te
 from pyarrow.parquet import read_schema
 from pyiceberg.catalog import load_catalog
 
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from harness.nodes import ROOT, DevNode, binary, free_address, running  # noqa: E402
+from tests.harness.nodes import ROOT, DevNode, binary, free_address, running
 
 NOON = datetime(2026, 1, 31, 12, 0, 0, 123000, tzinfo=UTC)
 ANCIENT = datetime(1, 1, 1, 0, 0, 0, 1, tzinfo=UTC)

@@ -9,9 +9,10 @@ import tempfile
 from pathlib import Path
 from urllib.parse import quote
 
-from nodes import until
 from selenium import webdriver
 from selenium.webdriver import Keys
+
+from tests.console.nodes import until
 
 
 @functools.cache

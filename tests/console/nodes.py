@@ -4,16 +4,14 @@ import http.client
 import json
 import os
 import subprocess
-import sys
 import tempfile
 from pathlib import Path
 from urllib.parse import urlencode
 
 from confluent_kafka import Consumer, TopicPartition
 
-sys.path.append(str(Path(__file__).resolve().parents[1]))
-from harness import nodes as harness  # noqa: E402
-from harness.nodes import binary, free_address, free_port, until  # noqa: E402
+from tests.harness import nodes as harness
+from tests.harness.nodes import binary, free_address, free_port, until
 
 BINARY = binary()
 

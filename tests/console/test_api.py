@@ -5,7 +5,8 @@ import unittest
 from pathlib import Path
 
 from confluent_kafka import Producer
-from nodes import Node, commit, free_port, until
+
+from tests.console.nodes import Node, commit, free_port, until
 
 
 class Api(unittest.TestCase):

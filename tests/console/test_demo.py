@@ -6,8 +6,8 @@ import subprocess
 import unittest
 from pathlib import Path
 
-from browser import Keys, shared_browser
-from nodes import BINARY, dev, free_address, until
+from tests.console.browser import Keys, shared_browser
+from tests.console.nodes import BINARY, dev, free_address, until
 
 
 def demo(cleanup, *flags):

@@ -6,9 +6,10 @@ import threading
 import time
 import unittest
 
-from browser import shared_browser
 from confluent_kafka import Consumer, Producer, TopicPartition
-from nodes import commit, dev, start_cluster, until
+
+from tests.console.browser import shared_browser
+from tests.console.nodes import commit, dev, start_cluster, until
 
 PROTOCOLS = ["classic", "consumer"]
 # By condition, a part of its summary.

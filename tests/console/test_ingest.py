@@ -13,7 +13,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import quote_plus
 
-from nodes import BINARY, dev, start_cluster, until
+from tests.console.nodes import BINARY, dev, start_cluster, until
 
 NDJSON = {"Content-Type": "application/x-ndjson"}
 GZIP = {**NDJSON, "Content-Encoding": "gzip"}

@@ -6,9 +6,10 @@ import socket
 import unittest
 from pathlib import Path
 
-from browser import Keys, shared_browser
 from confluent_kafka import Consumer
-from nodes import Node, commit, start_cluster, until
+
+from tests.console.browser import Keys, shared_browser
+from tests.console.nodes import Node, commit, start_cluster, until
 
 PASSWORD = "correct horse"
 HOLD_RIGHTS = """

@@ -3,9 +3,10 @@
 import json
 import unittest
 
-from browser import shared_browser
 from confluent_kafka import Consumer
-from nodes import commit, dev, until
+
+from tests.console.browser import shared_browser
+from tests.console.nodes import commit, dev, until
 
 MARKUP = "-<b>it's</b> `x`"
 

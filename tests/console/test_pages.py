@@ -5,9 +5,10 @@ import json
 import time
 import unittest
 
-from browser import Keys, shared_browser
 from confluent_kafka import Consumer, Producer
-from nodes import Node, commit, start_cluster, until
+
+from tests.console.browser import Keys, shared_browser
+from tests.console.nodes import Node, commit, start_cluster, until
 
 MARKUP = '<b>"x"</b><img src=x onerror=alert(1)>'
 

@@ -3,10 +3,11 @@
 import json
 import unittest
 
-from browser import Keys, shared_browser
 from confluent_kafka import Producer
-from nodes import dev, until
-from registry import framed, write
+
+from tests.console.browser import Keys, shared_browser
+from tests.console.nodes import dev, until
+from tests.console.registry import framed, write
 
 
 class Records(unittest.TestCase):

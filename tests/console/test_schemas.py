@@ -6,9 +6,9 @@ import subprocess
 import unittest
 from pathlib import Path
 
-from browser import Keys, shared_browser
-from nodes import BINARY, Node, dev, free_port, until
-from registry import FIELDS, LARGEST, Outside, avro, framed, record_of, register, write
+from tests.console.browser import Keys, shared_browser
+from tests.console.nodes import BINARY, Node, dev, free_port, until
+from tests.console.registry import FIELDS, LARGEST, Outside, avro, framed, record_of, register, write
 
 MARKUP = "<b>x</b><img src=x onerror=alert(1)>"
 ODD_SUBJECT = f"../{MARKUP}?#%"

@@ -9,8 +9,8 @@ import time
 import unittest
 from pathlib import Path
 
-from browser import shared_browser
-from nodes import commit, start_cluster, until
+from tests.console.browser import shared_browser
+from tests.console.nodes import commit, start_cluster, until
 
 TOPIC_ACTIONS = ["Delete topic", "Delete records", "Add partitions", "Produce a record"]
 TABS = ["Records", "Partitions", "Consumers", "Schemas", "Configuration", "Retention"]

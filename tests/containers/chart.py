@@ -5,13 +5,11 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
-import engine
-import kubernetes
-import machine
-from kubernetes import kubectl
-from load import Load
-from release import PARTITIONS, Release, evict, evictions_allowed, pod_ids, thalweg
-from steps import ROOT, attempt, call, check, wait_for
+from tests.containers import engine, kubernetes, machine
+from tests.containers.kubernetes import kubectl
+from tests.containers.load import Load
+from tests.containers.release import PARTITIONS, Release, evict, evictions_allowed, pod_ids, thalweg
+from tests.containers.steps import ROOT, attempt, call, check, wait_for
 
 OTHER_ID = 1_000_680_000
 

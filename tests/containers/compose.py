@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-import engine
-from load import Load
-from steps import attempt, call, check, documented, say, wait_for
+from tests.containers import engine
+from tests.containers.load import Load
+from tests.containers.steps import attempt, call, check, documented, say, wait_for
 
 COORDINATORS = ["coordinator-1", "coordinator-2", "coordinator-3"]
 BROKERS = ["broker-1", "broker-2", "broker-3"]

@@ -6,9 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import machine
-import tools
-from steps import ROOT, attempt, call, say, wait_for
+from tests.containers import machine, tools
+from tests.containers.steps import ROOT, attempt, call, say, wait_for
 
 RELEASE = "147c77e"
 

@@ -5,12 +5,10 @@ import os
 from collections.abc import Callable
 from typing import Any
 
-import compose
-import kubernetes
-import machine
-from kubernetes import kubectl
-from release import Release, thalweg
-from steps import call, check, documented, say, wait_for
+from tests.containers import compose, kubernetes, machine
+from tests.containers.kubernetes import kubectl
+from tests.containers.release import Release, thalweg
+from tests.containers.steps import call, check, documented, say, wait_for
 
 LAKE_IP = "10.99.0.1"
 TOPIC, TABLE, BATCH_RECORDS = "orders", "kafka.orders", 300
@@ -87,7 +85,7 @@ class Orders:
 
 def _lake(host: str) -> Any:
     # The Python of the other scenarios has no PyIceberg.
-    from lake import Lake
+    from tests.tables.lake import Lake
 
     return Lake(machine.state(), host)
 

@@ -8,11 +8,8 @@ import re
 import shutil
 from pathlib import Path
 
-import engine
-import machine
-import tools
-import walk_through
-from steps import ROOT, call, check, say
+from tests.containers import engine, machine, tools, walk_through
+from tests.containers.steps import ROOT, call, check, say
 
 BUILD_PATIENCE_S = 900
 PROGRAMS = """

@@ -5,10 +5,9 @@ import os
 from pathlib import Path
 from typing import Any
 
-import engine
-import machine
-from compose import compose
-from steps import ROOT, attempt, call, check, say, wait_for
+from tests.containers import engine, machine
+from tests.containers.compose import compose
+from tests.containers.steps import ROOT, attempt, call, check, say, wait_for
 
 SHELL_IMAGE = "thalweg:shell"
 UP = ("up", "--detach", "--wait")

@@ -5,11 +5,10 @@ import os
 from pathlib import Path
 from typing import Any
 
-import engine
-import machine
-from compose import compose
-from kafka_files import SHELL_IMAGE, UP, build_images
-from steps import attempt, call, check
+from tests.containers import engine, machine
+from tests.containers.compose import compose
+from tests.containers.kafka_files import SHELL_IMAGE, UP, build_images
+from tests.containers.steps import attempt, call, check
 
 ADDRESS = "localhost:9092"
 STORE_PASSWORD = "store-password"

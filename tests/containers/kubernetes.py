@@ -6,10 +6,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
-import engine
-import machine
-import tools
-from steps import call, say, wait_for
+from tests.containers import engine, machine, tools
+from tests.containers.steps import call, say, wait_for
 
 NODE_IP = "10.88.0.1"
 POD_NETWORK, SERVICE_NETWORK = "10.88.0.0/24", "10.96.0.0/24"

@@ -5,7 +5,8 @@ import time
 from collections.abc import Mapping
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
-from steps import PATIENCE_S, Failed, check, say, wait_for
+
+from tests.containers.steps import PATIENCE_S, Failed, check, say, wait_for
 
 RECORDS_PER_S = 100
 # The partition and offset of a record.

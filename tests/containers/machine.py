@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-import tools
+from tests.containers import tools
 
 HOST_NAME = "test-machine"
 NAMESPACES = ["--net", "--mount", "--pid", "--uts", "--ipc"]

@@ -5,12 +5,10 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-import engine
-import kubernetes
-import machine
-from kubernetes import kubectl
-from load import Load
-from steps import ROOT, Failed, attempt, check, documented, say, wait_for
+from tests.containers import engine, kubernetes, machine
+from tests.containers.kubernetes import kubectl
+from tests.containers.load import Load
+from tests.containers.steps import ROOT, Failed, attempt, check, documented, say, wait_for
 
 BOOTSTRAP = "thalweg-bootstrap:9092"
 PARTITIONS = 7

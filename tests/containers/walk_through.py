@@ -3,8 +3,8 @@
 import os
 import re
 
-import compose
-from steps import ROOT, call, check, say, wait_for
+from tests.containers import compose
+from tests.containers.steps import ROOT, call, check, say, wait_for
 
 PAGE = ROOT / "docs/start/compose.md"
 BLOCKS = re.findall(r"^```sh\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)

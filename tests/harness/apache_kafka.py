@@ -4,7 +4,7 @@ import subprocess
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.nodes import Broken
+from tests.harness.nodes import Broken
 
 CLUSTER_ID = "kafkakafkakafkakafkakA"
 # Of a JVM after SIGTERM.

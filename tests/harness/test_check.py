@@ -22,7 +22,7 @@ def run(command, table=TABLE, **scripts):
     with tempfile.TemporaryDirectory() as folder:
         for name in ("bin", "deploy", "tests/harness"):
             Path(folder, name).mkdir(parents=True)
-        for name in ("Makefile", "tests/check", "tests/harness/skips.py"):
+        for name in ("Makefile", "tests/check", "tests/python", "tests/__init__.py", "tests/harness/skips.py"):
             shutil.copy(ROOT / name, Path(folder, name))
         Path(folder, "tests/check-table").write_text(table)
         for name in ("one", "next", "two", "sim", "timed", "cargo", "../deploy/system-packages", "../deploy/notices"):

@@ -8,7 +8,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from harness.nodes import DEADLINE_S, Broken, Node, binary, spawn, until
+from tests.harness.nodes import DEADLINE_S, Broken, Node, binary, spawn, until
 
 ISOLATED = ["unshare", *(["--map-root-user"] if os.geteuid() else []), "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 

@@ -8,7 +8,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-import sandbox
+from tests.chaos import sandbox
 
 # The commit of each release, oldest first, and its highest feature level.
 RELEASES = {"a486749": 7, "147c77e": 11, "40f7143": 12, "935f664": 13, "b8d919b5": 14, "97cc81f6": 15, "a2e943c1": 16}

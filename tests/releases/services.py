@@ -4,11 +4,11 @@ import json
 from functools import partial
 from itertools import product
 
-import protocol
-from checks import Checks
-from cluster import NODES, Broken
-from harness import nodes
-from streams import StreamsMember
+from tests.chaos import protocol
+from tests.chaos.checks import Checks
+from tests.chaos.cluster import NODES, Broken
+from tests.chaos.streams import StreamsMember
+from tests.harness import nodes
 
 LINKED, LINKED_GROUP, SUBJECT = ("linked", 0), "linked-readers", "orders-value"
 STREAMS_INPUT = "orders"

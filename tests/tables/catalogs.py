@@ -3,8 +3,8 @@
 import json
 import time
 
-from harness import nodes
-from proxy import answer, proxied
+from tests.harness import nodes
+from tests.tables.proxy import answer, proxied
 
 DELEGATION = "X-Iceberg-Access-Delegation"
 

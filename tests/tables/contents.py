@@ -6,11 +6,12 @@ import time
 from decimal import Decimal
 
 import requests
-from faults import at_commit
-from harness import nodes
 from pyiceberg.conversions import from_bytes
 from pyiceberg.table.snapshots import ancestors_of
 from pyiceberg.types import LongType, StringType, TimeType
+
+from tests.harness import nodes
+from tests.tables.faults import at_commit
 
 
 def test_schema_changes_and_undecodable_records(scene):

@@ -7,11 +7,9 @@ import sys
 import tempfile
 from pathlib import Path
 
-from harness import nodes
-from lake import Lake
-
-sys.path.append(str(nodes.ROOT / "tests/compat"))
-from evolving_columns import Topic  # noqa: E402
+from tests.compat.evolving_columns import Topic
+from tests.harness import nodes
+from tests.tables.lake import Lake
 
 
 def main():

@@ -7,8 +7,9 @@ import shutil
 import threading
 
 from confluent_kafka import Consumer, TopicPartition
-from harness import nodes
-from proxy import answer, at_first, proxied
+
+from tests.harness import nodes
+from tests.tables.proxy import answer, at_first, proxied
 
 
 def at_commit(scene, action):

@@ -10,10 +10,11 @@ import subprocess
 
 import pyarrow
 import requests
-from harness import nodes
-from lake import SECRET
-from proxy import answer, at_first, proxied
-from scene import Scene
+
+from tests.harness import nodes
+from tests.tables.lake import SECRET
+from tests.tables.proxy import answer, at_first, proxied
+from tests.tables.scene import Scene
 
 
 def test_wrong_addresses(scene):

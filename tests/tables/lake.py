@@ -6,8 +6,9 @@ import time
 from pathlib import Path
 
 import requests
-from harness import nodes
 from pyiceberg.catalog.rest import RestCatalog
+
+from tests.harness import nodes
 
 KEY, SECRET, REGION, BUCKET = "tables-key", "tables-secret", "us-east-1", "warehouse"
 SERVERS = ("master", "volume", "filer", "s3")

@@ -6,15 +6,10 @@ import tempfile
 import time
 import traceback
 
-import catalogs
-import contents
-import faults
-import inputs
-import readers
-import with_spark
-from harness import nodes
-from lake import Lake
-from scene import Scene
+from tests.harness import nodes
+from tests.tables import catalogs, contents, faults, inputs, readers, with_spark
+from tests.tables.lake import Lake
+from tests.tables.scene import Scene
 
 
 def main():

@@ -6,8 +6,8 @@ from decimal import Decimal
 from importlib.util import find_spec
 from pathlib import Path
 
-from lake import KEY, REGION, SECRET
-from scene import Scene
+from tests.tables.lake import KEY, REGION, SECRET
+from tests.tables.scene import Scene
 
 ARE_OLDEST, HAS_DUCKDB = "OLDEST_READERS" in os.environ, find_spec("duckdb") is not None
 SECONDS, TIME = 1_700_000_000, datetime(2023, 11, 14, 22, 13, 20)

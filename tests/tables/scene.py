@@ -10,7 +10,8 @@ from datetime import UTC, datetime, timedelta
 import fastavro
 import requests
 from confluent_kafka import Producer
-from harness import nodes
+
+from tests.harness import nodes
 
 DAY_MS = 86_400_000
 START_MS = 1_400_000_000_000

@@ -10,11 +10,12 @@ import tempfile
 from pathlib import Path
 
 import pyarrow.parquet
-import readers
 import requests
-from harness import nodes
-from lake import Lake
-from scene import Scene
+
+from tests.harness import nodes
+from tests.tables import readers
+from tests.tables.lake import Lake
+from tests.tables.scene import Scene
 
 TYPES = readers.PLAIN | readers.NESTED
 

@@ -2,7 +2,7 @@
 
 import os
 
-from lake import KEY, REGION, SECRET
+from tests.tables.lake import KEY, REGION, SECRET
 
 
 def session(lake):

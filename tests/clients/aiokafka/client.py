@@ -6,7 +6,7 @@ import os
 import signal
 import sys
 
-import security
+from tests.clients import security
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.nodes import TARGET
+from tests.harness.nodes import TARGET
 
 OURS = Path(os.environ.get("CHAOS_BIN_DIR") or TARGET / "debug", "thalweg-changes-driver")
 LIBRDKAFKA = [sys.executable, Path(__file__).with_name("librdkafka_driver.py")]

@@ -4,7 +4,8 @@ import io
 from collections.abc import Iterator
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
-from harness.nodes import DEADLINE_S, until
+
+from tests.harness.nodes import DEADLINE_S, until
 
 TOPIC = "__consumer_offsets"
 # Other records describe groups and members.

@@ -4,11 +4,12 @@ import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from applications import MEMBERSHIPS
 from confluent_kafka import ElectionType, TopicPartition
 from confluent_kafka.admin import NewPartitions
-from harness.nodes import binary, until
-from trial import Trial
+
+from tests.clients.changes.applications import MEMBERSHIPS
+from tests.clients.changes.trial import Trial
+from tests.harness.nodes import binary, until
 
 SPREAD = [[1, 2], [2, 3], [3, 1]]
 # The drivers' value for classic groups, and the brokers' for KIP-848.

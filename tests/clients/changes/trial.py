@@ -6,12 +6,13 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from applications import Application, Group, Record, Writer
-from cluster import NODES, Cluster
-from commits import Commits
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_INVALID, Consumer, KafkaError, KafkaException, Producer, TopicPartition, murmur2
 from confluent_kafka.admin import AdminClient, NewTopic, PartitionMetadata
-from harness.nodes import DEADLINE_S, until
+
+from tests.chaos.cluster import NODES, Cluster
+from tests.clients.changes.applications import Application, Group, Record, Writer
+from tests.clients.changes.commits import Commits
+from tests.harness.nodes import DEADLINE_S, until
 
 
 class Trial:

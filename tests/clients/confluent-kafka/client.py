@@ -5,7 +5,7 @@ import os
 import signal
 import sys
 
-import security
+from tests.clients import security
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
 

@@ -5,7 +5,7 @@ import os
 import signal
 import sys
 
-import security
+from tests.clients import security
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, NewTopic
 from kafka.errors import KafkaError, UnknownTopicOrPartitionError

@@ -5,12 +5,13 @@ import socket
 import subprocess
 import urllib.request
 
-from cluster import NODES, Broken, say
 from confluent_kafka import KafkaException, TopicPartition
-from jvm import FLAGS, jars, setup
-from peers import free_port
-from scenario import Scenario
-from topics import TIMEOUT_S, Topic, check_equal
+
+from tests.chaos.cluster import NODES, Broken, say
+from tests.compat.apps.jvm import FLAGS, jars, setup
+from tests.compat.apps.scenario import Scenario
+from tests.compat.apps.topics import TIMEOUT_S, Topic, check_equal
+from tests.compat.oracle.peers import free_port
 
 TOPIC, OFFSETS = "orders", "__consumer_offsets"
 PARTITIONS = range(3)

@@ -5,10 +5,10 @@ import time
 import urllib.error
 import urllib.request
 
-from cluster import Broken, free_ports, say
-from jvm import jars
-from scenario import Scenario
-from topics import Topic, check_equal, last_values
+from tests.chaos.cluster import Broken, free_ports, say
+from tests.compat.apps.jvm import jars
+from tests.compat.apps.scenario import Scenario
+from tests.compat.apps.topics import Topic, check_equal, last_values
 
 # For MirrorMaker's workers too. All but the first setting only shorten waits.
 WORKER = {

@@ -6,13 +6,13 @@ import subprocess
 import time
 from pathlib import Path
 
-from cluster import NODES, Broken, say
-from manual import Manual
-from mirror import committed
-from scenario import Scenario
-from secured_cluster import SecuredCluster
-from shop import INVOICES, JOBS, ORDERS, PARTITION_COUNT, TOPICS, Shop
-from topics import Client, Topic, check_equal
+from tests.chaos.cluster import NODES, Broken, say
+from tests.compat.apps.manual import Manual
+from tests.compat.apps.mirror import committed
+from tests.compat.apps.scenario import Scenario
+from tests.compat.apps.secured_cluster import SecuredCluster
+from tests.compat.apps.shop import INVOICES, JOBS, ORDERS, PARTITION_COUNT, TOPICS, Shop
+from tests.compat.apps.topics import Client, Topic, check_equal
 
 JSON = ("--format", "json")
 WAITING_COUNT = 30

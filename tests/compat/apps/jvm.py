@@ -4,7 +4,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from cluster import Broken
+from tests.chaos.cluster import Broken
 
 HERE = Path(__file__).resolve().parent
 # Short runs on few cores gain nothing from the optimizing compiler or a parallel collector.

@@ -4,15 +4,12 @@ import subprocess
 import sys
 from pathlib import Path
 
-from cluster import free_ports
-from harness.apache_kafka import Launcher, properties_text
-from jvm import FLAGS
-from kafka_nodes import KafkaNodes
-from peers import LIBS, ROOT
-
-sys.path.append(str(ROOT / "tests/clients"))
-
-import secured_node
+from tests.chaos.cluster import free_ports
+from tests.chaos.kafka_nodes import KafkaNodes
+from tests.clients import secured_node
+from tests.compat.apps.jvm import FLAGS
+from tests.compat.oracle.peers import LIBS, ROOT
+from tests.harness.apache_kafka import Launcher, properties_text
 
 LAUNCHER = Launcher(f"{LIBS}/*", FLAGS)
 USER, PASSWORD = "link", "link-secret"

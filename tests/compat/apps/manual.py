@@ -3,8 +3,8 @@
 import re
 import shlex
 
-from cluster import Broken
-from peers import ROOT
+from tests.chaos.cluster import Broken
+from tests.compat.oracle.peers import ROOT
 
 
 class Manual:

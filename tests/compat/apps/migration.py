@@ -8,18 +8,19 @@ import struct
 import subprocess
 from contextlib import closing
 
-import streams
-from cluster import NODES, Broken, say
 from confluent_kafka import OFFSET_BEGINNING, KafkaError, Producer, TopicCollection, TopicPartition
 from confluent_kafka.admin import AclOperation, NewTopic
-from jvm import compile_class, jars
-from kafka_cluster import LAUNCHER, KafkaCluster
-from manual import Manual
-from mirror import committed
-from peers import ROOT
-from scenario import Scenario
-from streams import IDLE_ACCOUNTS, PARTITION_COUNT
-from topics import TIMEOUT_S, Client, Topic, check_delivery, check_equal, checked, last_values
+
+from tests.chaos.cluster import NODES, Broken, say
+from tests.compat.apps import streams
+from tests.compat.apps.jvm import compile_class, jars
+from tests.compat.apps.kafka_cluster import LAUNCHER, KafkaCluster
+from tests.compat.apps.manual import Manual
+from tests.compat.apps.mirror import committed
+from tests.compat.apps.scenario import Scenario
+from tests.compat.apps.streams import IDLE_ACCOUNTS, PARTITION_COUNT
+from tests.compat.apps.topics import TIMEOUT_S, Client, Topic, check_delivery, check_equal, checked, last_values
+from tests.compat.oracle.peers import ROOT
 
 # Neither cluster compacts or trims these, so their files can be compared.
 WHOLE_TOPICS = {"payments": PARTITION_COUNT, "balances": PARTITION_COUNT, "events": 1}

@@ -1,9 +1,10 @@
 """The migration from a Kafka that the link reaches over SASL_SSL, with only the permissions that docs/migrate/links.md lists."""
 
-import migration
-from cluster import Broken
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
-from kafka_cluster import PASSWORD, USER
+
+from tests.chaos.cluster import Broken
+from tests.compat.apps import migration
+from tests.compat.apps.kafka_cluster import PASSWORD, USER
 
 PERMISSIONS = [
     (ResourceType.TOPIC, "*", [AclOperation.READ, AclOperation.DESCRIBE_CONFIGS]),

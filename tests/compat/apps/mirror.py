@@ -2,14 +2,15 @@
 
 from contextlib import closing
 
-from cluster import say
 from confluent_kafka import OFFSET_STORED, ConsumerGroupTopicPartitions, TopicPartition
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
-from connect import WORKER
-from jvm import jars
-from peers import Kafka
-from scenario import Scenario
-from topics import Client, Topic, check_equal, fields, last_values
+
+from tests.chaos.cluster import say
+from tests.compat.apps.connect import WORKER
+from tests.compat.apps.jvm import jars
+from tests.compat.apps.scenario import Scenario
+from tests.compat.apps.topics import Client, Topic, check_equal, fields, last_values
+from tests.compat.oracle.peers import Kafka
 
 PARTITION_COUNT = 3
 CONFIGS = {

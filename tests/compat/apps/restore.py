@@ -25,11 +25,12 @@ import time
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
-import streams
-from cluster import NODES, Broken, say
 from confluent_kafka import OFFSET_BEGINNING, ConsumerGroupTopicPartitions, KafkaException
-from streams import PARTITION_COUNT
-from topics import Topic, check_equal, checked, fields, last_values
+
+from tests.chaos.cluster import NODES, Broken, say
+from tests.compat.apps import streams
+from tests.compat.apps.streams import PARTITION_COUNT
+from tests.compat.apps.topics import Topic, check_equal, checked, fields, last_values
 
 PAYMENTS, REPARTITION, CHANGELOG, BALANCES = TOPICS = "payments", "bank-store-repartition", "bank-store-changelog", "balances"
 GROUPS = STREAMS_GROUP, PLAIN_GROUP = "bank", "audit"

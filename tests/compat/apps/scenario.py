@@ -4,9 +4,9 @@ import signal
 import time
 from abc import ABC, abstractmethod
 
-from cluster import NODES, Broken, say
-from jvm import Jvm
-from topics import TIMEOUT_S, Client, Output
+from tests.chaos.cluster import NODES, Broken, say
+from tests.compat.apps.jvm import Jvm
+from tests.compat.apps.topics import TIMEOUT_S, Client, Output
 
 # The input pauses while this many records have no output yet.
 PENDING_COUNT_MAX = 400

@@ -2,8 +2,8 @@
 
 import subprocess
 
-from cluster import Cluster, free_ports
-from kafka_cluster import write_properties
+from tests.chaos.cluster import Cluster, free_ports
+from tests.compat.apps.kafka_cluster import write_properties
 
 
 class SecuredCluster(Cluster):

@@ -3,9 +3,10 @@
 import itertools
 import struct
 
-from cluster import Broken
 from confluent_kafka import KafkaException, Producer, ShareConsumer, TopicPartition
-from topics import TIMEOUT_S, check_delivery, checked
+
+from tests.chaos.cluster import Broken
+from tests.compat.apps.topics import TIMEOUT_S, check_delivery, checked
 
 ORDERS, INVOICES, JOBS = TOPICS = ("orders", "orders-invoices", "orders-jobs")
 PARTITION_COUNT = 2

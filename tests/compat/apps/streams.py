@@ -3,11 +3,12 @@
 import random
 import re
 
-from cluster import Broken, say
 from confluent_kafka import ConsumerGroupState
-from jvm import compile_class, jars
-from scenario import Scenario
-from topics import Topic, check_equal, last_values
+
+from tests.chaos.cluster import Broken, say
+from tests.compat.apps.jvm import compile_class, jars
+from tests.compat.apps.scenario import Scenario
+from tests.compat.apps.topics import Topic, check_equal, last_values
 
 PARTITION_COUNT = 3
 BUSY_ACCOUNTS = [f"busy-{number}" for number in range(50)]

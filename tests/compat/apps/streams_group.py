@@ -2,8 +2,8 @@
 
 import json
 
-import streams
-from cluster import say
+from tests.chaos.cluster import say
+from tests.compat.apps import streams
 
 GROUP_SETTINGS = {"num.standby.replicas": 1, "session.timeout.ms": 6000, "heartbeat.interval.ms": 500}
 

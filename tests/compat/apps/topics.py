@@ -4,9 +4,10 @@ import time
 from collections import defaultdict, deque
 from contextlib import closing
 
-from cluster import Broken
 from confluent_kafka import OFFSET_BEGINNING, Consumer, IsolationLevel, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
+
+from tests.chaos.cluster import Broken
 
 # Only ends a run that hangs.
 TIMEOUT_S = 300

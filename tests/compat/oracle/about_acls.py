@@ -2,9 +2,9 @@
 
 import random
 
-from about_records import fetch_body
-from batches import batch
-from conversations import ask_until, conversation, error_codes
+from tests.compat.oracle.about_records import fetch_body
+from tests.compat.oracle.batches import batch
+from tests.compat.oracle.conversations import ask_until, conversation, error_codes
 
 # The cluster resource stays open, because Kafka's own connections are anonymous too.
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

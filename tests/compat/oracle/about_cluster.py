@@ -1,7 +1,7 @@
 """Conversations about versions, metadata and the cluster."""
 
-from batches import batch
-from conversations import ask_variants, conversation
+from tests.compat.oracle.batches import batch
+from tests.compat.oracle.conversations import ask_variants, conversation
 
 
 @conversation("ApiVersions")

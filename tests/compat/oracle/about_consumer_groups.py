@@ -2,8 +2,8 @@
 
 import time
 
-from about_groups import commit_body, join_body, stable
-from conversations import ask_until, ask_variants, conversation
+from tests.compat.oracle.about_groups import commit_body, join_body, stable
+from tests.compat.oracle.conversations import ask_until, ask_variants, conversation
 
 GROUP_RESOURCE = 32
 

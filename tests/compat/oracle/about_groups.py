@@ -1,6 +1,6 @@
 """Conversations about groups."""
 
-from conversations import ask_variants, conversation
+from tests.compat.oracle.conversations import ask_variants, conversation
 
 
 @conversation("FindCoordinator")

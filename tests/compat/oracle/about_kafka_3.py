@@ -4,8 +4,8 @@ import gzip
 import struct
 import zlib
 
-from about_records import fetch_body
-from batches import NOW, batch
+from tests.compat.oracle.about_records import fetch_body
+from tests.compat.oracle.batches import NOW, batch
 
 # The first conversation of each of these APIs is held in each of its removed versions.
 REMOVED = {

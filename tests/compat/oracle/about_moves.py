@@ -1,6 +1,6 @@
 """Conversations about where partitions lie, who leads them, who coordinates, and what the cluster can do."""
 
-from conversations import ask_variants, conversation
+from tests.compat.oracle.conversations import ask_variants, conversation
 
 METADATA = "__cluster_metadata"
 

@@ -2,7 +2,7 @@
 
 import itertools
 
-from conversations import ask_until, conversation
+from tests.compat.oracle.conversations import ask_until, conversation
 
 RATE, PERCENT, HIGH = "producer_byte_rate", "request_percentage", 1e12
 

@@ -1,7 +1,7 @@
 """Conversations about records and their offsets."""
 
-from batches import NOW, batch
-from conversations import ask_until, ask_variants, conversation
+from tests.compat.oracle.batches import NOW, batch
+from tests.compat.oracle.conversations import ask_until, ask_variants, conversation
 
 
 @conversation("Produce", versions=[3, 7, 12])

@@ -2,11 +2,11 @@
 
 import time
 
-from about_consumer_groups import Member, configure, list_own, settle
-from about_groups import commit_body, join_body, stable
-from batches import batch
-from conversations import ask_until, ask_variants, conversation
-from mutate import STRANGER
+from tests.compat.oracle.about_consumer_groups import Member, configure, list_own, settle
+from tests.compat.oracle.about_groups import commit_body, join_body, stable
+from tests.compat.oracle.batches import batch
+from tests.compat.oracle.conversations import ask_until, ask_variants, conversation
+from tests.compat.oracle.mutate import STRANGER
 
 MEMBER_ID = "bWVtYmVyLW9mLW9yYWNsZQ"
 ACCEPT, RELEASE, REJECT, RENEW = 1, 2, 3, 4

@@ -2,9 +2,9 @@
 
 import time
 
-from about_consumer_groups import configure, list_own
-from about_groups import commit_body, join_body, stable
-from conversations import ask_variants, conversation
+from tests.compat.oracle.about_consumer_groups import configure, list_own
+from tests.compat.oracle.about_groups import commit_body, join_body, stable
+from tests.compat.oracle.conversations import ask_variants, conversation
 
 API = "StreamsGroupHeartbeat"
 TASK_LISTS = ("activeTasks", "standbyTasks", "warmupTasks")

@@ -2,8 +2,8 @@
 
 from uuid import UUID
 
-from conversations import ask_until, ask_variants, conversation
-from mutate import NOT_UTF8, STRANGER
+from tests.compat.oracle.conversations import ask_until, ask_variants, conversation
+from tests.compat.oracle.mutate import NOT_UTF8, STRANGER
 
 
 @conversation("CreateTopics")

@@ -1,8 +1,8 @@
 """Conversations about transactions, in the original protocol and in version 2 (KIP-890)."""
 
-from about_records import fetch_body
-from batches import batch
-from conversations import ask_until, conversation, error_codes
+from tests.compat.oracle.about_records import fetch_body
+from tests.compat.oracle.batches import batch
+from tests.compat.oracle.conversations import ask_until, conversation, error_codes
 
 TRANSACTIONAL = 0x10
 

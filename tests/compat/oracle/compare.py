@@ -2,7 +2,7 @@
 
 from uuid import UUID
 
-import batches
+from tests.compat.oracle import batches
 
 # What each broker makes up: the first different value of an answer is 1, the next 2, and so on.
 OWN = {"topicId", "memberId", "leader", "producerId", "sessionId", "clusterId", "debugId", "incarnationId"}

@@ -6,7 +6,7 @@ carry the version, so that no two meet.
 
 import time
 
-from mutate import variants
+from tests.compat.oracle.mutate import variants
 
 CONVERSATIONS = []
 # The coordinator is loading, is not available, has moved, or still writes the previous markers; or a batch may be out of order.

@@ -2,7 +2,7 @@
 
 from uuid import UUID
 
-import schema
+from tests.compat.oracle import schema
 
 LONG = "x" * 300
 # Encoded as the bytes 61 ff.

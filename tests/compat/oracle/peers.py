@@ -6,9 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[2]))
-from harness.apache_kafka import STOP_STATUS, Launcher, node_settings, properties_text  # noqa: E402
-from harness.nodes import DEADLINE_S, ROOT, Node, free_address, free_port, until  # noqa: E402
+from tests.harness.apache_kafka import STOP_STATUS, Launcher, node_settings, properties_text
+from tests.harness.nodes import DEADLINE_S, ROOT, Node, free_address, free_port, until
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "thalweg"
 IS_KAFKA_3 = "--kafka-3" in sys.argv

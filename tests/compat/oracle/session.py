@@ -4,7 +4,7 @@ import socket
 import struct
 import time
 
-import schema
+from tests.compat.oracle import schema
 
 CLOSED, SILENT = "closed", "silent"
 PATIENCE_S = 12

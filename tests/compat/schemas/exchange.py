@@ -11,7 +11,7 @@ import sys
 import tempfile
 import urllib.request
 
-import node
+from tests.compat.schemas import node
 
 SAMPLES = node.HERE / "samples"
 # JavaScript's numbers and avsc end here.
@@ -107,6 +107,7 @@ def check():
         for first in range(len(clients)):
             with node.running() as environment:
                 environment |= {"GENERATED": generated, "NODE_PATH": str(node.CACHE / "clients/schemas-javascript/node_modules")}
+                environment["PYTHONPATH"] += f":{generated}"
                 order = clients[first:] + clients[:first]
                 problems += [f"with {order[0]} first: {problem}" for problem in exchange(order, environment)]
                 if first == 0:

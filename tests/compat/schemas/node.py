@@ -2,12 +2,10 @@
 
 import contextlib
 import os
-import sys
 import tempfile
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[2]))
-from harness import nodes  # noqa: E402
+from tests.harness import nodes
 
 HERE = Path(__file__).resolve().parent
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "thalweg"

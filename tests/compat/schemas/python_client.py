@@ -13,7 +13,6 @@ from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, Proto
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import json_format
 
-sys.path.append(os.environ["GENERATED"])
 REGISTRY = SchemaRegistryClient({"url": os.environ["SR_URL"]})
 BROKERS = {"bootstrap.servers": os.environ["BROKERS"]}
 

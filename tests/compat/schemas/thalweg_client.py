@@ -5,7 +5,7 @@ import os
 import subprocess
 import sys
 
-import node
+from tests.compat.schemas import node
 
 SAMPLES = node.HERE / "samples"
 

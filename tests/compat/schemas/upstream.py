@@ -4,7 +4,7 @@ import subprocess
 import tempfile
 import xml.etree.ElementTree as xml
 
-import node
+from tests.compat.schemas import node
 
 # This case ignores BROKERS and SR_URL: it downloads and starts Kafka and Confluent's registry 7.0.1.
 LEFT_OUT = "kafka_cluster_cp_7_0_1"
@@ -13,6 +13,8 @@ LEFT_OUT = "kafka_cluster_cp_7_0_1"
 def results():
     """{test: None, or why it did not pass}"""
     with node.running() as environment, tempfile.NamedTemporaryFile() as report:
+        # Their package is named `tests` too.
+        del environment["PYTHONPATH"]
         command = [node.PYTHON, "-m", "pytest", "-q", "--timeout=90", "-p", "no:cacheprovider", f"--junit-xml={report.name}",
                    "-k", f"not {LEFT_OUT}", "tests/integration/schema_registry/_sync"]
         subprocess.run(command, cwd=node.CACHE / "suites/confluent-kafka-python", env=environment, stdout=subprocess.DEVNULL)

@@ -3,11 +3,11 @@
 import os
 import socket
 
-import protocol
-from cluster import Broken
-from faults import others
-from operated import name
-from workload import BATCH_BYTES_MAX
+from tests.chaos import protocol
+from tests.chaos.cluster import Broken
+from tests.chaos.faults import others
+from tests.chaos.operated import name
+from tests.chaos.workload import BATCH_BYTES_MAX
 
 from . import actions
 from .step import Step

@@ -1,7 +1,7 @@
 """What an operator does on an ordinary day. One action precedes each accident."""
 
-from cluster import NODES
-from protocol import Partition
+from tests.chaos.cluster import NODES
+from tests.chaos.protocol import Partition
 
 from .step import RECREATED, Step
 

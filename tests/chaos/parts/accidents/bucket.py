@@ -2,11 +2,10 @@
 
 import time
 
-import protocol
-import tiered
-from cluster import Broken
-from operated import name
-from protocol import Partition, Refused
+from tests.chaos import protocol, tiered
+from tests.chaos.cluster import Broken
+from tests.chaos.operated import name
+from tests.chaos.protocol import Partition, Refused
 
 from . import actions
 from .step import Step

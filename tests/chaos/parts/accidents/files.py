@@ -7,7 +7,7 @@ import signal
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-import protocol
+from tests.chaos import protocol
 
 from . import actions
 from .step import GOOD_COPY_LAST, Step

@@ -2,10 +2,10 @@
 
 import re
 
-import protocol
-from cluster import NODES, Node
-from operated import OperatedCluster
-from protocol import Address, Partition, Placement
+from tests.chaos import protocol
+from tests.chaos.cluster import NODES, Node
+from tests.chaos.operated import OperatedCluster
+from tests.chaos.protocol import Address, Partition, Placement
 
 FOUNDER, *JOINERS = NODES
 # In the order of joining, so the first three nodes are in two racks. Nodes 1 to 3 are in three.

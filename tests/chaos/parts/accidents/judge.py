@@ -8,11 +8,11 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-import protocol
-from checks import Checks
-from cluster import Broken
-from operated import name
-from protocol import Partition, Placement, ProducerId, Record
+from tests.chaos import protocol
+from tests.chaos.checks import Checks
+from tests.chaos.cluster import Broken
+from tests.chaos.operated import name
+from tests.chaos.protocol import Partition, Placement, ProducerId, Record
 
 TOPIC = "probe"
 PARTITIONS = [(TOPIC, index) for index in range(6)]

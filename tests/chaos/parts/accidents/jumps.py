@@ -5,8 +5,8 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from cluster import Broken
-from faults import others
+from tests.chaos.cluster import Broken
+from tests.chaos.faults import others
 
 from .files import lead_and_look_up
 from .step import Step

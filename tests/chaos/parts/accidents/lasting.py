@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import permutations, product
 
-from cluster import CLIENTS, HTTP, KAFKA, NODES
-from faults import others
+from tests.chaos.cluster import CLIENTS, HTTP, KAFKA, NODES
+from tests.chaos.faults import others
 
 from . import judge
 from .joined import RACKS

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from itertools import permutations
 from pathlib import Path
 
-from cluster import CLIENTS, NODES, Network, run
+from tests.chaos.cluster import CLIENTS, NODES, Network, run
 
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 

@@ -1,7 +1,7 @@
 """Accidents in which a node of a token cluster loses its disk, or all coordinators lose their stores."""
 
-import protocol
-from cluster import NODES, Broken
+from tests.chaos import protocol
+from tests.chaos.cluster import NODES, Broken
 
 from . import actions
 from .files import lead_and_look_up, remove_tree

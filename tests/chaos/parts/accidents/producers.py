@@ -4,13 +4,14 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-import protocol
-from cluster import NODES, Broken
 from confluent_kafka import Producer
-from faults import others
-from idle import SingleProducer
-from protocol import Record
-from workload import CLIENT
+
+from tests.chaos import protocol
+from tests.chaos.cluster import NODES, Broken
+from tests.chaos.faults import others
+from tests.chaos.idle import SingleProducer
+from tests.chaos.protocol import Record
+from tests.chaos.workload import CLIENT
 
 from . import actions
 from .step import Step

@@ -5,10 +5,10 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import NamedTuple
 
-from clocks import Clocks
-from cluster import Network, run
-from operated import OperatedCluster
-from volumes import Volume
+from tests.chaos.clocks import Clocks
+from tests.chaos.cluster import Network, run
+from tests.chaos.operated import OperatedCluster
+from tests.chaos.volumes import Volume
 
 from .actions import ACTIONS, alter_config, move, trim
 from .joined import JoinedCluster, RackedCluster

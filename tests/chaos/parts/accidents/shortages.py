@@ -9,9 +9,8 @@ import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-import protocol
-import tiered
-from cluster import NODES, Broken, run
+from tests.chaos import protocol, tiered
+from tests.chaos.cluster import NODES, Broken, run
 
 from . import actions
 from .link import delayed

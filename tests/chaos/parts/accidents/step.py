@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import TypeVar
 
-from checks import Checks
-from cluster import NODES
-from faults import others
-from operated import name
-from protocol import Partition
+from tests.chaos.checks import Checks
+from tests.chaos.cluster import NODES
+from tests.chaos.faults import others
+from tests.chaos.operated import name
+from tests.chaos.protocol import Partition
 
 T = TypeVar("T")
 ONE_DOWN = ("stopped", "killed")

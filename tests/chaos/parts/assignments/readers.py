@@ -8,10 +8,10 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from cluster import DEADLINE_S, Broken, Cluster
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
-from parts.disruptions.applications import Program
+from tests.chaos.cluster import DEADLINE_S, Broken, Cluster
+from tests.chaos.parts.disruptions.applications import Program
 
 from .history import STRIDE, Delivery
 

@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import Broken, say
+from tests.chaos.cluster import Broken, say
 
 from . import history
 from .readers import Group, Readers

@@ -2,7 +2,7 @@
 
 import unittest
 
-from history import STRIDE, Delivery, double_owners, longest_pause_s, skipped
+from tests.chaos.parts.assignments.history import STRIDE, Delivery, double_owners, longest_pause_s, skipped
 
 
 def reads(member: str, rounds: range, partition: int = 0, delay_s: float = 0) -> list[Delivery]:

@@ -14,9 +14,10 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster import Broken, Cluster, spawn, until
 from confluent_kafka import Consumer, KafkaError, TopicPartition
-from harness.nodes import ROOT
+
+from tests.chaos.cluster import Broken, Cluster, spawn, until
+from tests.harness.nodes import ROOT
 
 from .counting import PARTITION_COUNT, Event, History
 

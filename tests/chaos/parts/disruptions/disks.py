@@ -4,8 +4,8 @@ import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
-from cluster import Cluster, Node, run
-from kafka_nodes import KafkaNodes
+from tests.chaos.cluster import Cluster, Node, run
+from tests.chaos.kafka_nodes import KafkaNodes
 
 SYNC_DELAY_MS = 400
 

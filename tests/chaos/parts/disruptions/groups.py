@@ -3,13 +3,13 @@
 import contextlib
 from collections.abc import Iterator
 
-from cluster import NODES, Cluster
 from confluent_kafka import KafkaError
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
-from kafka_nodes import KafkaNodes
 
-from parts.assignments import history
-from parts.assignments.readers import Group, Readers
+from tests.chaos.cluster import NODES, Cluster
+from tests.chaos.kafka_nodes import KafkaNodes
+from tests.chaos.parts.assignments import history
+from tests.chaos.parts.assignments.readers import Group, Readers
 
 from .applications import CLIENTS, RECORDS_PER_SECOND
 from .counting import PARTITION_COUNT, Impact

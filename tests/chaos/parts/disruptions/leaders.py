@@ -5,9 +5,9 @@ import itertools
 import time
 from collections.abc import Callable, Iterator, Sequence
 
-import protocol
-from cluster import NODES, Broken, Cluster
-from protocol import Address, Partition, Placement
+from tests.chaos import protocol
+from tests.chaos.cluster import NODES, Broken, Cluster
+from tests.chaos.protocol import Address, Partition, Placement
 
 from .counting import PARTITION_COUNT
 

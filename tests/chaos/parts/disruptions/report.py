@@ -8,8 +8,9 @@ import sys
 from pathlib import Path
 
 import confluent_kafka
-from cluster import Cluster, run
-from kafka_nodes import KafkaNodes
+
+from tests.chaos.cluster import Cluster, run
+from tests.chaos.kafka_nodes import KafkaNodes
 
 from .applications import CLIENTS, RECORDS_PER_SECOND, SOURCES
 from .counting import HARMS, PARTITION_COUNT, Impact

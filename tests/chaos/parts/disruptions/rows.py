@@ -5,8 +5,8 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-from cluster import NODES
-from parts.accidents.link import delayed
+from tests.chaos.cluster import NODES
+from tests.chaos.parts.accidents.link import delayed
 
 from . import groups
 from .applications import Client

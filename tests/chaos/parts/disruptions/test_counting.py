@@ -3,7 +3,7 @@
 import unittest
 from collections.abc import Iterable
 
-from counting import HARMS, Event, History, Impact, count, write_p99_s
+from tests.chaos.parts.disruptions.counting import HARMS, Event, History, Impact, count, write_p99_s
 
 ALL = range(12)
 UNHARMED = Impact(3, 3, lost=0, doubled=0, reordered=0, failed=0, reread=0)

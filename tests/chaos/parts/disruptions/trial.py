@@ -6,9 +6,10 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-import protocol
-from cluster import DEADLINE_S, NODES, Broken
 from confluent_kafka.admin import AdminClient, NewTopic
+
+from tests.chaos import protocol
+from tests.chaos.cluster import DEADLINE_S, NODES, Broken
 
 from .applications import CLIENTS, Application
 from .counting import PARTITION_COUNT, Impact, count, write_p99_s

@@ -8,9 +8,9 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from parts.disruptions import applications
-from parts.disruptions.applications import CACHE, GO_PROGRAM, JAVA, LIBRDKAFKA, SOURCES, Program
-from parts.disruptions.counting import PARTITION_COUNT
+from tests.chaos.parts.disruptions import applications
+from tests.chaos.parts.disruptions.applications import CACHE, GO_PROGRAM, JAVA, LIBRDKAFKA, SOURCES, Program
+from tests.chaos.parts.disruptions.counting import PARTITION_COUNT
 
 from .proxy import Proxy
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from cluster import NODES, Broken
+from tests.chaos.cluster import NODES, Broken
 
 from .members import TOPIC, Group
 from .proxy import Close

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster import DEADLINE_S, Broken, Cluster, Node
-from parts.disruptions.applications import LIBRDKAFKA, Program
-from parts.disruptions.counting import PARTITION_COUNT
+from tests.chaos.cluster import DEADLINE_S, Broken, Cluster, Node
+from tests.chaos.parts.disruptions.applications import LIBRDKAFKA, Program
+from tests.chaos.parts.disruptions.counting import PARTITION_COUNT
 
 from .members import RECORDS_PER_SECOND, TOPIC, Client, Group, Member
 from .proxy import Close, Proxy

@@ -2,7 +2,7 @@
 
 import unittest
 
-from history import NO_KEY, Event, Place, Record, judge
+from tests.chaos.parts.key_order.history import NO_KEY, Event, Place, Record, judge
 
 FIRST, SECOND = Place(0, 0), Place(0, 1)
 LOG = {FIRST: Record("k", "a"), SECOND: Record("k", "b")}

@@ -16,9 +16,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-import sandbox
-from cluster import Broken
-from harness.nodes import spawn
+from tests.chaos import sandbox
+from tests.chaos.cluster import Broken
+from tests.harness.nodes import spawn
 
 from .history import Event, Place
 

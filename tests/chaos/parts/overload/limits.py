@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
-from cluster import NODES, Cluster, Network
+from tests.chaos.cluster import NODES, Cluster, Network
 
 
 @dataclass

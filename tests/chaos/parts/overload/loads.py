@@ -7,9 +7,10 @@ import ssl
 import struct
 import time
 
-import protocol
-from cluster import until
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+
+from tests.chaos import protocol
+from tests.chaos.cluster import until
 
 from .systems import LOGIN_PORT, PASSWORD, USER
 

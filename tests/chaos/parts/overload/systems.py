@@ -4,8 +4,8 @@ import json
 import re
 from pathlib import Path
 
-from cluster import KAFKA, NODES, Cluster, Network, Node, run
-from kafka_nodes import KafkaNodes
+from tests.chaos.cluster import KAFKA, NODES, Cluster, Network, Node, run
+from tests.chaos.kafka_nodes import KafkaNodes
 
 from .limits import Limit
 

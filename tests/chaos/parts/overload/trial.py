@@ -7,10 +7,11 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-import protocol
-from cluster import KAFKA, NODES, Broken, say, until
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
+
+from tests.chaos import protocol
+from tests.chaos.cluster import KAFKA, NODES, Broken, say, until
 
 from .limits import repeating
 from .loads import BULK, PARTITIONS, QUIET, Logins, Producers, Quiet, distinct_count, read_all

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from cluster import run
-from harness.nodes import spawn, until
+from tests.chaos.cluster import run
+from tests.harness.nodes import spawn, until
 
 MEGABYTES, OPERATIONS = 125, 3000
 SIZE_BYTES = 12 << 30
