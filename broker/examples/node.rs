@@ -11,6 +11,7 @@ use thalweg_broker::{Broker, BrokerConfig, ListenerConfig, Readiness};
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorSettings, MemStore};
 use thalweg_world::Clock;
 use thalweg_world::disk::RealDisk;
+use tokio::sync::watch;
 
 type AnyError = Box<dyn std::error::Error>;
 
@@ -58,7 +59,7 @@ async fn broker(dir: PathBuf, port: u16, properties: Properties, coordinator: &C
         listeners: vec![listener],
         properties,
     };
-    let broker = Broker::start(config, Arc::new(RealDisk), Clock::real())?;
+    let broker = Broker::start(config, Arc::new(RealDisk), Clock::real(), None, watch::channel(None).1)?;
     broker.ready().wait_for(Readiness::is_ready).await?;
     tracing::info!(address = ?broker.local_addrs(), "ready");
     tokio::signal::ctrl_c().await?;

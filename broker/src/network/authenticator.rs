@@ -1,5 +1,6 @@
 //! The authentication state that all logins on one secured listener share.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_security::sasl::SaslMechanism;
@@ -71,7 +72,7 @@ impl Authenticator {
         let own_max =
             connections::of_listener(&config.properties, listener, keys::MAX_CONNECTIONS).unwrap_or(usize::MAX);
         let pending_max = (own_max.min(connections_max / secured_count) / 2).clamp(PENDING_MIN, PENDING_MAX);
-        let pending = ConnectionLimits::new(pending_max, pending_max / 2);
+        let pending = ConnectionLimits::new(pending_max, pending_max / 2, BTreeMap::new());
         Ok(Some(Arc::new(Authenticator {
             users: ConfiguredUsers::new(&config.properties, listener, &settings.mechanisms),
             settings,

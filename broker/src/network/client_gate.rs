@@ -1,5 +1,6 @@
 //! Applies the limits on client connections to one listener.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -59,7 +60,11 @@ impl ClientGate {
             is_exempt,
             of_broker,
             total_max,
-            of_listener: ConnectionLimits::new(own(keys::MAX_CONNECTIONS).unwrap_or(usize::MAX), usize::MAX),
+            of_listener: ConnectionLimits::new(
+                own(keys::MAX_CONNECTIONS).unwrap_or(usize::MAX),
+                usize::MAX,
+                BTreeMap::new(),
+            ),
             listener_rate: own(keys::MAX_CONNECTION_CREATION_RATE).and_then(|rate| rate.try_into().ok()),
             authenticator,
         }

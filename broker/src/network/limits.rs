@@ -32,15 +32,7 @@ pub(super) struct Slot {
 }
 
 impl ConnectionLimits {
-    pub fn new(total_max: usize, per_address_max: usize) -> Arc<ConnectionLimits> {
-        ConnectionLimits::with_overrides(total_max, per_address_max, BTreeMap::new())
-    }
-
-    pub(crate) fn with_overrides(
-        total_max: usize,
-        per_address_max: usize,
-        overrides: BTreeMap<IpAddr, usize>,
-    ) -> Arc<ConnectionLimits> {
+    pub fn new(total_max: usize, per_address_max: usize, overrides: BTreeMap<IpAddr, usize>) -> Arc<ConnectionLimits> {
         let (open, rates) = Default::default();
         Arc::new(ConnectionLimits { total_max, per_address_max, overrides, open, rates })
     }
@@ -95,7 +87,7 @@ mod tests {
 
     #[test]
     fn a_connection_counts_until_it_ends() {
-        let limits = ConnectionLimits::new(3, 2);
+        let limits = ConnectionLimits::new(3, 2, BTreeMap::new());
         let admit = |last| limits.admit(Holder::Broker, address(last));
         let first = admit(1).unwrap();
         let _second = admit(1).unwrap();
@@ -109,7 +101,7 @@ mod tests {
 
     #[test]
     fn refusals_leave_nothing_behind() {
-        let limits = ConnectionLimits::new(10, 0);
+        let limits = ConnectionLimits::new(10, 0, BTreeMap::new());
         assert!(limits.admit(Holder::Broker, address(1)).is_err());
         assert_eq!(limits.open.lock().total, 0);
     }

@@ -1,5 +1,6 @@
 //! Recognizes the cluster's own connections on the inter-broker listener, and keeps room for them that clients cannot take.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,7 +51,7 @@ impl NodeGate {
             services: Arc::clone(services),
             login: services.node_tls().map(NodeLogin::new),
             is_secured,
-            limits: ConnectionLimits::new(connections_max, usize::MAX),
+            limits: ConnectionLimits::new(connections_max, usize::MAX, BTreeMap::new()),
             budget: ByteBudget::new(budget_bytes.max(BUDGET_BYTES_MIN)),
             silent: WaitingRoom::new(seat_count),
             handshakes: WaitingRoom::new(seat_count),

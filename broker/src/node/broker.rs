@@ -43,31 +43,12 @@ impl Broker {
     /// Binds the listeners and opens the existing log directories. Recovery, registration (without a time limit) and
     /// serving continue in the background. Must be called within a tokio runtime.
     ///
-    /// # Errors
-    /// See [`BrokerError`]; nothing is left running.
-    pub fn start(config: BrokerConfig, disk: Arc<dyn Disk>, clock: Clock) -> Result<Broker, BrokerError> {
-        Broker::start_with_tls(config, disk, clock, None)
-    }
-
-    /// [`Broker::start`] with a node identity for the connections to coordinators and other brokers.
-    ///
-    /// # Errors
-    /// As [`Broker::start`].
-    pub fn start_with_tls(
-        config: BrokerConfig,
-        disk: Arc<dyn Disk>,
-        clock: Clock,
-        tls: Option<Arc<NodeTls>>,
-    ) -> Result<Broker, BrokerError> {
-        Broker::start_in_cluster(config, disk, clock, tls, watch::channel(None).1)
-    }
-
-    /// [`Broker::start_with_tls`] for a node that learns its cluster id elsewhere. A broker with new directories waits for
+    /// `tls` is the node's identity for the connections to coordinators and other brokers. A broker with new directories waits for
     /// `cluster_id` and registers only there. If the sender is dropped without an id, it takes the first cluster that responds.
     ///
     /// # Errors
-    /// As [`Broker::start`].
-    pub fn start_in_cluster(
+    /// See [`BrokerError`]; nothing is left running.
+    pub fn start(
         mut config: BrokerConfig,
         disk: Arc<dyn Disk>,
         clock: Clock,
@@ -254,7 +235,7 @@ async fn run(
     tasks.spawn(stop.clone().run_until_cancelled_owned(super::load_report::run(Arc::clone(services))));
     tasks.spawn(stop.clone().run_until_cancelled_owned(super::size_report::run(Arc::clone(services))));
     let properties = &services.config.properties;
-    let limits = ConnectionLimits::with_overrides(
+    let limits = ConnectionLimits::new(
         properties.read(keys::MAX_CONNECTIONS),
         properties.read(keys::MAX_CONNECTIONS_PER_IP),
         security::connection_overrides(properties),

@@ -102,7 +102,7 @@ async fn a_coordinator_of_another_cluster_is_passed_over() {
     config.coordinators.insert(0, stranger.coordinator.local_addr().to_string());
     for (disk, topic) in [(disk, "first"), (SimDisk::new(), "second")] {
         let cluster_id = cluster.coordinator.cluster_id();
-        let broker = Broker::start_in_cluster(config.clone(), Arc::new(disk), Clock::real(), None, cluster_id).unwrap();
+        let broker = Broker::start(config.clone(), Arc::new(disk), Clock::real(), None, cluster_id).unwrap();
         is_ready(&broker).await;
         Client::connect(&broker).await.topic(topic).await;
         assert!(cluster.coordinator.shared().machine().state().topic(topic).is_some());

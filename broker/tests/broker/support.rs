@@ -25,6 +25,7 @@ use thalweg_world::Clock;
 use thalweg_world::disk::Disk;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 
 /// The coordinator outlives brokers, as its data would.
 pub struct Cluster {
@@ -100,7 +101,7 @@ impl Cluster {
         // Only the end of a process ends the blocking calls of cancelled tasks. Here they may still hold a stopped broker's lock.
         let deadline = std::time::Instant::now() + Duration::from_secs(60);
         loop {
-            match Broker::start(config.clone(), Arc::clone(&disk), clock.clone()) {
+            match Broker::start(config.clone(), Arc::clone(&disk), clock.clone(), None, watch::channel(None).1) {
                 Err(BrokerError::LogDir(LogDirError::InUse { .. })) if std::time::Instant::now() < deadline => {
                     std::thread::sleep(Duration::from_millis(10));
                 }

@@ -40,7 +40,7 @@ pub async fn open_store(config: &mut NodeConfig, stop: CancellationToken) -> Res
     Ok(ReopeningStore::new(Arc::new(store), open, stop))
 }
 
-/// As [`Broker::start_in_cluster`].
+/// As [`Broker::start`].
 pub async fn start_broker(
     config: BrokerConfig,
     clock: Clock,
@@ -49,13 +49,7 @@ pub async fn start_broker(
 ) -> Result<Broker> {
     config.log_dirs.iter().for_each(|dir| reserve::release_if_needed(dir));
     wait_for_space(async || {
-        Ok(Broker::start_in_cluster(
-            config.clone(),
-            Arc::new(RealDisk),
-            clock.clone(),
-            tls.clone(),
-            cluster_id.clone(),
-        )?)
+        Ok(Broker::start(config.clone(), Arc::new(RealDisk), clock.clone(), tls.clone(), cluster_id.clone())?)
     })
     .await
 }
