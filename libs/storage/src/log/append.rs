@@ -32,21 +32,14 @@ pub enum AppendOrigin {
     Client,
     /// The leader's log: the bytes are written unchanged (REPLICATION F3).
     Replica,
-}
-
-/// [`AppendOrigin`] plus `Link`. The public enum is released and cannot gain a variant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
-    Client,
-    Replica,
     /// Another cluster's log: only the leader epoch is replaced (REPLICATION K1).
     Link,
 }
 
-impl Origin {
+impl AppendOrigin {
     /// Whether the batches have their offsets already.
     pub fn is_copy(self) -> bool {
-        self != Origin::Client
+        self != AppendOrigin::Client
     }
 }
 
@@ -83,7 +76,7 @@ struct StagedBatch {
 }
 
 impl PartitionLog {
-    /// Appends one validated batch; see [`PartitionLog::append_many`].
+    /// Appends one validated batch; see [`PartitionLog::append_batches`].
     ///
     /// # Errors
     /// See [`AppendError`]; nothing was appended.
@@ -101,21 +94,10 @@ impl PartitionLog {
     ///
     /// [`AppendOrigin::Client`] stamps the base offset, `leader_epoch` and, with `LogAppendTime`, `now` into each header.
     /// Batches of [`AppendOrigin::Replica`] have these already. On return the kernel has the bytes and readers see them,
-    /// but they are not synced.
+    /// but they are not synced. A few batches need no allocation.
     ///
     /// A client's refused batch does not stop the later ones. A leader's does, because a copy must have no holes. After a
     /// write that failed for lack of space, the log is as before the write. Any other failed write stops it for good.
-    pub fn append_many(
-        &mut self,
-        batches: &[&[u8]],
-        now: Timestamp,
-        leader_epoch: LeaderEpoch,
-        origin: AppendOrigin,
-    ) -> Vec<Result<AppendInfo, AppendError>> {
-        self.append_batches(batches, now, leader_epoch, origin).into_vec()
-    }
-
-    /// As [`PartitionLog::append_many`], without an allocation for a few batches.
     pub fn append_batches(
         &mut self,
         batches: &[&[u8]],
@@ -123,17 +105,13 @@ impl PartitionLog {
         leader_epoch: LeaderEpoch,
         origin: AppendOrigin,
     ) -> AppendResults {
-        let origin = match origin {
-            AppendOrigin::Client => Origin::Client,
-            AppendOrigin::Replica => Origin::Replica,
-        };
-        let is_live = origin == Origin::Client && self.config.timestamp_type == TimestampType::CreateTime;
+        let is_live = origin == AppendOrigin::Client && self.config.timestamp_type == TimestampType::CreateTime;
         self.append_from(batches, now, leader_epoch, origin, BatchArrivals { late: &[], is_live })
     }
 
     /// Appends batches of [`AppendOrigin::Replica`] with the `late` ranges of their log, so that they keep their age.
     pub fn append_copied(&mut self, batches: &[&[u8]], now: Timestamp, late: &[LateRange]) -> AppendResults {
-        self.append_from(batches, now, LeaderEpoch::NONE, Origin::Replica, BatchArrivals { late, is_live: false })
+        self.append_from(batches, now, LeaderEpoch::NONE, AppendOrigin::Replica, BatchArrivals { late, is_live: false })
     }
 
     /// Appends verified batches of another cluster's log as [`AppendOrigin::Replica`] does, but with `leader_epoch` in place of their
@@ -145,7 +123,7 @@ impl PartitionLog {
         leader_epoch: LeaderEpoch,
         arrivals: BatchArrivals<'_>,
     ) -> Vec<Result<AppendInfo, AppendError>> {
-        self.append_from(batches, now, leader_epoch, Origin::Link, arrivals).into_vec()
+        self.append_from(batches, now, leader_epoch, AppendOrigin::Link, arrivals).into_vec()
     }
 
     fn append_from(
@@ -153,7 +131,7 @@ impl PartitionLog {
         batches: &[&[u8]],
         now: Timestamp,
         leader_epoch: LeaderEpoch,
-        origin: Origin,
+        origin: AppendOrigin,
         arrivals: BatchArrivals<'_>,
     ) -> AppendResults {
         let mut results = AppendResults::with_capacity(batches.len());
@@ -177,7 +155,7 @@ impl PartitionLog {
 
             let result = self.stage(batches, number, &mut staged, &mut results, now, leader_epoch, origin);
             has_hole = origin.is_copy() && result.is_err();
-            is_refused = origin == Origin::Client && matches!(result, Err(AppendError::DiskFull { .. }));
+            is_refused = origin == AppendOrigin::Client && matches!(result, Err(AppendError::DiskFull { .. }));
             results.push(result);
         }
 
@@ -195,13 +173,13 @@ impl PartitionLog {
         results: &mut [Result<AppendInfo, AppendError>],
         now: Timestamp,
         leader_epoch: LeaderEpoch,
-        origin: Origin,
+        origin: AppendOrigin,
     ) -> Result<AppendInfo, AppendError> {
         let header = self.validate(batches[number], leader_epoch, origin)?;
         self.change(PartitionLog::finish_rollback).map_err(|error| self.dir.append_error(&error))?;
         let header = match origin {
-            Origin::Client => BatchHeader { base_offset: self.active.next_offset, leader_epoch, ..header },
-            Origin::Replica | Origin::Link => header,
+            AppendOrigin::Client => BatchHeader { base_offset: self.active.next_offset, leader_epoch, ..header },
+            AppendOrigin::Replica | AppendOrigin::Link => header,
         };
 
         let marker = if header.is_control() && header.size_bytes() <= CONTROL_BATCH_MAX {
@@ -210,7 +188,7 @@ impl PartitionLog {
             None
         };
         let mut produced = produced(&header, marker);
-        if origin == Origin::Client
+        if origin == AppendOrigin::Client
             && let Verdict::Duplicate(stored) = self.producers.check(&produced)?
         {
             let (base_offset, last_offset) = (stored.base_offset(), stored.last_offset);
@@ -229,7 +207,7 @@ impl PartitionLog {
             self.change(PartitionLog::mark_gaps).map_err(|error| self.dir.append_error(&error))?;
         }
 
-        let arrival = self.late_arrival(&header, staged.arrivals, origin == Origin::Replica, now);
+        let arrival = self.late_arrival(&header, staged.arrivals, origin == AppendOrigin::Replica, now);
         if arrival.is_some() {
             self.change(PartitionLog::create_late_file).map_err(|error| self.dir.append_error(&error))?;
         }
@@ -249,9 +227,9 @@ impl PartitionLog {
 
         let mut log_append_time = Timestamp::NONE;
         let mut stamped = None;
-        if origin != Origin::Replica {
+        if origin != AppendOrigin::Replica {
             let bytes = stamped.insert(batch::stamped(batches[number], header.base_offset, leader_epoch));
-            if origin == Origin::Client && self.config.timestamp_type == TimestampType::LogAppendTime {
+            if origin == AppendOrigin::Client && self.config.timestamp_type == TimestampType::LogAppendTime {
                 let records = &batches[number][BATCH_HEADER_BYTES..];
                 batch::set_max_timestamp(bytes, records, TimestampType::LogAppendTime, now);
                 (produced.max_timestamp, log_append_time) = (now, now);
@@ -273,13 +251,18 @@ impl PartitionLog {
     }
 
     /// The checks that need only the batch and the log's end.
-    fn validate(&self, batch: &[u8], leader_epoch: LeaderEpoch, origin: Origin) -> Result<BatchHeader, AppendError> {
+    fn validate(
+        &self,
+        batch: &[u8],
+        leader_epoch: LeaderEpoch,
+        origin: AppendOrigin,
+    ) -> Result<BatchHeader, AppendError> {
         if self.dir.is_offline() {
             return Err(AppendError::LogDirOffline);
         }
 
         let mut header = BatchHeader::read(batch).map_err(|error| AppendError::Malformed(error.to_string()))?;
-        if origin == Origin::Link {
+        if origin == AppendOrigin::Link {
             header.leader_epoch = leader_epoch;
         }
         if header.size_bytes() != batch.len() || header.last_offset_delta < 0 {
@@ -287,7 +270,7 @@ impl PartitionLog {
         }
 
         // `segment.bytes` may have been larger when the leader wrote the batch.
-        if origin == Origin::Client && header.size_bytes() > self.config.segment_bytes as usize {
+        if origin == AppendOrigin::Client && header.size_bytes() > self.config.segment_bytes as usize {
             let (batch_bytes, segment_bytes) = (batch.len(), self.config.segment_bytes);
             return Err(AppendError::BatchTooLarge { batch_bytes, segment_bytes });
         }
@@ -310,7 +293,7 @@ impl PartitionLog {
         batches: &[&[u8]],
         staged: &mut Staged<'_>,
         results: &mut [Result<AppendInfo, AppendError>],
-        origin: Origin,
+        origin: AppendOrigin,
     ) -> Result<(), AppendError> {
         let Some(before) = staged.before.take() else { return Ok(()) };
         let written = self.try_write(batches, staged).map_err(|cause| self.dir.log_error("a write", cause));
@@ -323,7 +306,7 @@ impl PartitionLog {
             }
             if error.shortage().is_some() {
                 self.roll_back(before);
-                if origin == Origin::Replica {
+                if origin == AppendOrigin::Replica {
                     self.forget_empty_epochs();
                 }
             }

@@ -9,7 +9,7 @@ use tracing::debug;
 
 use super::PartitionLog;
 use super::active::ActiveSegment;
-use super::append::Origin;
+use super::append::AppendOrigin;
 use crate::error::AppendError;
 use crate::index::builder::IndexBuilder;
 use crate::index::entry_file::EntryFile;
@@ -37,7 +37,13 @@ impl PartitionLog {
     }
 
     /// `dated`: the time that the batch's age counts from.
-    pub(super) fn must_roll(&self, header: &BatchHeader, dated: Timestamp, now: Timestamp, origin: Origin) -> bool {
+    pub(super) fn must_roll(
+        &self,
+        header: &BatchHeader,
+        dated: Timestamp,
+        now: Timestamp,
+        origin: AppendOrigin,
+    ) -> bool {
         self.active.is_full_for(header.size_bytes(), header.last_offset(), &self.config)
             || self.active.is_due(now, &self.config)
             || (origin.is_copy() && self.active.is_outdated_by(dated, now, &self.config))

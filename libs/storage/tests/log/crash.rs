@@ -363,7 +363,7 @@ impl Workload {
         let epoch = log.latest_epoch().unwrap();
         let mut next = log.log_end_offset();
         let slices: Vec<&[u8]> = batches.iter().map(Vec::as_slice).collect();
-        let results = log.append_many(&slices, Timestamp(1000), epoch, AppendOrigin::Client);
+        let results = log.append_batches(&slices, Timestamp(1000), epoch, AppendOrigin::Client);
         // Answered or not, each may have reached the disk.
         let place = |batch: &&[u8]| {
             let base_offset = next;

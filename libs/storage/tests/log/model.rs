@@ -124,7 +124,7 @@ impl Run {
     fn append(&mut self, batches: Vec<Vec<u8>>) {
         let (now, epoch) = (Timestamp(self.model.now), LeaderEpoch(self.model.epoch));
         let slices: Vec<&[u8]> = batches.iter().map(Vec::as_slice).collect();
-        let results = self.log().append_many(&slices, now, epoch, AppendOrigin::Client);
+        let results = self.log().append_batches(&slices, now, epoch, AppendOrigin::Client);
         for (result, bytes) in results.into_iter().zip(&batches) {
             let info = result.unwrap();
             assert!(!info.duplicate && info.base_offset.0 == self.model.end);

@@ -32,7 +32,7 @@ fn a_drain_of_many_is_answered_one_by_one() {
     let (_disk, _dir, mut log) = new_log(small_config());
     let batches = [idempotent(1, 0, 0, 2), idempotent(1, 0, 5, 1), idempotent(1, 0, 0, 2), idempotent(1, 0, 2, 1)];
     let results =
-        log.append_many(&batches.each_ref().map(Vec::as_slice), Timestamp(5), LeaderEpoch(0), AppendOrigin::Client);
+        log.append_batches(&batches.each_ref().map(Vec::as_slice), Timestamp(5), LeaderEpoch(0), AppendOrigin::Client);
     assert_eq!(results[0].as_ref().unwrap().base_offset, Offset(0));
     assert!(matches!(results[1], Err(AppendError::Producer(_))));
     let repeat = results[2].as_ref().unwrap();
@@ -494,7 +494,7 @@ fn behind_a_batch_that_a_copy_cannot_take_nothing_is_taken() {
     let mut batches: Vec<&[u8]> = thalweg_wire::batch::Batches::new(&bytes).map(|found| found.unwrap().1).collect();
     batches[1] = &batches[1][..batches[1].len() - 1];
     let (_disk, _dir, mut follower) = new_log(LogConfig::default());
-    let results = follower.append_many(&batches, Timestamp(1), LeaderEpoch(0), AppendOrigin::Replica);
+    let results = follower.append_batches(&batches, Timestamp(1), LeaderEpoch(0), AppendOrigin::Replica);
     assert!(results[0].is_ok());
     assert!(matches!(results[1], Err(AppendError::Malformed(_))));
     assert!(matches!(results[2], Err(AppendError::OffsetOutOfOrder { log_end_offset: Offset(1), .. })));

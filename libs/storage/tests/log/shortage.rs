@@ -40,7 +40,7 @@ fn workload(disk: &SimDisk, dir: &LogDir) -> bool {
         let (one, two) = (idempotent(7, 0, first * 2, 2), idempotent(7, 0, first * 2 + 2, 2));
         let offsets = [first * 2, first * 2, first * 2 + 2].map(|offset| Offset(offset.into()));
         retries.until_ok(|| {
-            let results = log.append_many(&[&one, &one, &two], Timestamp(1000), epoch, AppendOrigin::Client);
+            let results = log.append_batches(&[&one, &one, &two], Timestamp(1000), epoch, AppendOrigin::Client);
             for (result, offset) in results.iter().zip(offsets) {
                 match result {
                     Ok(info) => assert!(info.base_offset == offset && info.last_offset < log.view().log_end_offset()),

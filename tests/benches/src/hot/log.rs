@@ -57,7 +57,7 @@ fn append_one(log: &mut PartitionLog, sequence: i32) -> Result<()> {
     let builder = RecordBatchBuilder::new(Compression::None);
     let mut builder = builder.producer(ProducerId(1), ProducerEpoch(0), sequence);
     builder.append(Timestamp(1), None, Some(&[b'x'; 200]), &[]);
-    let results = log.append_many(&[&builder.build()?], Timestamp(1), LeaderEpoch(0), AppendOrigin::Client);
+    let results = log.append_batches(&[&builder.build()?], Timestamp(1), LeaderEpoch(0), AppendOrigin::Client);
     for result in results {
         result?;
     }

@@ -114,7 +114,7 @@ impl Replica {
     pub fn fetch(&mut self, leader: &ReadView, max_bytes: usize) -> bool {
         let bytes = leader.read(self.log.log_end_offset(), Offset::MAX, max_bytes, true).unwrap().read().unwrap();
         let batches: Vec<&[u8]> = Batches::new(&bytes).map(|batch| batch.unwrap().1).collect();
-        for result in self.log.append_many(&batches, Timestamp(1000), LeaderEpoch::NONE, AppendOrigin::Replica) {
+        for result in self.log.append_batches(&batches, Timestamp(1000), LeaderEpoch::NONE, AppendOrigin::Replica) {
             result.unwrap();
         }
         self.log.advance_high_watermark(Offset::MAX);
