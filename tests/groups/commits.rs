@@ -7,7 +7,7 @@ use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
 use kafka_protocol::messages::{
-    ApiVersionsRequest, LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest,
+    LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest,
 };
 use thalweg_tests::calls::{create_topic, delete_topic, group_id, metadata, produce_request, text, topic_name};
 use thalweg_tests::group::{Join, Member, joined_by, stable_group};
@@ -216,9 +216,6 @@ fn only_members_commit_to_a_group_that_has_some() {
     let elsewhere = Commit { group: &unique("g"), ..own.clone() };
     assert_eq!(elsewhere.call(&mut conn), ErrorCode::IllegalGeneration.code(), "no such group, but a generation");
     assert_eq!(Commit { version: 9, ..elsewhere }.call(&mut conn), ErrorCode::GroupIdNotFound.code());
-    let hello = ApiVersionsRequest::default().with_client_software_name(text("thalweg"));
-    assert_eq!(conn.call(3, &hello.with_client_software_version(text("0.3.0"))).error_code, 0);
-    assert_eq!(Commit { version: 9, ..elsewhere }.call(&mut conn), ErrorCode::IllegalGeneration.code(), "our client");
     leave(&mut conn, &member);
     assert_eq!(Commit { generation: 1, ..own }.call(&mut conn), unknown, "the member is gone");
     assert_eq!(Commit::simple(&group, &topic, 8).call(&mut conn), 0);

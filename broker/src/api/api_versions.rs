@@ -121,11 +121,7 @@ fn served(software: &str) -> Vec<ApiVersion> {
         .map(|(key, versions)| ApiVersion {
             api_key: key.code(),
             min_version: *versions.start(),
-            max_version: match key {
-                // The client of release 0.1.0 would name topics by id even with acks 0, and not notice a recreated topic.
-                Api::Produce if software == OUR_CLIENT => 12,
-                _ => *versions.end(),
-            },
+            max_version: *versions.end(),
         })
         .collect()
 }
@@ -206,11 +202,6 @@ mod tests {
             let features = with_features(ApiVersionsResponse::default(), level).finalized_features;
             assert_eq!((apis.count(), features.len()), expected);
         }
-    }
-
-    #[test]
-    fn our_client_is_not_offered_produce_by_topic_id() {
-        assert_eq!([OUR_CLIENT, "kgo"].map(|software| served(software)[0].max_version), [12, 13]);
     }
 
     #[test]

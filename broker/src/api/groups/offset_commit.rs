@@ -32,7 +32,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetCom
         };
         let codes = match result {
             Ok(result) if result.errors.len() == count => {
-                result.errors.iter().map(|error| for_client(services, cx, kafka_code(Some(error)))).collect()
+                result.errors.iter().map(|error| kafka_code(Some(error))).collect()
             }
             Ok(_) => vec![ErrorCode::UnknownServerError; count],
             Err(code) => vec![code; count],
@@ -94,12 +94,6 @@ fn forwarded(request: OffsetCommitRequest, outline: &[OffsetCommitResponseTopic]
 fn fill(topics: &mut [OffsetCommitResponseTopic], codes: Vec<ErrorCode>) {
     let open = topics.iter_mut().flat_map(|topic| &mut topic.partitions).filter(|partition| partition.error_code == 0);
     open.zip(codes).for_each(|(partition, code)| partition.error_code = code.code());
-}
-
-/// Up to release 0.3.0, our client does not join again after error 69, and programs that use it expect 22.
-fn for_client(services: &Services, cx: &RequestContext, code: ErrorCode) -> ErrorCode {
-    let is_replaced = code == ErrorCode::GroupIdNotFound && services.own_clients.contains(&cx.connection);
-    if is_replaced { ErrorCode::IllegalGeneration } else { code }
 }
 
 #[cfg(test)]
