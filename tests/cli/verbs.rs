@@ -182,7 +182,7 @@ fn groups_and_offsets_are_deleted_when_nobody_uses_them() {
 fn the_cluster_and_its_brokers_describe_themselves() {
     let Some((_node, cli)) = node_with(5) else { return };
     let info = cli.json("cluster info");
-    assert_eq!((&info["topics"], &info["partitions"], &info["controller"]), (&json!(1), &json!(2), &json!(1)));
+    assert_eq!((&info["topics"], &info["partitions"]), (&json!(1), &json!(2)));
     assert_eq!(cli.json("cluster health")["healthy"], true);
     let broker = cli.json("broker describe 1")[0].clone();
     assert_eq!((&broker["leaders"], &broker["replicas"], &broker["out_of_sync"]), (&json!(2), &json!(2), &json!(0)));

@@ -8,7 +8,6 @@ use crate::failure::Failure;
 
 pub struct BrokerDetails {
     pub broker: BrokerInfo,
-    is_controller: bool,
     pub leader_count: usize,
     pub replica_count: usize,
     pub out_of_sync_count: usize,
@@ -26,7 +25,6 @@ impl BrokerDetails {
             cluster.topics.values().flat_map(|topic| &topic.partitions).filter(|partition| holds(partition)).count()
         };
         BrokerDetails {
-            is_controller: cluster.controller == Some(node),
             leader_count: count(&|partition| partition.leader == Some(node)),
             replica_count: count(&|partition| partition.replicas.contains(&node)),
             out_of_sync_count: count(&|partition| partition.replicas.contains(&node) && !partition.isr.contains(&node)),
@@ -41,7 +39,6 @@ impl BrokerDetails {
             host: &self.broker.host,
             port: self.broker.port,
             rack: self.broker.rack.as_deref(),
-            controller: self.is_controller,
             leaders: self.leader_count,
             replicas: self.replica_count,
             out_of_sync: self.out_of_sync_count,
@@ -56,7 +53,6 @@ pub struct BrokerView<'a> {
     pub host: &'a str,
     pub port: u16,
     pub rack: Option<&'a str>,
-    pub controller: bool,
     pub leaders: usize,
     pub replicas: usize,
     pub out_of_sync: usize,

@@ -32,12 +32,11 @@ impl Info {
             print_value(
                 self.output.format,
                 &json!({
-                                    "cluster_id": cluster.cluster_id,
-                                    "controller": cluster.controller.map(|node| node.0),
-                                    "brokers": cluster.brokers.values().map(broker).collect::<Vec<_>>(),
-                                    "topics": topic_count,
-                                    "partitions": partition_count,
-                                    "groups": group_count,
+                    "cluster_id": cluster.cluster_id,
+                    "brokers": cluster.brokers.values().map(broker).collect::<Vec<_>>(),
+                    "topics": topic_count,
+                    "partitions": partition_count,
+                    "groups": group_count,
                 }),
             )?;
             return gaps.check(NOT_READ);
