@@ -4,7 +4,6 @@
 //! `planner` computes replica moves. These three do no I/O; `shell` connects them to Raft, gRPC and the `store`.
 
 mod assignor;
-mod compat;
 pub mod error;
 pub mod metrics;
 pub mod planner;

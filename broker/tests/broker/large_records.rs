@@ -24,7 +24,7 @@ async fn a_broker_serves_although_a_stored_value_exceeds_64_mib() {
         value: Some("0:1,".repeat(65 << 18)),
     };
     let (store, mut stored) = (Arc::new(MemStore::new()), Batch::default());
-    let ops = keys::ops(&Record { kind: Some(Kind::Config(config)) }).unwrap();
+    let ops = keys::store_ops(&Record { kind: Some(Kind::Config(config)) }, thalweg_proto::SERVING_LEVEL_MIN).unwrap();
     stored.ops.extend(ops.into_iter().map(|op| (Space::StateA, op)));
     store.write(stored).unwrap();
     let config = CoordinatorConfig { listen: ([127, 0, 0, 1], 0).into(), ..Default::default() };

@@ -13,7 +13,6 @@
 
 pub(crate) mod automatic;
 mod cluster;
-mod compat;
 pub mod coordinators;
 mod cost;
 mod counts;
@@ -30,7 +29,6 @@ mod successors;
 mod weights;
 
 pub use cluster::{Broker, Cluster, Flow, Partition};
-pub use compat::{BrokerPicture, PartitionPicture, Picture, plan};
 use cost::Measure;
 use counts::Scope;
 use draft::Draft;

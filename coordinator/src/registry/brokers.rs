@@ -17,7 +17,6 @@ use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{BrokerRecord, LogDir, RegisterBrokerRequest, RegisterBrokerResponse};
 
-pub use super::compat::brokers::{begin_shutdown, fence, register, unfence};
 use super::context::Context;
 use super::election::{Partition, Rules, without};
 use super::outcome::Outcome;

@@ -12,7 +12,6 @@ use thalweg_proto::v1::config_change::Op;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::{AlterConfigs, AlteredConfig, ConfigChange, ConfigRecord, ConfigResource, KafkaError};
 
-pub use super::compat::configs::{alter, missing_common};
 use super::context::Context;
 use super::durability::{self, DURABILITY};
 use super::min_isr::{self, MIN_ISR};

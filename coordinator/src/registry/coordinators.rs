@@ -9,7 +9,6 @@ use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{CoordinatorRecord, OfferCoordinator};
 
-pub use super::compat::coordinators::{admit, offer, retire};
 use super::outcome::Outcome;
 use super::state::State;
 use super::{error, refusals};

@@ -16,7 +16,6 @@ use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::{BrokerRecord, MarkSynced};
 
-pub use super::compat::durability::{consequences, mark_synced};
 use super::configs::Changed;
 use super::context::Context;
 use super::outcome::Outcome;

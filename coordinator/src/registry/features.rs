@@ -8,7 +8,6 @@ use thalweg_proto::v1::{
     BrokerRecord, ClusterRecord, FeatureRecord, InitCluster, Levels, LinkChange, RaiseLevel, RegisterBrokerRequest,
 };
 
-pub use super::compat::features::{first_command, founding, init, is_first, level_of};
 use super::context::Context;
 use super::error;
 use super::outcome::Outcome;

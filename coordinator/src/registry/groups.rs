@@ -10,7 +10,6 @@ use thalweg_proto::v1::{
     GroupMember, GroupRecord, GroupRemoved, KafkaError, ReplaceMember, SaveAssignment, SaveGeneration,
 };
 
-pub use super::compat::groups::{delete, group_record, removed, replace_member, save_assignment, save_generation};
 use super::context::Context;
 use super::outcome::Outcome;
 use super::state::State;

@@ -17,7 +17,6 @@ use thalweg_proto::v1::BrokerRecord;
 use thalweg_proto::v1::{AlterIsrRequest, AlterIsrResponse, IsrMember, KafkaError, PartitionIsr, PartitionIsrResult};
 
 use super::brokers::rules;
-pub use super::compat::isr::alter;
 use super::context::Context;
 use super::election::{ChangeError, Partition, Rules, Succession, without};
 use super::outcome::Outcome;

@@ -5,7 +5,6 @@ use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::schema_entry;
 use thalweg_proto::v1::streams_record::Part;
 
-pub use super::compat::keys::{ops, ops_of};
 use super::pauses::table::is_removal;
 use super::state::ReplayError;
 

@@ -8,7 +8,6 @@ use thalweg_proto::v1::elect_leaders_request::Election;
 use thalweg_proto::v1::{ElectLeadersRequest, ElectedPartition, KafkaError};
 
 use super::brokers::rules;
-pub use super::compat::leaders::elect;
 use super::context::Context;
 use super::election::Partition;
 use super::outcome::Outcome;

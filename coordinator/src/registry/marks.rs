@@ -5,7 +5,6 @@ use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{BrokerRecord, BrokerRemoved, MarkBroker, UnregisterBroker};
 
-pub use super::compat::marks::{mark, unregister};
 use super::outcome::Outcome;
 use super::state::State;
 use super::{error, features, resources, slow, tokens};

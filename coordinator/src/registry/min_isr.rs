@@ -14,7 +14,6 @@ use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::{KafkaError, NewTopic};
 
-pub use super::compat::min_isr::consequences;
 use super::configs::Changed;
 use super::context::Context;
 use super::election::Rules;

@@ -7,7 +7,6 @@
 pub(crate) mod admission;
 pub(crate) mod adoption;
 pub mod brokers;
-mod compat;
 pub mod configs;
 pub(crate) mod consumers;
 pub mod context;
@@ -71,7 +70,6 @@ use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::metadata::{Command, Record};
 use thalweg_proto::v1::KafkaError;
 
-pub use self::compat::{Outcome, decide};
 pub use self::dispatch::decide_command;
 use context::Context;
 use hash::StateHash;

@@ -8,7 +8,6 @@ use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::TakeOffline;
 
 use super::brokers::{changed, rules};
-pub use super::compat::offline::take;
 use super::context::Context;
 use super::election::without;
 use super::outcome::Outcome;

@@ -11,7 +11,6 @@ use thalweg_proto::v1::{
     GroupCommitResult, GroupRecord, KafkaError, OffsetRecord, OffsetRemoved,
 };
 
-pub use super::compat::offsets::{commit, delete, expire, removals};
 use super::context::Context;
 use super::groups::{find_member, group_removal, record_of_group};
 use super::outcome::Outcome;

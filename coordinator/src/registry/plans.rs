@@ -13,7 +13,6 @@ use thalweg_proto::v1::{AutomaticPlan, StartAutomaticPlan};
 use thalweg_proto::v1::{EndPlan, KafkaError, PlanRecord, PlanRemoved, PlanStep, Reassignment, StartPlan};
 use thalweg_proto::{AUTO_REBALANCE_KEY, LEVEL_OF_AUTO_REBALANCE};
 
-pub use super::compat::plans::{end, start};
 use super::context::Context;
 use super::election::Partition;
 use super::leaders;

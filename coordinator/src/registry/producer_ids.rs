@@ -7,7 +7,6 @@ use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{AllocateProducerIds, AllocateProducerIdsResponse, KafkaError, ProducerIdsRecord};
 use thalweg_proto::{LEVEL_OF_OWN_PRODUCER_IDS, OWN_PRODUCER_ID_MIN};
 
-pub use super::compat::producer_ids::allocate;
 use super::outcome::Outcome;
 use super::state::State;
 use super::{error, ok};

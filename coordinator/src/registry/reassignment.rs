@@ -13,7 +13,6 @@ use thalweg_model::{ErrorCode, NodeId, TopicId, mutant};
 use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::{AlterReassignmentsRequest, KafkaError, ReassignedPartition, Reassignment};
 
-pub use super::compat::reassignment::alter;
 use super::context::Context;
 use super::election::{Partition, Rules, Succession, apart};
 use super::outcome::Outcome;

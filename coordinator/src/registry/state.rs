@@ -27,7 +27,6 @@ use self::partitions::PartitionTable;
 pub use self::records::is_for_brokers;
 use self::subscribers::Subscribers;
 use self::topics::TopicTable;
-pub use super::compat::state::{is_fed, partition_record};
 use super::consumers::ConsumerGroups;
 use super::deleted_topics::DeletedTopics;
 use super::election::Partition;
@@ -398,7 +397,7 @@ pub fn id_bytes(id: TopicId) -> Bytes {
 }
 
 /// One partition's record as of now.
-pub(crate) fn record_of_partition(topic: TopicId, index: i32, partition: &Partition) -> Record {
+pub fn record_of_partition(topic: TopicId, index: i32, partition: &Partition) -> Record {
     let record: PartitionRecord = partition.to_record(&topic.0, index);
     Record { kind: Some(Kind::Partition(record)) }
 }

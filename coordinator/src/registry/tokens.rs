@@ -11,7 +11,6 @@ use thalweg_proto::metadata::Record;
 use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::{AdmitNode, CreateToken, NodeIdsRecord, RevokeToken, TokenRecord, TokenRemoved};
 
-pub use super::compat::tokens::{admit, create, revoke};
 use super::context::Context;
 use super::error;
 use super::outcome::Outcome;

@@ -16,7 +16,6 @@ use thalweg_proto::v1::{
 };
 
 use self::candidates::Candidates;
-pub use super::compat::topics::{create, delete, grow};
 use super::context::{Context, Seed};
 use super::deleted_topics::first_leader_epoch;
 use super::election::Partition;

@@ -5,7 +5,6 @@
 
 mod brokers;
 mod commits;
-mod compat;
 mod consumer;
 mod diagnosis;
 mod disconnects;
@@ -46,7 +45,6 @@ use std::collections::BTreeMap;
 use thalweg_model::{MonoTime, NodeId, Timestamp};
 use thalweg_proto::v1;
 
-pub use self::compat::{Call, Effect, Event, Reply, command};
 pub(crate) use self::diagnosis::Diagnoses;
 pub(crate) use self::listing::LiveGroups;
 use crate::registry::Machine;

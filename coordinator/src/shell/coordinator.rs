@@ -207,10 +207,14 @@ impl Coordinator {
         let metrics = Arc::new(CoordinatorMetrics::default());
         let stop = CancellationToken::new();
         let settings = config.settings;
-        let applied = std::future::ready(Some(Arc::clone(&shared)));
         let file_min_isr = settings.default_min_isr;
-        let (batcher, batching) =
-            Batcher::start(raft.clone(), applied, clock.clone(), file_min_isr.unwrap_or(1), Arc::clone(&metrics));
+        let (batcher, batching) = Batcher::start(
+            raft.clone(),
+            Arc::clone(&shared),
+            clock.clone(),
+            file_min_isr.unwrap_or(1),
+            Arc::clone(&metrics),
+        );
         let members = Members {
             me: Arc::clone(&me),
             raft: raft.clone(),

@@ -7,7 +7,5 @@ pub mod coordinator;
 pub(crate) mod grpc;
 pub mod leader;
 pub(crate) mod membership;
-pub(crate) mod raft;
+pub mod raft;
 pub mod restore;
-
-pub use crate::compat::*;

@@ -1,31 +1,30 @@
-//! What every plan must be, whatever the cluster. These use the released input, in which all partitions are one topic.
+//! What every plan must be, whatever the cluster. All partitions belong to one topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
-use thalweg_coordinator::planner::{BrokerPicture, Goals, PartitionPicture, Picture, Plan, Reason, plan};
+use thalweg_coordinator::planner::{Broker, Cluster, Flow, Goals, Partition, Plan, Reason, compute};
 use thalweg_model::NodeId;
 
 /// A cluster of up to these many brokers and partitions: as many of up to 10 partitions as of 100 to 1,000.
-fn picture_of_any_size(brokers: usize, partitions: usize) -> impl Strategy<Value = Picture> {
+fn cluster_of_any_size(brokers: usize, partitions: usize) -> impl Strategy<Value = Cluster> {
     let size = move |share: f64| (partitions as f64).powf(share) as usize;
-    (0.0..1.0f64).prop_flat_map(move |share| picture(brokers, size(share)))
+    (0.0..1.0f64).prop_flat_map(move |share| cluster(brokers, size(share)))
 }
 
 /// A cluster of up to these many brokers and partitions, evenly filled or not, with or without racks, some brokers closed or
 /// leaving.
-fn picture(brokers: usize, partitions: usize) -> impl Strategy<Value = Picture> {
+fn cluster(brokers: usize, partitions: usize) -> impl Strategy<Value = Cluster> {
     let broker = (0..4usize, 0..20u8);
     let partition = (any::<u64>(), 1..5usize, 0..3usize, 0..24u32, 0..40u8);
     (prop::collection::vec(broker, 1..=brokers), prop::collection::vec(partition, 0..=partitions), 0..3u8, 1..=brokers)
         .prop_map(|(brokers, partitions, rack_kind, filled)| {
-            let brokers: Vec<BrokerPicture> = (1..)
+            let brokers: Vec<Broker> = (1..)
                 .zip(brokers)
-                .map(|(id, (rack, fate))| BrokerPicture {
-                    id: NodeId(id),
-                    rack: (rack_kind > 0).then(|| format!("rack-{rack}")),
+                .map(|(id, (rack, fate))| Broker {
                     is_open: fate > 2,
                     is_leaving: fate == 0,
+                    ..Broker::new(NodeId(id), (rack_kind > 0).then(|| format!("rack-{rack}")))
                 })
                 .collect();
             let filled = filled.min(brokers.len());
@@ -38,16 +37,19 @@ fn picture(brokers: usize, partitions: usize) -> impl Strategy<Value = Picture> 
                 let mut seen = BTreeSet::new();
                 ids.retain(|id| seen.insert(*id));
                 ids.truncate(count);
-                PartitionPicture {
+                Partition {
                     factor: ids.len() + missing / 2,
-                    replicas: ids,
-                    bytes: 1u64 << size,
-                    bytes_per_second: seed % 1_000_000,
                     is_busy: fate == 0,
+                    ..sized(ids, 1u64 << size, seed % 1_000_000)
                 }
             });
-            Picture { partitions: partitions.collect(), brokers }
+            Cluster { partitions: partitions.collect(), brokers, ..Cluster::default() }
         })
+}
+
+fn sized(replicas: Vec<NodeId>, bytes: u64, bytes_in: u64) -> Partition {
+    let traffic = Flow { bytes_in, bytes_out: 0 };
+    Partition { topic: 0, factor: replicas.len(), replicas, bytes, copied_bytes: bytes, traffic, is_busy: false }
 }
 
 fn goals() -> impl Strategy<Value = Goals> {
@@ -56,17 +58,17 @@ fn goals() -> impl Strategy<Value = Goals> {
 }
 
 /// The cluster once the plan is carried out.
-fn after(picture: &Picture, plan: &Plan) -> Picture {
-    let mut after = picture.clone();
+fn after(cluster: &Cluster, plan: &Plan) -> Cluster {
+    let mut after = cluster.clone();
     plan.moves.iter().for_each(|one| after.partitions[one.partition].replicas.clone_from(&one.to));
     after
 }
 
-struct Brokers<'a>(BTreeMap<NodeId, &'a BrokerPicture>);
+struct Brokers<'a>(BTreeMap<NodeId, &'a Broker>);
 
 impl Brokers<'_> {
-    fn of(picture: &Picture) -> Brokers<'_> {
-        Brokers(picture.brokers.iter().map(|broker| (broker.id, broker)).collect())
+    fn of(cluster: &Cluster) -> Brokers<'_> {
+        Brokers(cluster.brokers.iter().map(|broker| (broker.id, broker)).collect())
     }
 
     fn is_open(&self, id: NodeId) -> bool {
@@ -82,9 +84,9 @@ impl Brokers<'_> {
     }
 }
 
-fn counts(picture: &Picture, of: impl Fn(&PartitionPicture) -> Vec<NodeId>) -> BTreeMap<NodeId, usize> {
-    let mut counts: BTreeMap<NodeId, usize> = picture.brokers.iter().map(|broker| (broker.id, 0)).collect();
-    picture.partitions.iter().flat_map(of).for_each(|id| *counts.entry(id).or_default() += 1);
+fn counts(cluster: &Cluster, of: impl Fn(&Partition) -> Vec<NodeId>) -> BTreeMap<NodeId, usize> {
+    let mut counts: BTreeMap<NodeId, usize> = cluster.brokers.iter().map(|broker| (broker.id, 0)).collect();
+    cluster.partitions.iter().flat_map(of).for_each(|id| *counts.entry(id).or_default() += 1);
     counts
 }
 
@@ -95,15 +97,15 @@ fn spread(counts: &BTreeMap<NodeId, usize>, of: &[NodeId]) -> usize {
 
 /// Goal: no plan loses replicas or racks, names a wrong broker, leaves a leaving broker something without saying so, or goes on
 /// for ever changing its mind.
-fn check(picture: &Picture, goals: Goals) -> Result<(), TestCaseError> {
-    let brokers = Brokers::of(picture);
-    let made = plan(picture, goals);
-    prop_assert_eq!(&made, &plan(picture, goals), "equal pictures give equal plans");
-    let after = after(picture, &made);
+fn check(cluster: &Cluster, goals: Goals) -> Result<(), TestCaseError> {
+    let brokers = Brokers::of(cluster);
+    let made = compute(cluster, goals);
+    prop_assert_eq!(&made, &compute(cluster, goals), "equal clusters give equal plans");
+    let after = after(cluster, &made);
     let stuck: BTreeMap<usize, Option<NodeId>> = made.stuck.iter().map(|one| (one.partition, one.broker)).collect();
     prop_assert!(made.moves.windows(2).all(|pair| pair[0].partition < pair[1].partition));
     for one in &made.moves {
-        let before = &picture.partitions[one.partition];
+        let before = &cluster.partitions[one.partition];
         prop_assert!(!before.is_busy && one.from == before.replicas && one.to != one.from);
         prop_assert!(one.newcomers().all(|id| brokers.is_open(id)), "{one:?}");
         if !goals.racks && !goals.replicas && !goals.bytes && !goals.traffic && !goals.leaders {
@@ -111,7 +113,7 @@ fn check(picture: &Picture, goals: Goals) -> Result<(), TestCaseError> {
         }
     }
     let open = brokers.open();
-    for (index, (before, now)) in picture.partitions.iter().zip(&after.partitions).enumerate() {
+    for (index, (before, now)) in cluster.partitions.iter().zip(&after.partitions).enumerate() {
         let distinct: BTreeSet<NodeId> = now.replicas.iter().copied().collect();
         prop_assert_eq!(distinct.len(), now.replicas.len(), "each broker once");
         prop_assert!(now.replicas.len() >= before.replicas.len(), "never fewer, so never below min ISR");
@@ -141,7 +143,7 @@ fn check(picture: &Picture, goals: Goals) -> Result<(), TestCaseError> {
         }
     }
     let has_racks = brokers.racks(&open).len() > 1;
-    let is_free = picture.partitions.iter().all(|partition| !partition.is_busy);
+    let is_free = cluster.partitions.iter().all(|partition| !partition.is_busy);
     if goals.replicas && !goals.traffic && !goals.leaders && !has_racks && is_free {
         let held = counts(&after, |partition| partition.replicas.clone());
         let outside = open.iter().any(|id| {
@@ -150,7 +152,7 @@ fn check(picture: &Picture, goals: Goals) -> Result<(), TestCaseError> {
         prop_assert!(outside || spread(&held, &open) <= 1, "{held:?}");
     }
     if goals.leaders {
-        let pair = |p: &PartitionPicture| Some((p.replicas[0], *p.replicas.get(1)?));
+        let pair = |p: &Partition| Some((p.replicas[0], *p.replicas.get(1)?));
         let mut pairs: BTreeMap<(NodeId, NodeId), usize> = BTreeMap::new();
         after.partitions.iter().filter_map(pair).for_each(|pair| *pairs.entry(pair).or_default() += 1);
         for partition in after.partitions.iter().filter(|partition| !partition.is_busy) {
@@ -165,8 +167,8 @@ fn check(picture: &Picture, goals: Goals) -> Result<(), TestCaseError> {
     // What was reached needs nothing more: each stage by itself, for a later one may leave an earlier one a little to do.
     let copies = |plan: &Plan| plan.moves.iter().map(|one| one.newcomers().count()).sum::<usize>();
     let single = Goals { bytes: false, traffic: false, ..goals };
-    let settled = self::after(picture, &plan(picture, single));
-    prop_assert_eq!(copies(&plan(&settled, single)), 0, "nothing moves that lies well");
+    let settled = self::after(cluster, &compute(cluster, single));
+    prop_assert_eq!(copies(&compute(&settled, single)), 0, "nothing moves that lies well");
     Ok(())
 }
 
@@ -178,8 +180,8 @@ proptest! {
     #![proptest_config(cases(400))]
 
     #[test]
-    fn a_plan_loses_nothing_and_moves_nothing_needlessly(picture in picture(12, 120), goals in goals()) {
-        check(&picture, goals)?;
+    fn a_plan_loses_nothing_and_moves_nothing_needlessly(cluster in cluster(12, 120), goals in goals()) {
+        check(&cluster, goals)?;
     }
 }
 
@@ -187,8 +189,8 @@ proptest! {
     #![proptest_config(cases(40))]
 
     #[test]
-    fn so_does_a_plan_of_a_larger_cluster(picture in picture_of_any_size(100, 2_000), goals in goals()) {
-        check(&picture, goals)?;
+    fn so_does_a_plan_of_a_larger_cluster(cluster in cluster_of_any_size(100, 2_000), goals in goals()) {
+        check(&cluster, goals)?;
     }
 }
 
@@ -198,46 +200,43 @@ proptest! {
     /// For nightly runs, in release.
     #[test]
     #[ignore = "eight minutes; run with --profile sim -- --ignored"]
-    fn ten_thousand_clusters(picture in picture_of_any_size(100, 20_000), goals in goals()) {
-        check(&picture, goals)?;
+    fn ten_thousand_clusters(cluster in cluster_of_any_size(100, 20_000), goals in goals()) {
+        check(&cluster, goals)?;
     }
 }
 
 /// A cluster of `brokers` in 4 racks, of which the first `filled` hold everything.
-fn large(brokers: i32, filled: i32, partitions: u64) -> Picture {
-    let broker =
-        |id| BrokerPicture { id: NodeId(id), rack: Some(format!("r{}", id % 4)), is_open: true, is_leaving: false };
+fn large(brokers: i32, filled: i32, partitions: u64) -> Cluster {
+    let broker = |id| Broker::new(NodeId(id), Some(format!("r{}", id % 4)));
     let partition = |index: u64| {
         let hash = index.wrapping_mul(0x9E37_79B9_7F4A_7C15);
         let first = (hash >> 33) as i32 % filled;
-        PartitionPicture {
-            replicas: (0..3).map(|i| NodeId(1 + (first + i * 7) % filled)).collect(),
-            factor: 3,
-            bytes: (hash >> 40) * (1 + hash % 1_000),
-            bytes_per_second: hash >> 50,
-            is_busy: false,
-        }
+        sized(
+            (0..3).map(|i| NodeId(1 + (first + i * 7) % filled)).collect(),
+            (hash >> 40) * (1 + hash % 1_000),
+            hash >> 50,
+        )
     };
-    Picture { brokers: (1..=brokers).map(broker).collect(), partitions: (0..partitions).map(partition).collect() }
+    Cluster {
+        brokers: (1..=brokers).map(broker).collect(),
+        partitions: (0..partitions).map(partition).collect(),
+        ..Cluster::default()
+    }
 }
 
 /// Goal: brokers that join get their share, of everything. Method: 3 of 5 brokers hold all; the sums after the plan.
 #[test]
 fn brokers_that_join_get_an_equal_share_of_replicas_bytes_and_leaders() {
-    let mut picture = large(5, 5, 0);
-    picture.brokers.iter_mut().for_each(|broker| broker.rack = None);
+    let mut cluster = large(5, 5, 0);
+    cluster.brokers.iter_mut().for_each(|broker| broker.rack = None);
     let sizes = [1, 2, 3, 5, 8, 13, 21, 34];
-    let partition = |index: usize| PartitionPicture {
-        replicas: (0..3).map(|i| NodeId(1 + ((index + i) % 3) as i32)).collect(),
-        factor: 3,
-        bytes: sizes[index % sizes.len()] << 20,
-        bytes_per_second: 1,
-        is_busy: false,
+    let partition = |index: usize| {
+        sized((0..3).map(|i| NodeId(1 + ((index + i) % 3) as i32)).collect(), sizes[index % sizes.len()] << 20, 1)
     };
-    picture.partitions = (0..100).map(partition).collect();
-    let made = plan(&picture, Goals::ALL);
-    let after = after(&picture, &made);
-    let all: Vec<NodeId> = picture.brokers.iter().map(|broker| broker.id).collect();
+    cluster.partitions = (0..100).map(partition).collect();
+    let made = compute(&cluster, Goals::ALL);
+    let after = after(&cluster, &made);
+    let all: Vec<NodeId> = cluster.brokers.iter().map(|broker| broker.id).collect();
     assert_eq!(spread(&counts(&after, |partition| partition.replicas.clone()), &all), 0);
     assert_eq!(spread(&counts(&after, |partition| partition.replicas[..1].to_vec()), &all), 0);
     let mut bytes: BTreeMap<NodeId, u64> = BTreeMap::new();
@@ -247,61 +246,61 @@ fn brokers_that_join_get_an_equal_share_of_replicas_bytes_and_leaders() {
     let moved: usize = made.moves.iter().map(|one| one.newcomers().count()).sum();
     assert!(moved <= 160, "{moved} replicas are copied where 120 must be");
 
-    picture = after;
-    picture.brokers[4].is_leaving = true;
-    let made = plan(&picture, Goals::NONE);
+    cluster = after;
+    cluster.brokers[4].is_leaving = true;
+    let made = compute(&cluster, Goals::NONE);
     assert!(
         made.stuck.is_empty()
             && made.moves.iter().all(|one| one.from.contains(&NodeId(5)) && !one.to.contains(&NodeId(5)))
     );
     assert_eq!(made.moves.len(), 60);
-    picture.brokers[3].is_leaving = true;
-    picture.brokers[2].is_leaving = true;
-    let stuck = plan(&picture, Goals::NONE).stuck;
+    cluster.brokers[3].is_leaving = true;
+    cluster.brokers[2].is_leaving = true;
+    let stuck = compute(&cluster, Goals::NONE).stuck;
     assert_eq!(stuck.len(), 100, "three replicas need three brokers");
 }
 
 /// Brokers without racks. The first `filled` hold 60 partitions each as leader, with their next neighbours as followers.
-fn ring(brokers: i32, filled: i32, factor: i32) -> Picture {
-    let mut picture = large(brokers, filled, 60 * filled as u64);
-    picture.brokers.iter_mut().for_each(|broker| broker.rack = None);
-    for (index, partition) in (0..).zip(&mut picture.partitions) {
+fn ring(brokers: i32, filled: i32, factor: i32) -> Cluster {
+    let mut cluster = large(brokers, filled, 60 * filled as u64);
+    cluster.brokers.iter_mut().for_each(|broker| broker.rack = None);
+    for (index, partition) in (0..).zip(&mut cluster.partitions) {
         partition.replicas = (0..factor).map(|i| NodeId(1 + (index + i) % filled)).collect();
         partition.factor = factor as usize;
     }
-    picture
+    cluster
 }
 
 /// The most leaderships that one broker takes over when `leader` fails.
-fn largest_takeover(picture: &Picture, leader: i32) -> usize {
-    let successor = |p: &PartitionPicture| Vec::from_iter((p.replicas[0].0 == leader).then_some(p.replicas[1]));
-    counts(picture, successor).into_values().max().unwrap()
+fn largest_takeover(cluster: &Cluster, leader: i32) -> usize {
+    let successor = |p: &Partition| Vec::from_iter((p.replicas[0].0 == leader).then_some(p.replicas[1]));
+    counts(cluster, successor).into_values().max().unwrap()
 }
 
 #[test]
 fn balancing_leaders_spreads_successors_without_copying() {
-    let picture = ring(6, 6, 3);
+    let cluster = ring(6, 6, 3);
     let goals = Goals { leaders: true, ..Goals::NONE };
-    let made = plan(&picture, goals);
+    let made = compute(&cluster, goals);
     assert!(made.moves.iter().all(|one| one.newcomers().count() == 0 && one.to[0] == one.from[0]));
-    let after = after(&picture, &made);
+    let after = after(&cluster, &made);
     assert!((1..=6).all(|leader| largest_takeover(&after, leader) == 30));
-    assert_eq!(plan(&after, goals).moves, []);
-    assert_eq!(plan(&picture, Goals::NONE).moves, []);
+    assert_eq!(compute(&after, goals).moves, []);
+    assert_eq!(compute(&cluster, Goals::NONE).moves, []);
 }
 
 #[test]
 fn growth_and_drains_spread_the_successors_of_what_they_move() {
     for (filled, factor) in [(1, 3), (6, 2), (6, 3)] {
-        let mut picture = ring(6, filled, 1);
-        picture.partitions.iter_mut().for_each(|partition| partition.factor = factor);
-        let grown = after(&picture, &plan(&picture, Goals::NONE));
+        let mut cluster = ring(6, filled, 1);
+        cluster.partitions.iter_mut().for_each(|partition| partition.factor = factor);
+        let grown = after(&cluster, &compute(&cluster, Goals::NONE));
         let takeovers = Vec::from_iter((1..=filled).map(|leader| largest_takeover(&grown, leader)));
         assert!(takeovers.iter().all(|count| *count < 30), "{filled} {factor}: {takeovers:?}");
     }
-    let mut picture = ring(6, 6, 3);
-    picture.brokers[3].is_leaving = true;
-    let moves = plan(&picture, Goals::NONE).moves;
+    let mut cluster = ring(6, 6, 3);
+    cluster.brokers[3].is_leaving = true;
+    let moves = compute(&cluster, Goals::NONE).moves;
     let still_next = moves.iter().filter(|one| one.from[0] == NodeId(4) && one.to[1] == NodeId(5)).count();
     assert!(still_next < 45, "broker 5 is still the successor in {still_next} of the 60 partitions that broker 4 led");
 }

@@ -6,9 +6,9 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 use thalweg_coordinator::registry::features;
-use thalweg_coordinator::shell::log_store::LogStore;
-use thalweg_coordinator::shell::state_machine::StateMachine;
-use thalweg_coordinator::shell::types::TypeConfig;
+use thalweg_coordinator::shell::raft::log_store::LogStore;
+use thalweg_coordinator::shell::raft::state_machine::StateMachine;
+use thalweg_coordinator::shell::raft::types::TypeConfig;
 use thalweg_coordinator::{FeedLimits, KvStore};
 use thalweg_coordinator_rocks::RocksStore;
 

@@ -119,24 +119,6 @@ impl Leader {
 }
 
 #[test]
-fn the_released_enums_carry_a_streams_heartbeat_and_its_result() {
-    use crate::session::compat;
-
-    let mut leader = start_ready();
-    let epoch = leader.stream(beat("a", 0)).member_epoch;
-    let failure = StreamsHeartbeat { creation_failure: Some(StreamsCreationFailure::default()), ..beat("a", epoch) };
-    let cases = [(beat("a", epoch), leader.stream(beat("a", epoch))), (failure, StreamsHeartbeatResult::default())];
-    for (request, result) in cases {
-        let call = ConsumerHeartbeats { members: Vec::new(), streams: Some(Box::new(request)) };
-        let event = compat::Event::Call(Ticket(99), compat::Call::ConsumerHeartbeats(call));
-        let mut effects = Vec::new();
-        leader.session.on(leader.now, &leader.machine, event, &mut effects);
-        let results = ConsumerHeartbeatResults { members: Vec::new(), streams: Some(Box::new(result)) };
-        assert_eq!(effects, [compat::Effect::Reply(Ticket(99), compat::Reply::ConsumerHeartbeats(results))]);
-    }
-}
-
-#[test]
 fn a_description_has_the_cause_of_a_failed_creation_only_while_that_topic_is_missing() {
     let mut leader = start();
     leader.create_u(4);

@@ -7,7 +7,7 @@ use prost::Message;
 use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::{self, FeedItem};
 use thalweg_world::sync::Mutex;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 use super::blocking::blocking_if;
 use crate::registry::state::{State, is_for_brokers};
@@ -28,13 +28,11 @@ pub struct FeedLimits {
     pub items_max: usize,
     /// Bytes of such items. Brokers get a larger entry as part of a new image.
     pub bytes_max: usize,
-    /// Items that may wait in one [`Subscription`].
-    pub queue_max: usize,
 }
 
 impl Default for FeedLimits {
     fn default() -> FeedLimits {
-        FeedLimits { items_max: 10_000, bytes_max: 16 << 20, queue_max: 4_096 }
+        FeedLimits { items_max: 10_000, bytes_max: 16 << 20 }
     }
 }
 
@@ -43,7 +41,6 @@ struct Inner {
     bytes: usize,
     /// Every item after this index is in `recent`.
     floor: u64,
-    subscribers: Vec<mpsc::Sender<FeedItem>>,
     is_closed: bool,
 }
 
@@ -63,17 +60,10 @@ pub(crate) struct Cursor {
     changed: watch::Receiver<u64>,
 }
 
-/// What a subscriber gets: first `start`, then what `live` gives, without a gap. `live` ends when it is cut off.
-pub struct Subscription {
-    pub start: Vec<FeedItem>,
-    pub live: mpsc::Receiver<FeedItem>,
-}
-
 impl Feed {
     /// A feed that goes on from `index`.
     pub fn new(index: u64, limits: FeedLimits) -> Feed {
-        let inner =
-            Inner { recent: VecDeque::new(), bytes: 0, floor: index, subscribers: Vec::new(), is_closed: false };
+        let inner = Inner { recent: VecDeque::new(), bytes: 0, floor: index, is_closed: false };
         Feed { inner: Mutex::new(inner), limits, changed: watch::Sender::new(0) }
     }
 
@@ -86,7 +76,6 @@ impl Feed {
         let item = FeedItem { index, records, image_start: false, image_complete: false };
         let encoded = Bytes::from(item.encode_to_vec());
         let mut inner = self.inner.lock();
-        inner.subscribers.retain(|subscriber| subscriber.try_send(item.clone()).is_ok());
         inner.bytes += encoded.len();
         inner.recent.push_back(Kept { index, encoded });
         while inner.recent.len() > self.limits.items_max || inner.bytes > self.limits.bytes_max {
@@ -99,6 +88,8 @@ impl Feed {
 
     /// A cursor after `from_index`, if the later items are at hand. Otherwise the flag is set: the cursor stands at `index`,
     /// the last entry applied, and the subscriber first needs the [`image`] of that entry.
+    ///
+    /// A subscriber may have read from another node up to an entry that this node has not fed, so any index up to `index` counts.
     pub(crate) fn cursor(&self, index: u64, from_index: u64) -> (Cursor, bool) {
         let needs_image = !self.inner.lock().has_items(from_index, index);
         let changed = self.changed.subscribe();
@@ -138,37 +129,9 @@ impl Feed {
         }
     }
 
-    /// Subscribes within this process, from `from_index` on, or from an image if that is not at hand. The caller keeps the state
-    /// from changing.
-    ///
-    /// `index` is the last entry applied here. A subscriber may have read from another node up to an entry that this
-    /// node has not fed, so any index up to `index` is accepted.
-    pub fn subscribe(&self, state: &State, index: u64, from_index: u64) -> Subscription {
-        let mut inner = self.inner.lock();
-        let newer = inner.recent.iter().filter(|kept| kept.index > from_index);
-        let start = if inner.has_items(from_index, index)
-            && let Ok(mut items) = newer.map(|kept| FeedItem::decode(&*kept.encoded)).collect::<Result<Vec<_>, _>>()
-        {
-            // Entries without records for brokers count too, because an earlier leader may have named their index.
-            if items.last().map_or(from_index, |item| item.index) < index {
-                items.push(FeedItem { index, ..FeedItem::default() });
-            }
-            items
-        } else {
-            image(state, index).collect()
-        };
-        let (sender, live) = mpsc::channel(self.limits.queue_max);
-        inner.subscribers.retain(|subscriber| !subscriber.is_closed());
-        if !inner.is_closed {
-            inner.subscribers.push(sender);
-        }
-        Subscription { start, live }
-    }
-
     /// Ends all subscriptions, because this node no longer leads or its state was replaced up to `index`.
     pub fn cut(&self, index: Option<u64>) {
         let mut inner = self.inner.lock();
-        inner.subscribers.clear();
         if let Some(index) = index {
             inner.recent.clear();
             inner.bytes = 0;
@@ -179,15 +142,12 @@ impl Feed {
 
     /// Ends all subscriptions, including later ones, because the node stops.
     pub fn close(&self) {
-        let mut inner = self.inner.lock();
-        inner.subscribers.clear();
-        inner.is_closed = true;
+        self.inner.lock().is_closed = true;
         self.changed.send_modify(|_| {});
     }
 
     pub fn subscriber_count(&self) -> usize {
-        let inner = self.inner.lock();
-        inner.subscribers.iter().filter(|subscriber| !subscriber.is_closed()).count() + self.changed.receiver_count()
+        self.changed.receiver_count()
     }
 }
 
@@ -235,30 +195,12 @@ mod tests {
         vec![Record { kind: Some(Kind::Cluster(ClusterRecord { cluster_id: "c".into() })) }]
     }
 
-    fn received(live: &mut mpsc::Receiver<FeedItem>) -> Vec<u64> {
-        std::iter::from_fn(|| live.try_recv().ok()).map(|item| item.index).collect()
-    }
-
-    #[test]
-    fn a_subscriber_that_lags_is_cut_and_goes_on_from_its_index() {
-        let feed = Feed::new(0, FeedLimits { queue_max: 2, ..FeedLimits::default() });
-        let state = State::default();
-        let mut slow = feed.subscribe(&state, 0, 0);
-        (1..=3).for_each(|index| feed.append(index, record()));
-        assert_eq!(received(&mut slow.live), [1, 2]);
-        assert!(slow.live.is_closed() && feed.subscriber_count() == 0);
-        let back = feed.subscribe(&state, 3, 2);
-        assert_eq!(back.start.iter().map(|item| (item.index, item.image_start)).collect::<Vec<_>>(), [(3, false)]);
-    }
-
     #[test]
     fn a_subscriber_that_is_too_far_behind_or_ahead_gets_an_image() {
         let feed = Feed::new(0, FeedLimits { items_max: 2, ..FeedLimits::default() });
         (1..=4).for_each(|index| feed.append(index, record()));
-        let state = State::default();
         for (from, image) in [(1, true), (2, false), (4, false), (5, true), (0, true)] {
-            let start = feed.subscribe(&state, 4, from).start;
-            assert_eq!(start.first().is_some_and(|item| item.image_start), image, "from {from}");
+            assert_eq!(feed.cursor(4, from).1, image, "from {from}");
         }
     }
 
@@ -279,14 +221,15 @@ mod tests {
         assert_eq!([next().await, next().await], [Some((5, 1)), None]);
     }
 
-    #[test]
-    fn records_that_brokers_do_not_keep_stay_here() {
+    #[tokio::test]
+    async fn records_that_brokers_do_not_keep_stay_here() {
         let feed = Feed::new(0, FeedLimits::default());
-        let mut all = feed.subscribe(&State::default(), 0, 0);
+        let (mut cursor, _) = feed.cursor(0, 0);
         feed.append(1, vec![Record { kind: Some(Kind::ProducerIds(ProducerIdsRecord { next_producer_id: 1 })) }]);
         feed.append(2, record());
         feed.close();
-        assert_eq!(received(&mut all.live), [2]);
-        assert!(feed.subscribe(&State::default(), 2, 2).live.is_closed());
+        assert_eq!(feed.next(&mut cursor).await.map(|item| item.index), Some(2));
+        assert_eq!(feed.next(&mut cursor).await, None);
+        assert_eq!(feed.next(&mut feed.cursor(2, 2).0).await, None);
     }
 }

@@ -17,7 +17,6 @@ pub mod pending_offsets;
 pub mod proposer;
 pub mod query_pool;
 pub mod queued_store;
-mod responses;
 pub mod rpc_codec;
 pub(crate) mod schema_feed;
 pub mod snapshot;

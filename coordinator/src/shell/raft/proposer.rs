@@ -153,10 +153,10 @@ struct Waiting {
 impl Batcher {
     /// The batcher and the task that it needs; the task ends when every batcher is gone.
     ///
-    /// `shared` belongs to the state machine of `raft`; `None` if Raft has stopped.
+    /// `shared` belongs to the state machine of `raft`.
     pub(crate) fn start(
         raft: Raft,
-        shared: impl Future<Output = Option<Arc<Shared>>> + Send,
+        shared: Arc<Shared>,
         clock: Clock,
         default_min_isr: i32,
         metrics: Arc<CoordinatorMetrics>,
@@ -244,13 +244,12 @@ fn split(commands: Vec<Command>) -> Vec<Piece> {
 
 async fn run(
     raft: Raft,
-    shared: impl Future<Output = Option<Arc<Shared>>>,
+    shared: Arc<Shared>,
     clock: Clock,
     default_min_isr: i32,
     metrics: Arc<CoordinatorMetrics>,
     mut queue: mpsc::Receiver<Waiting>,
 ) {
-    let Some(shared) = shared.await else { return };
     let mut left_over = None;
     let mut timeout = GrowingTimeout::default();
     // The number of commands to expect in the next entry: those just answered, and those already queued.
@@ -290,9 +289,7 @@ async fn run(
         // The level selects the form of the entry. It may lag, because older forms stay readable.
         let applied_level = shared.machine().state().feature_level(features::VERSION);
         let entry = blocking_if(bytes > BYTES_MAX, || Commands::encode(stamped, applied_level));
-        shared.responses.expect(&entry);
-        let written = write(&raft, &entry, &mut timeout).await;
-        let result = written.and(shared.responses.take(&entry).ok_or(ProposeError::Unknown));
+        let result = write(&raft, &entry, &mut timeout).await;
         metrics.commit_latency.record(start.elapsed());
 
         // Count before answering, or a caller that returns at once would be counted again in the queue.
@@ -341,7 +338,7 @@ fn stamp(commands: Vec<Command>, clock: &Clock, default_min_isr: i32) -> Command
     CommandBatch { time_ms: time.0, seed_high: rng.random(), seed_low: rng.random(), default_min_isr, commands }
 }
 
-async fn write(raft: &Raft, commands: &Commands, timeout: &mut GrowingTimeout) -> Result<(), ProposeError> {
+async fn write(raft: &Raft, commands: &Commands, timeout: &mut GrowingTimeout) -> Result<Answers, ProposeError> {
     if !may_be_asked(raft) {
         return Err(ProposeError::NotLeader { leader: None });
     }
@@ -354,7 +351,7 @@ async fn write(raft: &Raft, commands: &Commands, timeout: &mut GrowingTimeout) -
     let written = tokio::time::timeout(timeout.of(wait), writing).await;
     timeout.record(wait, began.elapsed(), matches!(written, Ok(Ok(_))));
     match written {
-        Ok(Ok(_)) => Ok(()),
+        Ok(Ok(response)) => Ok(response.data),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
             Err(ProposeError::not_leader(forward))
         }

@@ -40,7 +40,6 @@ pub struct Shared {
     pub(crate) schema_feed: Arc<SchemaFeed>,
     pub(crate) transaction_metrics: TransactionMetrics,
     pub(crate) queries: QueryPool,
-    pub(super) responses: super::responses::Responses,
     pub(crate) disk_reports: super::disk_reports::DiskReports,
     pub(crate) access_reports: Mutex<AccessReports>,
     stamps: Mutex<Stamps>,
@@ -109,7 +108,6 @@ impl StateMachine {
         Ok(StateMachine {
             shared: Arc::new(Shared {
                 disk_reports: Default::default(),
-                responses: Default::default(),
                 access_reports: Default::default(),
                 stamps: Default::default(),
                 turns: Default::default(),
@@ -248,8 +246,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let is_quick = self.shared.machine.try_write().is_some_and(|machine| is_small(&machine));
             let answers = blocking_if(is_long || !is_quick, || self.apply_entry(&entry))?;
             if let Some(responder) = responder {
-                let commands = if let EntryPayload::Normal(commands) = &entry.payload { Some(commands) } else { None };
-                responder.send(self.shared.responses.deliver(commands, answers));
+                responder.send(answers);
             }
         }
         Ok(())

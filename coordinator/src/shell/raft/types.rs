@@ -1,7 +1,7 @@
 //! openraft's type configuration, and the types that it names.
 
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::declare_raft_types;
@@ -16,7 +16,7 @@ declare_raft_types!(
     /// How openraft sees this cluster.
     pub TypeConfig:
         D = Commands,
-        R = super::responses::RaftResponse,
+        R = Answers,
         NodeId = u64,
         Node = CoordinatorNode,
         Term = u64,
@@ -44,8 +44,6 @@ pub type Membership = openraft::Membership<u64, CoordinatorNode>;
 pub struct Commands {
     bytes: Bytes,
     batch: Arc<CommandBatch>,
-    /// Stays empty unless another program calls the released `batch`, which returns a reference.
-    pub(crate) released: OnceLock<Arc<v1::CommandBatch>>,
 }
 
 impl Commands {
@@ -59,14 +57,14 @@ impl Commands {
         } else {
             CommandBatch::decode(&bytes).expect("what was just encoded can be decoded")
         };
-        Commands { bytes, batch: Arc::new(batch), released: OnceLock::new() }
+        Commands { bytes, batch: Arc::new(batch) }
     }
 
     /// # Errors
     /// The bytes are damaged or not ours.
     pub fn decode(bytes: Bytes) -> Result<Commands, DecodeError> {
         let batch = Arc::new(CommandBatch::decode(&bytes)?);
-        Ok(Commands { bytes, batch, released: OnceLock::new() })
+        Ok(Commands { bytes, batch })
     }
 
     pub fn bytes(&self) -> &Bytes {

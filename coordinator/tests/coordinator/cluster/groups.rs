@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use thalweg_coordinator::shell::batcher::LEASE;
+use thalweg_coordinator::shell::raft::proposer::LEASE;
 use thalweg_proto::v1::group_client::GroupClient;
 use thalweg_proto::v1::registry_client::RegistryClient;
 use thalweg_proto::v1::*;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_coordinator::registry::state::partition_record;
+use thalweg_coordinator::registry::state::record_of_partition;
 use thalweg_model::{Durability, LeaderEpoch, PartitionEpoch};
 use thalweg_proto::v1;
 
@@ -24,7 +24,7 @@ pub fn unclean_leader_syncs_before_it_serves() {
     (partition.leader, partition.isr, partition.recovering) = (Some(id), vec![id], true);
     partition.leader_epoch = LeaderEpoch(partition.leader_epoch.0 + 1);
     partition.partition_epoch = PartitionEpoch(partition.partition_epoch.0 + 1);
-    let records = vec![partition_record(world.parts.get(0).topic, 0, &partition)];
+    let records = vec![record_of_partition(world.parts.get(0).topic, 0, &partition)];
     let index = world.coordinator.machine.feed_index() + 1;
     world.feed_item(broker, &v1::FeedItem { index, records, image_start: false, image_complete: false });
 
