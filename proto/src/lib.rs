@@ -2,15 +2,13 @@
 
 mod clocks;
 mod codec;
-mod compat;
 mod consumer;
 pub mod dismissal;
 pub mod headers;
 mod levels;
 mod limit;
 mod link;
-pub mod link_kinds;
-pub mod metadata;
+mod metadata;
 mod quota;
 mod security;
 mod share;
@@ -18,8 +16,6 @@ pub mod stamp;
 pub mod timeline;
 
 pub use crate::levels::*;
-
-pub use crate::compat::extension;
 
 /// Generated from `proto/thalweg/v1`.
 pub mod v1 {

@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use crate::link_kinds::{Item, ItemRef};
+use crate::v1::linked_item_record::Item;
 use crate::v1::{
     AclRecord, ConfigRecord, LinkRecord, LinkedItemRecord, LinkedTopicRecord, LinkedTopicState, QuotaRecord,
 };
@@ -45,16 +45,23 @@ impl LinkedTopicRecord {
 impl LinkedItemRecord {
     /// Equal for all records of one ACL, quota key, limit, group setting, missing item or deleted group.
     pub fn item_key(&self) -> Vec<u8> {
-        let item = match self.content() {
-            Some(ItemRef::Acl(acl)) => Item::Acl(AclRecord { removed: false, ..acl.clone() }),
-            Some(ItemRef::Quota(quota)) => Item::Quota(QuotaRecord { value: None, ..quota.clone() }),
-            Some(ItemRef::GroupSetting(setting)) => Item::GroupSetting(ConfigRecord { value: None, ..setting.clone() }),
-            Some(ItemRef::Missing(missing)) => Item::Missing(missing.clone()),
-            Some(ItemRef::DeletedGroup(id)) => Item::DeletedGroup(id.clone()),
-            Some(ItemRef::Limit(name)) => Item::Limit(name.clone()),
+        let item = match &self.item {
+            Some(Item::Acl(acl)) => Item::Acl(AclRecord { removed: false, ..acl.clone() }),
+            Some(Item::Quota(quota)) => Item::Quota(QuotaRecord { value: None, ..quota.clone() }),
+            Some(Item::GroupSetting(setting)) => Item::GroupSetting(ConfigRecord { value: None, ..setting.clone() }),
+            Some(Item::Missing(missing)) => Item::Missing(missing.clone()),
+            Some(Item::DeletedGroup(id)) => Item::DeletedGroup(id.clone()),
+            Some(Item::Limit(name)) => Item::Limit(name.clone()),
             None => return Vec::new(),
         };
-        LinkedItemRecord::default().with(item).encode_to_vec()
+        LinkedItemRecord::from(item).encode_to_vec()
+    }
+}
+
+/// A record without a link id.
+impl From<Item> for LinkedItemRecord {
+    fn from(item: Item) -> Self {
+        LinkedItemRecord { item: Some(item), ..LinkedItemRecord::default() }
     }
 }
 

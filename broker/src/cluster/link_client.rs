@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_model::ErrorCode;
-use thalweg_proto::link_kinds::Change as Kind;
+use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::links_client::LinksClient;
 use thalweg_proto::v1::{KafkaError, LinkChange, LinkResults};
 
@@ -22,9 +22,9 @@ pub(crate) async fn change(cluster: &ClusterContext, link_id: &[u8], kind: Kind)
         link_id: Bytes::copy_from_slice(link_id),
         broker_id: node.0,
         broker_epoch: cluster.image().brokers.get(&node).map_or(-1, |broker| broker.epoch.0),
+        kind: Some(kind),
         ..LinkChange::default()
-    }
-    .with(kind);
+    };
     let call = cluster.coordinators.call_on(Lane::Cluster, ELECTION_WAIT, |channel| {
         let (mut client, request) =
             (LinksClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX), request.clone());

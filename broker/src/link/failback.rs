@@ -6,7 +6,7 @@ use prost::Message;
 use thalweg_inspect::link::{ConfigValue, HeldTopic, PartitionRewind};
 use thalweg_model::TopicId;
 use thalweg_proto::LEVEL_OF_STANDBY;
-use thalweg_proto::link_kinds::Change as Kind;
+use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::{self, LinkRecord};
 
 use crate::cluster::context::ClusterContext;

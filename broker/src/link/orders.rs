@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use thalweg_client::{Client, ClientConfig};
 use thalweg_inspect::link::{CreatedLink, Held, LinkChanges, LinkLogin, LinkOrder, LinkSettings, Missing};
 use thalweg_model::{ErrorCode, TopicId};
-use thalweg_proto::link_kinds::Change as Kind;
+use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::{LinkPromotion, LinkRecord, LinkRemoval, LinkUpdate, LinkedTopicNames, TopicRewind};
 use thalweg_proto::{LEVEL_OF_LINKS, LEVEL_OF_STANDBY};
 use thalweg_wire::re2::{Alphabet, translate};

@@ -7,7 +7,6 @@ use thalweg_inspect::link::{
 };
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{PartitionIndex, TopicId};
-use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::v1::linked_item_record::Item;
 use thalweg_proto::v1::{LinkRecord, LinkedTopicRecord, LinkedTopicState};
 
@@ -24,16 +23,14 @@ pub(crate) async fn of_links(links: &Links, name: &str) -> Vec<LinkReport> {
         topics.retain(|topic| topic.partition_count > 0 || topic.state == LinkedState::Promoted);
         let items = || image.linked_items(&link.link_id).filter_map(|record| record.item.as_ref());
         let deleted_groups = image.linked_items(&link.link_id).filter_map(|record| {
-            let Some(ItemRef::DeletedGroup(id)) = record.content() else { return None };
+            let Some(Item::DeletedGroup(id)) = &record.item else { return None };
             Some(id.clone())
         });
         let deleted_groups = Vec::from_iter(deleted_groups);
         reports.push(LinkReport {
             deleted_groups,
             has_acls: items().any(|item| matches!(item, Item::Acl(_))),
-            has_quotas: image
-                .linked_items(&link.link_id)
-                .any(|one| matches!(one.content(), Some(ItemRef::Quota(_) | ItemRef::Limit(_)))),
+            has_quotas: items().any(|item| matches!(item, Item::Quota(_) | Item::Limit(_))),
             link: summary(link),
             metadata_index: image.index,
             login_error: links.login(link).await.err(),

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{MonoTime, NodeId, TopicId};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{AlterReassignmentsRequest, DiskReport, Reassignment, StartPlan};
 
 use self::moves::Round;

@@ -5,7 +5,7 @@
 //! partition stays registered, and can return with its disk.
 
 use thalweg_model::NodeId;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{AlterReassignmentsRequest, BrokerRecord, MarkBroker, Reassignment, UnregisterBroker};
 
 use crate::registry::joins::{has_joined_in_place_of, is_same_address};
@@ -105,10 +105,9 @@ const BEGUN_AT_ONCE_MAX: usize = 256;
 #[cfg(test)]
 mod tests {
     use thalweg_model::{Timestamp, TopicId};
-    use thalweg_proto::metadata::{Record, record};
     use thalweg_proto::v1::{
-        Endpoint, FenceBroker, Levels, LogDir, RaiseLevel, RegisterBroker, RegisterBrokerRequest, TopicRecord,
-        UnfenceBroker,
+        Endpoint, FenceBroker, Levels, LogDir, RaiseLevel, Record, RegisterBroker, RegisterBrokerRequest, TopicRecord,
+        UnfenceBroker, record,
     };
 
     use super::*;

@@ -110,9 +110,8 @@ fn refusal(cause: &str) -> KafkaError {
 
 #[cfg(test)]
 mod tests {
-    use thalweg_proto::metadata::Record;
-    use thalweg_proto::metadata::record::Kind;
-    use thalweg_proto::v1::Endpoint;
+    use thalweg_proto::v1::record::Kind;
+    use thalweg_proto::v1::{Endpoint, Record};
 
     use super::*;
 

@@ -11,12 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId, TopicName};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     AcceptedLossRecord, AdoptLogs, BrokerLevels, BrokerRecord, BrokerRemoved, Catalog, ConfigRecord, FeatureRecord,
-    Levels, LogReport, PartitionRecord, RaiseLevel, RecoveryRecord, RegisterBrokerRequest, TopicPartitions,
+    Levels, LogReport, PartitionRecord, RaiseLevel, Record, RecoveryRecord, RegisterBrokerRequest, TopicPartitions,
     TopicRecord, TopicRef,
 };
 

@@ -13,9 +13,8 @@ use bytes::Bytes;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId, TopicId, mutant};
 use thalweg_proto::LEVEL_OF_STAMPS;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{BrokerRecord, LogDir, RegisterBrokerRequest, RegisterBrokerResponse};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{BrokerRecord, LogDir, Record, RegisterBrokerRequest, RegisterBrokerResponse};
 
 use super::context::Context;
 use super::election::{Partition, Rules, without};

@@ -6,11 +6,12 @@ use thalweg_model::collect::CollectTree;
 use thalweg_model::limits::{CHANGES_MAX, STRING_BYTES_MAX};
 use thalweg_model::topic_config::{ConfigType, edited_list, key};
 use thalweg_model::{Durability, ErrorCode};
-use thalweg_proto::metadata::command::Kind;
-use thalweg_proto::metadata::{Record, record};
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::config_change::Op;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::{AlterConfigs, AlteredConfig, ConfigChange, ConfigRecord, ConfigResource, KafkaError};
+use thalweg_proto::v1::{
+    AlterConfigs, AlteredConfig, ConfigChange, ConfigRecord, ConfigResource, KafkaError, Record, record,
+};
 
 use super::context::Context;
 use super::durability::{self, DURABILITY};

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use thalweg_model::{ErrorCode, mutant};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     ChangeConsumerGroup, CommitOffset, ConsumerGroupRecord, ConsumerMember, ConsumerMemberRecord, ConsumerSubscription,
-    ConsumerSubscriptionRecord, FetchGroupOffsets, GroupCommit, GroupRecord, KafkaError,
+    ConsumerSubscriptionRecord, FetchGroupOffsets, GroupCommit, GroupRecord, KafkaError, Record,
 };
 
 use super::context::Context;

@@ -5,9 +5,8 @@
 
 use bytes::Bytes;
 use thalweg_model::ErrorCode;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{CoordinatorRecord, OfferCoordinator};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{CoordinatorRecord, OfferCoordinator, Record};
 
 use super::outcome::Outcome;
 use super::state::State;

@@ -11,9 +11,8 @@ use std::sync::Arc;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use thalweg_model::{LeaderEpoch, TopicId};
 use thalweg_proto::LEVEL_OF_DELETED_TOPICS;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{DeletedTopicRecord, TopicRemoved};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{DeletedTopicRecord, Record, TopicRemoved};
 
 use super::features;
 use super::state::{ReplayError, State, id_bytes, topic_id};

@@ -1,8 +1,8 @@
 //! Passes each kind of command to the registry that decides it.
 
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::Record;
+use thalweg_proto::v1::command::Kind;
 
 use super::context::Context;
 use super::outcome::Outcome;

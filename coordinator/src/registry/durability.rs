@@ -11,10 +11,9 @@
 //! it.
 
 use thalweg_model::{Durability, NodeId, TopicId, mutant};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::{BrokerRecord, MarkSynced};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{BrokerRecord, MarkSynced, Record};
 
 use super::configs::Changed;
 use super::context::Context;

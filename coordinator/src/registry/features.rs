@@ -1,11 +1,12 @@
 //! The cluster id and the feature levels. A level only rises, and only if every node supports it (REPLICATION R4).
 
 use thalweg_model::{ErrorCode, NodeId, TopicId};
-use thalweg_proto::link_kinds::{ChangeRef, ReportRef};
-use thalweg_proto::metadata::command::Kind;
-use thalweg_proto::metadata::{Command, Record, record};
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::link_change::Kind as Change;
+use thalweg_proto::v1::linked_partition_report::Kind as Report;
 use thalweg_proto::v1::{
-    BrokerRecord, ClusterRecord, FeatureRecord, InitCluster, Levels, LinkChange, RaiseLevel, RegisterBrokerRequest,
+    BrokerRecord, ClusterRecord, Command, FeatureRecord, InitCluster, Levels, LinkChange, RaiseLevel, Record,
+    RegisterBrokerRequest, record,
 };
 
 use super::context::Context;
@@ -75,14 +76,14 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
         Kind::WithdrawReplicas(_) | Kind::ElectReplica(_) => thalweg_proto::LEVEL_OF_REPAIR,
         Kind::ChangePause(_) => thalweg_proto::LEVEL_OF_PAUSES,
         Kind::ChangeLimit(_) | Kind::MarkLimit(_) => thalweg_proto::LEVEL_OF_LIMITS,
-        Kind::ChangeLink(change) if matches!(change.content(), Some(ChangeRef::FollowLimits(_))) => {
+        Kind::ChangeLink(change) if matches!(&change.kind, Some(Change::FollowLimits(_))) => {
             thalweg_proto::LEVEL_OF_LIMITS
         }
         Kind::ChangeStreamsGroup(_) => thalweg_proto::LEVEL_OF_STREAMS_GROUPS,
         Kind::StartAutomaticPlan(_) => thalweg_proto::LEVEL_OF_AUTO_REBALANCE,
         Kind::CommitHeads(_) | Kind::ClaimBucket(_) | Kind::ForgetTopics(_) => thalweg_proto::LEVEL_OF_TIERING,
         Kind::ChangeLink(change) if super::links::needs_standby(change) => thalweg_proto::LEVEL_OF_STANDBY,
-        Kind::ChangeLink(change) if matches!(change.content(), Some(ChangeRef::Hold(_) | ChangeRef::Rewind(_))) => {
+        Kind::ChangeLink(change) if matches!(&change.kind, Some(Change::Hold(_) | Change::Rewind(_))) => {
             thalweg_proto::LEVEL_OF_FAILBACK
         }
         Kind::ChangeLink(change) if reports_expiry(change) => thalweg_proto::LEVEL_OF_EXPIRED_COUNTS,
@@ -96,8 +97,8 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
 }
 
 fn reports_expiry(change: &LinkChange) -> bool {
-    let Some(ChangeRef::Report(sent)) = change.content() else { return false };
-    sent.reports.iter().any(|report| matches!(report.content(), Some(ReportRef::Expired(_))))
+    let Some(Change::Report(sent)) = &change.kind else { return false };
+    sent.reports.iter().any(|report| matches!(&report.kind, Some(Report::Expired(_))))
 }
 
 /// A command at the level that it needs.

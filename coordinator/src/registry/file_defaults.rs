@@ -14,10 +14,9 @@ use std::collections::BTreeMap;
 use thalweg_model::NodeId;
 use thalweg_model::file_defaults::{OFFSETS_RETENTION, RESOURCE, built_in, checked, deletes_more, keys};
 use thalweg_proto::LEVEL_OF_SAFE_DEFAULTS;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::BrokerRecord;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{BrokerRecord, Record};
 
 use super::protection::{NO_VALUES, Protection, Review};
 use super::state::State;

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use thalweg_model::invariant::InvariantId;
 use thalweg_model::{ErrorCode, check, mutant};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    GroupMember, GroupRecord, GroupRemoved, KafkaError, ReplaceMember, SaveAssignment, SaveGeneration,
+    GroupMember, GroupRecord, GroupRemoved, KafkaError, Record, ReplaceMember, SaveAssignment, SaveGeneration,
 };
 
 use super::context::Context;

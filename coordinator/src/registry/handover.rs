@@ -6,9 +6,8 @@
 
 use thalweg_model::{NodeId, PartitionEpoch, TopicId, mutant};
 use thalweg_proto::LEVEL_OF_HANDOVER;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::PartitionRecord;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{PartitionRecord, Record};
 
 use super::brokers::rules;
 use super::context::Context;

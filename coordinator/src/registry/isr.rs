@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId, PartitionEpoch, TopicId, mutant};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::v1::BrokerRecord;
-use thalweg_proto::v1::{AlterIsrRequest, AlterIsrResponse, IsrMember, KafkaError, PartitionIsr, PartitionIsrResult};
+use thalweg_proto::v1::{
+    AlterIsrRequest, AlterIsrResponse, BrokerRecord, IsrMember, KafkaError, PartitionIsr, PartitionIsrResult, Record,
+};
 
 use super::brokers::rules;
 use super::context::Context;
@@ -240,8 +240,8 @@ fn answer(error: KafkaError, partitions: Vec<PartitionIsrResult>) -> Outcome {
 #[cfg(test)]
 mod tests {
     use thalweg_model::Timestamp;
-    use thalweg_proto::metadata::command::Kind;
-    use thalweg_proto::metadata::record;
+    use thalweg_proto::v1::command::Kind;
+    use thalweg_proto::v1::record;
 
     use super::super::context::Seed;
     use super::super::state::id_bytes;

@@ -1,9 +1,8 @@
 //! Maps each record to its key in the store. The order of keys keeps a topic's partitions together.
 
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::schema_entry;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::streams_record::Part;
+use thalweg_proto::v1::{Record, schema_entry};
 
 use super::pauses::table::is_removal;
 use super::state::ReplayError;

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use thalweg_model::{ErrorCode, TopicId};
-use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::elect_leaders_request::Election;
-use thalweg_proto::v1::{ElectLeadersRequest, ElectedPartition, KafkaError};
+use thalweg_proto::v1::{ElectLeadersRequest, ElectedPartition, KafkaError, Record};
 
 use super::brokers::rules;
 use super::context::Context;

@@ -12,7 +12,7 @@ use prost::Message;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::limits::{CHANGES_MAX, STRING_BYTES_MAX};
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     AlterConfigs, ChangePause, ConsumerHeartbeat, GroupCommit, GrowTopic, JoinRequest, KafkaError, NewTopic,
     RegisterBrokerRequest, StreamsHeartbeat,

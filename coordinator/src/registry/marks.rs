@@ -1,9 +1,8 @@
 //! Cordons, drains and unregisters brokers, and names the combinations of marks that several decisions use.
 
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{BrokerRecord, BrokerRemoved, MarkBroker, UnregisterBroker};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{BrokerRecord, BrokerRemoved, MarkBroker, Record, UnregisterBroker};
 
 use super::outcome::Outcome;
 use super::state::State;

@@ -10,9 +10,8 @@
 
 use thalweg_model::{ErrorCode, MinIsr, TopicId};
 use thalweg_proto::LEVEL_OF_SAFE_DEFAULTS;
-use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::{KafkaError, NewTopic};
+use thalweg_proto::v1::{KafkaError, NewTopic, Record};
 
 use super::configs::Changed;
 use super::context::Context;

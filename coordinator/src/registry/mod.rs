@@ -66,9 +66,8 @@ pub(crate) mod usage;
 
 use thalweg_model::invariant::InvariantId;
 use thalweg_model::{ErrorCode, check};
-use thalweg_proto::metadata::command::Kind;
-use thalweg_proto::metadata::{Command, Record};
-use thalweg_proto::v1::KafkaError;
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::{Command, KafkaError, Record};
 
 pub use self::dispatch::decide_command;
 use context::Context;

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use thalweg_model::NodeId;
 use thalweg_model::collect::CollectTree;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::v1::TakeOffline;
+use thalweg_proto::v1::{Record, TakeOffline};
 
 use super::brokers::{changed, rules};
 use super::context::Context;

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, mutant};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     DeleteOffsets, DeleteOffsetsResponse, DeletedOffset, ExpireOffsets, ExpireUnsubscribed, GroupCommit,
-    GroupCommitResult, GroupRecord, KafkaError, OffsetRecord, OffsetRemoved,
+    GroupCommitResult, GroupRecord, KafkaError, OffsetRecord, OffsetRemoved, Record,
 };
 
 use super::context::Context;

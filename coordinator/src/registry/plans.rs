@@ -5,12 +5,13 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, NodeId, TopicId};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::elect_leaders_request::Election;
-use thalweg_proto::v1::{AutomaticPlan, StartAutomaticPlan};
-use thalweg_proto::v1::{EndPlan, KafkaError, PlanRecord, PlanRemoved, PlanStep, Reassignment, StartPlan};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{
+    AutomaticPlan, EndPlan, KafkaError, PlanRecord, PlanRemoved, PlanStep, Reassignment, Record, StartAutomaticPlan,
+    StartPlan,
+};
 use thalweg_proto::{AUTO_REBALANCE_KEY, LEVEL_OF_AUTO_REBALANCE};
 
 use super::context::Context;

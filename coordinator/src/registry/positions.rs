@@ -54,9 +54,8 @@ fn positions(
 
 #[cfg(test)]
 mod tests {
-    use thalweg_proto::metadata::Record;
-    use thalweg_proto::metadata::record::Kind;
-    use thalweg_proto::v1::{OffsetRecord, ShareKey, SharePartitionRecord, TopicRecord};
+    use thalweg_proto::v1::record::Kind;
+    use thalweg_proto::v1::{OffsetRecord, Record, ShareKey, SharePartitionRecord, TopicRecord};
 
     use super::*;
     use crate::registry::election::Partition;

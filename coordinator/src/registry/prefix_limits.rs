@@ -6,9 +6,8 @@
 use std::collections::BTreeMap;
 
 use thalweg_model::{ErrorCode, NodeId, TopicId};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{ChangeLimit, KafkaError, LimitRecord, MarkLimit};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{ChangeLimit, KafkaError, LimitRecord, MarkLimit, Record};
 
 use super::error;
 use super::outcome::Outcome;

@@ -2,9 +2,8 @@
 
 use sha2::{Digest, Sha256};
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{AllocateProducerIds, AllocateProducerIdsResponse, KafkaError, ProducerIdsRecord};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{AllocateProducerIds, AllocateProducerIdsResponse, KafkaError, ProducerIdsRecord, Record};
 use thalweg_proto::{LEVEL_OF_OWN_PRODUCER_IDS, OWN_PRODUCER_ID_MIN};
 
 use super::outcome::Outcome;

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use thalweg_model::topic_config::protection::{self, KEY, POLICY, POLICY_NAMES, RETENTION_KEYS};
 use thalweg_model::{ErrorCode, topic_config};
 use thalweg_proto::LEVEL_OF_PROTECTION;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::{ConfigRecord, ConfigResource, KafkaError};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{ConfigRecord, ConfigResource, KafkaError, Record};
 
 use super::state::State;
 use super::{configs, error, features};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use thalweg_model::ErrorCode;
 use thalweg_model::quota::{QuotaEntity, QuotaKey};
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{KafkaError, QuotaRecord};
 
 use super::error;

@@ -10,8 +10,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, NodeId, TopicId, mutant};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::v1::{AlterReassignmentsRequest, KafkaError, ReassignedPartition, Reassignment};
+use thalweg_proto::v1::{AlterReassignmentsRequest, KafkaError, ReassignedPartition, Reassignment, Record};
 
 use super::context::Context;
 use super::election::{Partition, Rules, Succession, apart};

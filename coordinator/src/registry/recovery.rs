@@ -11,11 +11,11 @@ mod tests;
 pub(super) mod vacancies;
 
 use thalweg_model::{NodeId, Timestamp};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     BrokerRecord, BucketHead, BucketRecord, ConsumerGroupRecord, FeatureRecord, GroupRecord, LinkRecord, NodeIdsRecord,
-    OffsetRecord, PartitionRecord, ProducerIdsRecord, RecoveryRecord, RegisterBrokerRequest, SharePartitionRecord,
+    OffsetRecord, PartitionRecord, ProducerIdsRecord, Record, RecoveryRecord, RegisterBrokerRequest,
+    SharePartitionRecord,
 };
 
 use super::state::State;

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId, mutant};
 use thalweg_proto::LEVEL_OF_REPAIR;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{AcceptedLossRecord, ElectReplicaRequest, WithdrawReplicasRequest, WithdrawnReplica};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{AcceptedLossRecord, ElectReplicaRequest, Record, WithdrawReplicasRequest, WithdrawnReplica};
 
 use super::brokers::rules;
 use super::context::Context;

@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 
 use thalweg_model::limits::prefix;
 use thalweg_proto::LEVEL_OF_RESETS;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    GroupCommit, GroupReset, GroupResetRecord, ResetPartition, ResetTopic, ShareReset, ShareResult,
+    GroupCommit, GroupReset, GroupResetRecord, Record, ResetPartition, ResetTopic, ShareReset, ShareResult,
 };
 
 use super::context::Context;

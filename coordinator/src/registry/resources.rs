@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId, TopicId};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{BrokerRecord, BrokerResources, KafkaError, ReportResources};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{BrokerRecord, BrokerResources, KafkaError, Record, ReportResources};
 
 use super::brokers::{changed, rules};
 use super::context::Context;

@@ -2,10 +2,9 @@
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::LEVEL_OF_NODE_IDENTITY;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::revoke_certificates::Holder;
-use thalweg_proto::v1::{RevocationRecord, RevokeCertificates, UnregisterBroker};
+use thalweg_proto::v1::{Record, RevocationRecord, RevokeCertificates, UnregisterBroker};
 use thalweg_security::subject::{ADMIN_NAME_RULE, Role, is_admin_name};
 
 use super::context::Context;

@@ -3,10 +3,9 @@
 use thalweg_model::file_defaults::{RESOURCE, built_in, checked, is_same, keys};
 use thalweg_model::{MinIsr, NodeId};
 use thalweg_proto::LEVEL_OF_SAFE_DEFAULTS;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::{BrokerRecord, NodeFiles};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{BrokerRecord, NodeFiles, Record};
 
 use super::context::Context;
 use super::file_defaults::keeping_most;

@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::{Acl, AclFilter, Operation, PatternFilter, PatternType};
 use thalweg_proto::SECURITY_CHANGES_MAX;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::alter_security_request::Change;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    self, AclRecord, AlterSecurityRequest, AlterUsers, DecoyKeyRecord, KafkaError, QuotaRecord, ScramCredentialRecord,
-    SecurityResult,
+    self, AclRecord, AlterSecurityRequest, AlterUsers, DecoyKeyRecord, KafkaError, QuotaRecord, Record,
+    ScramCredentialRecord, SecurityResult,
 };
 
 use super::outcome::Outcome;

@@ -1,10 +1,9 @@
 //! The marks of slow brokers, and what an exclusion means for a broker's leaderships (REPLICATION D3, D4). Level 15.
 
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::{BrokerRecord, MarkSlow, SlowMark, SlowStage};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{BrokerRecord, MarkSlow, Record, SlowMark, SlowStage};
 
 use super::brokers::rules;
 use super::context::Context;

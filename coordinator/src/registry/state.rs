@@ -14,11 +14,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_model::{NodeId, TopicId};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    BrokerRecord, ConfigRecord, CoordinatorRecord, GroupRecord, NodeIdsRecord, PartitionRecord, PlanRecord,
+    BrokerRecord, ConfigRecord, CoordinatorRecord, GroupRecord, NodeIdsRecord, PartitionRecord, PlanRecord, Record,
     RecoveryRecord, TokenRecord, TopicRecord,
 };
 

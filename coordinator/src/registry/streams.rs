@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, mutant};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::streams_record::Part;
 use thalweg_proto::v1::{
-    ChangeStreamsGroup, CommitOffset, FetchGroupOffsets, GroupCommit, GroupRecord, KafkaError, StreamsHeader,
+    ChangeStreamsGroup, CommitOffset, FetchGroupOffsets, GroupCommit, GroupRecord, KafkaError, Record, StreamsHeader,
     StreamsMember, StreamsMemberChange, StreamsRecord, StreamsSubtopology, StreamsTopology,
 };
 

@@ -7,9 +7,8 @@ use std::collections::BTreeSet;
 
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, Timestamp};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{AdmitNode, CreateToken, NodeIdsRecord, RevokeToken, TokenRecord, TokenRemoved};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{AdmitNode, CreateToken, NodeIdsRecord, Record, RevokeToken, TokenRecord, TokenRemoved};
 
 use super::context::Context;
 use super::error;

@@ -7,12 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, LeaderEpoch, MinIsr, NodeId, TopicConfig, TopicId, TopicName};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     ConfigEntry, ConfigRecord, CreatedTopic, DeletedTopic, GrowTopic, GrownTopic, KafkaError, NewTopic, OffsetRemoved,
-    ReplicaAssignment, TopicRef, TopicRemoved,
+    Record, ReplicaAssignment, TopicRef, TopicRemoved,
 };
 
 use self::candidates::Candidates;

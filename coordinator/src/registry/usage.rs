@@ -4,8 +4,8 @@
 //! little. A change that frees space always passes.
 
 use thalweg_model::ErrorCode;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{CommitOffset, GroupCommit, GroupRecord, KafkaError};
 
 use super::error;
@@ -116,8 +116,7 @@ const OFFSET_METADATA_BYTES_MAX: usize = 1 << 30;
 
 #[cfg(test)]
 mod tests {
-    use thalweg_proto::metadata::Record;
-    use thalweg_proto::v1::{ConfigRecord, GroupRemoved, OffsetRecord, OffsetRemoved};
+    use thalweg_proto::v1::{ConfigRecord, GroupRemoved, OffsetRecord, OffsetRemoved, Record};
 
     use super::*;
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use thalweg_model::{ErrorCode, MonoTime, NodeId};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     BeginShutdown, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRecord, FenceBroker, Levels, MarkSynced,
     RegisterBroker, RegisterBrokerRequest, RegisterBrokerResponse, ReportResources, ReportUnreachableRequest,

@@ -2,7 +2,7 @@
 
 use thalweg_model::limits::STRING_BYTES_MAX;
 use thalweg_model::{ErrorCode, MonoTime};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     CommitRequest, CommitResponse, DeleteGroup, DeleteOffsets, DeleteOffsetsRequest, DeleteOffsetsResponse,
     DeleteRequest, DeleteResponse, DeletedGroup, DeletedOffset, GroupCommit, GroupCommitResult, KafkaError, ResetTopic,

@@ -1,8 +1,8 @@
 //! The inputs and outputs of a [`Session`](super::Session). These enums gain variants between releases.
 
 use thalweg_model::NodeId;
-use thalweg_proto::metadata::Command;
 use thalweg_proto::v1;
+use thalweg_proto::v1::Command;
 use thalweg_proto::v1::transaction_command::Action;
 
 use super::{Life, ProposalId, Ticket};

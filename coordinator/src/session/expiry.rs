@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use thalweg_model::MonoTime;
 use thalweg_proto::LEVEL_OF_ASSIGNMENT;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{ExpireOffsets, ExpireUnsubscribed, GroupRecord};
 
 use super::events::Effect;

@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, MonoTime, mutant};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     GroupCommit, GroupMember, GroupRecord, JoinRequest, JoinResponse, KafkaError, LeaveRequest, LeaveResponse,
     MemberHeartbeat, SyncAssignment, SyncRequest, SyncResponse,

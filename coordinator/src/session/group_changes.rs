@@ -204,7 +204,7 @@ mod tests {
 
     fn after(state: &State, kinds: &[Kind]) -> State {
         let mut state = state.clone();
-        kinds.iter().for_each(|kind| state.replay_record(&Record { kind: Some(kind.clone()) }.into()).unwrap());
+        kinds.iter().for_each(|kind| state.replay_record(&Record { kind: Some(kind.clone()) }).unwrap());
         state
     }
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::MonoTime;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{PlanStep, StartPlan};
 
 use super::events::Effect;

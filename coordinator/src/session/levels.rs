@@ -1,6 +1,6 @@
 //! Tracks the levels of `thalweg.version` that brokers support, and raises the cluster's level (REPLICATION R4).
 
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{BrokerLevels, NodeLevels, RaiseLevel, RaiseLevelResponse};
 
 use super::events::{Effect, Reply};

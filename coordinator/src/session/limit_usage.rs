@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{MonoTime, NodeId, TopicId};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{LimitBytes, LimitRecord, MarkLimit, SizeReport};
 
 use super::events::Effect;

@@ -4,7 +4,7 @@
 
 use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::LEVEL_OF_PAUSES;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     ChangePause, ChangePauseRequest, ChangePauseResponse, ConsumerSettings, DescribePausesRequest,
     DescribePausesResponse, DescribedPause, GroupEvent, KafkaError, PauseHolder, SelectedTopic,

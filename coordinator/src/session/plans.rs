@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use thalweg_model::{MonoTime, NodeId};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{AlterReassignmentsRequest, EndPlan, PlanRecord, PlanStep, Reassignment};
 
 use super::events::Effect;

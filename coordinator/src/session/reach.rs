@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{NodeId, TopicId, mutant};
 use thalweg_proto::LEVEL_OF_REPAIR;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     AlterIsrRequest, BrokerHeartbeatRequest, ElectLeadersRequest, IsrMember, PartitionIsr, TopicPartitions,
     WithdrawReplicasRequest, WithdrawnReplica,

@@ -1,8 +1,8 @@
 //! One step of the session: routes each call and each outcome to its handler, and runs the timers.
 
 use thalweg_model::MonoTime;
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
+use thalweg_proto::v1::command::Kind;
 
 use super::events::{Call, Effect, Event, Reply};
 use super::{LiveGroups, ProposalId, Purpose, Session, Ticket, group};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{ErrorCode, MonoTime, mutant};
 use thalweg_proto::LEVEL_OF_TRANSACTIONS;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::{
     ExpireTransactionalIds, GroupCommit, KafkaError, ReportMarkersRequest, StageOffsetsRequest, TransactionCommand,

@@ -6,9 +6,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
 use prost::Message;
 use thalweg_model::Timestamp;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{Applied, BackupHeader, BrokerRecord, ClusterRecord};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{Applied, BackupHeader, BrokerRecord, ClusterRecord, Record};
 
 use super::raft::codec::{self, invalid};
 use super::raft::snapshot::{Reader, read_frame, write_frame};

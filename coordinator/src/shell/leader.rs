@@ -14,9 +14,9 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::stamp::Stamp;
 use thalweg_proto::v1::AdmitCoordinator;
+use thalweg_proto::v1::command::Kind;
 use thalweg_world::Clock;
 use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -433,7 +433,7 @@ impl LeaderRunner {
     }
 
     /// A broker in a controlled shutdown has announced that before.
-    fn log_fencing(&self, command: &thalweg_proto::metadata::Command) {
+    fn log_fencing(&self, command: &thalweg_proto::v1::Command) {
         let Some(Kind::FenceBroker(fencing)) = &command.kind else { return };
         let broker = thalweg_model::NodeId(fencing.broker_id);
         if self.shared.machine().state().broker(broker).is_some_and(|stored| !stored.shutting_down) {

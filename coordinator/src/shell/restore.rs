@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use prost::Message;
 use thalweg_model::Timestamp;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{Applied, CoordinatorRecord, LogId, Membership, RaftNode, RecoveryRecord, Vote, VoterSet};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{
+    Applied, CoordinatorRecord, LogId, Membership, RaftNode, Record, RecoveryRecord, Vote, VoterSet,
+};
 
 use super::backup::Registries;
 use super::membership::formation::CoordinatorPeer;

@@ -10,7 +10,7 @@ use thalweg_coordinator::registry::outcome::Outcome;
 use thalweg_coordinator::registry::state::State;
 use thalweg_coordinator::registry::{Machine, features};
 use thalweg_model::{NodeId, Timestamp, TopicId};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::*;
 
 /// Brokers 1 to 5 alive; topic `t` with one partition and `min.insync.replicas` 2.

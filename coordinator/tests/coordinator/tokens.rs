@@ -6,7 +6,7 @@ use thalweg_coordinator::registry::outcome::Outcome;
 use thalweg_coordinator::registry::tokens::Admitted;
 use thalweg_coordinator::registry::{Machine, features};
 use thalweg_model::Timestamp;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::*;
 
 struct Cluster {

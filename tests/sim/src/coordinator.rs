@@ -12,9 +12,9 @@ use thalweg_coordinator::registry::{Machine, configs, features};
 use thalweg_coordinator::session::events::{Call, Effect, Reply};
 use thalweg_coordinator::session::{self, ProposalId, Session, Ticket};
 use thalweg_model::{BrokerEpoch, MinIsr, MonoTime, NodeId, Timestamp};
-use thalweg_proto::metadata::Command;
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
+use thalweg_proto::v1::Command;
+use thalweg_proto::v1::command::Kind;
 
 use crate::deposed::Deposed;
 use crate::feed::Stream;

@@ -5,8 +5,8 @@
 
 use thalweg_coordinator::registry::durability;
 use thalweg_model::{Durability, NodeId};
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
+use thalweg_proto::v1::command::Kind;
 
 use crate::coordinator::TOPIC;
 use crate::nemesis::TOPIC_KIND;

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use thalweg_coordinator::registry::Machine;
 use thalweg_coordinator::registry::state::is_for_brokers;
-use thalweg_proto::metadata::Record;
 use thalweg_proto::v1;
+use thalweg_proto::v1::Record;
 
 use crate::message::{Event, Node, ProcessRun};
 use crate::plan::MS;
@@ -89,7 +89,7 @@ impl World {
         if records.is_empty() {
             return;
         }
-        let records = records.into_iter().map(Into::into).collect();
+        let records = records.into_iter().map(Record::wrapped).collect();
         let item = v1::FeedItem { index, records, image_start: false, image_complete: false };
         let coordinator = &mut self.coordinator;
         for stream in coordinator.streams.iter_mut().flatten() {
@@ -114,7 +114,7 @@ fn image(machine: &Machine, rng: &mut Rng) -> VecDeque<v1::FeedItem> {
             items.push_back(v1::FeedItem { index, ..v1::FeedItem::default() });
         }
         if let Some(last) = items.back_mut() {
-            last.records.push(record.into());
+            last.records.push(record.wrapped());
         }
     }
     if let Some(last) = items.back_mut() {

@@ -8,8 +8,8 @@ use thalweg_coordinator::registry::outcome::Outcome;
 use thalweg_coordinator::registry::state::State;
 use thalweg_coordinator::session;
 use thalweg_coordinator::session::events::{Call, Reply};
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
+use thalweg_proto::v1::command::Kind;
 
 use crate::coordinator::{Asker, TOPIC};
 use crate::members::group_id;

@@ -5,8 +5,8 @@
 use thalweg_broker::machine::replication::replica::Replica;
 use thalweg_coordinator::registry::election::Partition;
 use thalweg_model::{LeaderEpoch, NodeId};
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
+use thalweg_proto::v1::command::Kind;
 
 use crate::coordinator::TOPIC;
 use crate::log::SimRecord;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use thalweg_coordinator::registry::min_isr::MIN_ISR;
 use thalweg_model::{Durability, MinIsr, NodeId, Offset};
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
+use thalweg_proto::v1::command::Kind;
 
 use crate::coordinator::TOPIC;
 use crate::message::{Event, Node};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_model::{Durability, NodeId};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{AlterReassignmentsRequest, Reassignment};
 
 use crate::checker::Violation;

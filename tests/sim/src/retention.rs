@@ -15,9 +15,9 @@ use thalweg_coordinator::registry::{Machine, features};
 use thalweg_model::clock::TimeBounds;
 use thalweg_model::topic_config::retention_groups::KEY;
 use thalweg_model::{MonoTime, NodeId, Offset, PartitionIndex, Timestamp, TopicConfig, TopicId};
-use thalweg_proto::metadata::command::Kind;
-use thalweg_proto::metadata::{Record, record};
 use thalweg_proto::v1;
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::{Record, record};
 use thalweg_storage::LogConfig;
 use thalweg_storage::retention::{SegmentAge, decide};
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use thalweg_broker::machine::replication::isr::IsrProposal;
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::FenceBroker;
+use thalweg_proto::v1::command::Kind;
 
 use crate::message::{Body, Event, Message, Node};
 use crate::nemesis::Fault;

@@ -9,7 +9,8 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use thalweg_inspect::link::LinkedPartitionStatus;
 use thalweg_model::ErrorCode;
-use thalweg_proto::link_kinds::{Change, Report as Kind};
+use thalweg_proto::v1::link_change::Kind as Change;
+use thalweg_proto::v1::linked_partition_report::Kind;
 use thalweg_proto::v1::{ExpiredOffsets, LinkRecord, LinkedPartitionReport, LinkedPartitionReports};
 use thalweg_world::sync::Mutex;
 use tokio::time::{MissedTickBehavior, interval, timeout};
@@ -124,19 +125,16 @@ impl Copier {
     async fn report(&self, reports: Vec<Report>) -> bool {
         let (manager, link) = (&self.links.manager, &self.link.name);
         let now_ms = (manager.clock.mono().0 / 1_000_000).cast_signed();
-        let encode = |Report { ticket, news }: &Report| {
-            LinkedPartitionReport {
-                topic_id: Bytes::copy_from_slice(&ticket.key.0.0),
-                partition: ticket.key.1.0,
-                leader_epoch: ticket.epoch.0,
-                ..Default::default()
-            }
-            .with(match news {
+        let encode = |Report { ticket, news }: &Report| LinkedPartitionReport {
+            topic_id: Bytes::copy_from_slice(&ticket.key.0.0),
+            partition: ticket.key.1.0,
+            leader_epoch: ticket.epoch.0,
+            kind: Some(match news {
                 News::Failed(failure) => Kind::Failure(failure.clone()),
                 News::Cleared(end) => Kind::ClearedEndOffset(end.0),
                 News::Expired(all) => Kind::Expired(ExpiredOffsets { count: all.count, end_offset: all.end.0 }),
                 News::Complete(at_ms) => Kind::CaughtUpMsAgo(now_ms.saturating_sub(*at_ms)),
-            })
+            }),
         };
         let change = Change::Report(LinkedPartitionReports { reports: reports.iter().map(encode).collect() });
         let results = match link_client::change(manager, &self.link.link_id, change).await {

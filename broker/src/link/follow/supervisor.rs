@@ -12,7 +12,7 @@ use thalweg_client::link::catalog::LogBound;
 use thalweg_inspect::link::{LateWrite, LinkedTopic, RepeatedJobs};
 use thalweg_model::{ErrorCode, jittered};
 use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
-use thalweg_proto::link_kinds::Change as Kind;
+use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::{self, LinkedTopicState};
 use thalweg_world::sync::Mutex;
 use tokio::time::{Instant, sleep};

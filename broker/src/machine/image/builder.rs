@@ -6,8 +6,8 @@ use std::sync::Arc;
 use thalweg_model::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, TopicName, file_defaults,
 };
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1;
+use thalweg_proto::v1::record::Kind;
 
 use super::edits::Edit;
 use super::spares::Spares;
@@ -56,7 +56,7 @@ impl ImageBuilder {
         }
         let mut touched = Touched::default();
         for kind in item.records.into_iter().filter_map(|record| record.kind) {
-            self.record(&Kind::from(kind), &mut touched);
+            self.record(&kind.unwrapped(), &mut touched);
         }
         self.image.index = self.image.index.max(item.index);
         if !item.image_complete && self.before.is_some() {

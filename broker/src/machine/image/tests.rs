@@ -256,7 +256,7 @@ fn a_deletion_counts_only_under_its_name_and_until_it_is_displaced() {
     let deleted = |name: &str, removed| {
         let topic_id = vec![1; 16].into();
         let deleted = v1::DeletedTopicRecord { topic_id, name: name.into(), index: 7, removed, ..Default::default() };
-        record(thalweg_proto::metadata::record::Kind::DeletedTopic(deleted).into())
+        record(Kind::DeletedTopic(deleted)).wrapped()
     };
     let mut builder = ImageBuilder::default();
     let mut indexes = |records| {

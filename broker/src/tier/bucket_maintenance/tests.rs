@@ -9,7 +9,6 @@ use thalweg_bucket::backups::list;
 use thalweg_bucket::layout::topic_folder;
 use thalweg_coordinator::shell::backup::Registries;
 use thalweg_model::{NodeId, Timestamp, TopicId};
-use thalweg_proto::metadata::record;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::tiering_server::{Tiering, TieringServer};
 use thalweg_world::clock::{Clock, ManualClock};
@@ -130,12 +129,12 @@ impl World {
     }
 
     fn set_record(&self, owner: u64, is_read_only: bool) {
-        self.apply(record::Kind::Bucket(v1::BucketRecord { owner, life: 0, is_read_only }).into());
+        self.apply(Kind::Bucket(v1::BucketRecord { owner, life: 0, is_read_only }));
     }
 
     fn delete_topic(&self, index: u64) {
         let record = v1::BucketTopicRecord { topic_id: DELETED.0.to_vec().into(), index, ..Default::default() };
-        self.apply(record::Kind::BucketTopic(record).into());
+        self.apply(Kind::BucketTopic(record));
     }
 
     async fn claim(&self, life: u64) {

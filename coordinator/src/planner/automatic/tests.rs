@@ -1,8 +1,7 @@
 use thalweg_model::TopicId;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    AutomaticPlan, AutomaticPlans, BrokerRecord, PartitionRates, PlanStep, ReplicaSize, TopicRecord,
+    AutomaticPlan, AutomaticPlans, BrokerRecord, PartitionRates, PlanStep, Record, ReplicaSize, TopicRecord,
 };
 
 use super::*;

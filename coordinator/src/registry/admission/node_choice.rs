@@ -52,9 +52,8 @@ const OPEN: &str =
 #[cfg(test)]
 mod tests {
     use thalweg_model::NodeId;
-    use thalweg_proto::metadata::Record;
-    use thalweg_proto::metadata::record::Kind;
-    use thalweg_proto::v1::{Endpoint, FeatureRecord};
+    use thalweg_proto::v1::record::Kind;
+    use thalweg_proto::v1::{Endpoint, FeatureRecord, Record};
 
     use super::super::AccessReport;
     use super::*;

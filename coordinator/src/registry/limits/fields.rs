@@ -2,8 +2,8 @@
 //!
 //! Names that an earlier release may have stored with any length are left out, so that they can still be deleted.
 
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::alter_security_request::Change;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::share_command::Action as ShareAction;
 use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::{GroupCommit, HeadChange, ShareKey, TopicPartitions, head_change};

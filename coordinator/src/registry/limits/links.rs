@@ -1,6 +1,8 @@
 //! The limits on changes of cluster links. They equal those of the local requests with the same effect.
 
-use thalweg_proto::link_kinds::{ChangeRef as Kind, ItemRef, ReportRef};
+use thalweg_proto::v1::link_change::Kind;
+use thalweg_proto::v1::linked_item_record::Item;
+use thalweg_proto::v1::linked_partition_report::Kind as Report;
 use thalweg_proto::v1::{CommitOffset, GroupCommit, LinkChange, LinkRecord, LinkedItemRecord};
 
 use super::{
@@ -10,11 +12,7 @@ use super::{
 
 pub(super) fn check(change: &LinkChange) -> Checked {
     check_bytes(change, ADMIN_BYTES_MAX)?;
-    // The second oneof then has no effect, but the log would store it.
-    if change.kind.is_some() && change.more.is_some() {
-        check(&LinkChange { more: change.more.clone(), ..LinkChange::default() })?;
-    }
-    let names = match change.content() {
+    let names = match &change.kind {
         Some(Kind::Create(link)) => return check_link(link),
         Some(Kind::Update(update)) => return update.before.iter().chain(&update.after).try_for_each(check_link),
         Some(Kind::FollowTopics(source)) => {
@@ -55,8 +53,8 @@ pub(super) fn check(change: &LinkChange) -> Checked {
         Some(Kind::Report(reports)) => {
             check_count(reports.reports.len(), PARTITIONS_MAX, "partitions")?;
             check_ids(reports.reports.iter().map(|report| report.topic_id.len()))?;
-            return check_strings(reports.reports.iter().filter_map(|report| match report.content() {
-                Some(ReportRef::Failure(failure)) => Some(failure),
+            return check_strings(reports.reports.iter().filter_map(|report| match &report.kind {
+                Some(Report::Failure(failure)) => Some(failure),
                 _ => None,
             }));
         }
@@ -96,17 +94,13 @@ fn check_link(link: &LinkRecord) -> Checked {
 }
 
 fn check_item(item: &LinkedItemRecord) -> Checked {
-    // The second oneof then has no effect, but it would be stored.
-    if item.item.is_some() && item.more.is_some() {
-        check_item(&LinkedItemRecord { more: item.more.clone(), ..LinkedItemRecord::default() })?;
-    }
     check_ids([item.link_id.len()])?;
-    match item.content() {
-        Some(ItemRef::Acl(acl)) => check_strings([&acl.name, &acl.principal, &acl.host]),
-        Some(ItemRef::Quota(quota)) => check_strings(quota.user.iter().chain(&quota.client_id).chain([&quota.key])),
-        Some(ItemRef::GroupSetting(one)) => check_strings(one.value.iter().chain([&one.name, &one.key])),
-        Some(ItemRef::Missing(one)) => check_strings([&one.topic, &one.kind, &one.subject, &one.text]),
-        Some(ItemRef::DeletedGroup(name) | ItemRef::Limit(name)) => check_strings([name]),
+    match &item.item {
+        Some(Item::Acl(acl)) => check_strings([&acl.name, &acl.principal, &acl.host]),
+        Some(Item::Quota(quota)) => check_strings(quota.user.iter().chain(&quota.client_id).chain([&quota.key])),
+        Some(Item::GroupSetting(one)) => check_strings(one.value.iter().chain([&one.name, &one.key])),
+        Some(Item::Missing(one)) => check_strings([&one.topic, &one.kind, &one.subject, &one.text]),
+        Some(Item::DeletedGroup(name) | Item::Limit(name)) => check_strings([name]),
         None => Ok(()),
     }
 }
@@ -118,7 +112,7 @@ fn check_ids(lengths: impl IntoIterator<Item = usize>) -> Checked {
 /// The limits that depend on what the registries hold.
 pub(crate) fn check_room(state: &State, change: &LinkChange) -> Checked {
     let mut after = state.usage();
-    match change.content() {
+    match &change.kind {
         Some(Kind::FollowTopics(source)) => {
             let added = source.topics.iter().map(|topic| {
                 let stored = state.topic(&topic.name).map_or(0, |stored| state.partitions_of(stored.id).count());

@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, LeaderEpoch, PartitionEpoch, TopicId};
-use thalweg_proto::metadata::command;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     AcceptedLossRecord, BucketHead, DeleteTopics, LinkRecord, LinkedItemRecord, LinkedPartitionRecord,
     LinkedTopicRecord, LogRewind, OffsetRecord, PartitionRewind, SharePartitionRecord, ShareState, TopicRef,
-    TopicRewind, TopicsHold,
+    TopicRewind, TopicsHold, command,
 };
 
 use super::groups::{Mark, group_record};

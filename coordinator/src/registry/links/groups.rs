@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 
 use thalweg_model::ErrorCode;
 use thalweg_model::collect::CollectTree;
-use thalweg_proto::link_kinds::Item;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::metadata::{Record, command};
+use thalweg_proto::v1::linked_item_record::Item;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::{
-    CommitOffset, GroupCommit, KafkaError, LinkRecord, LinkedGroupRecord, LinkedItemRecord, OffsetRecord, ShareCommand,
-    ShareGroupRecord, ShareKey, ShareOffset, ShareReset, SourceGroup, SourceOffset,
+    CommitOffset, GroupCommit, KafkaError, LinkRecord, LinkedGroupRecord, LinkedItemRecord, OffsetRecord, Record,
+    ShareCommand, ShareGroupRecord, ShareKey, ShareOffset, ShareReset, SourceGroup, SourceOffset, command,
 };
 
 use super::table::LinkId;
@@ -197,8 +196,9 @@ fn counted_deletion(state: &State, group_id: &str) -> Vec<Record> {
 /// A failback cannot otherwise tell a group that the acting primary has deleted from one that it never had.
 fn noted_deletion(state: &State, group_id: &str) -> Vec<Record> {
     let is_primary = |id: &LinkId| state.links.link(*id).is_some_and(|link| link.is_standby) && is_finished(state, *id);
-    let item = |id: LinkId| {
-        LinkedItemRecord { link_id: id_bytes(id), ..Default::default() }.with(Item::DeletedGroup(group_id.to_owned()))
+    let item = |id: LinkId| LinkedItemRecord {
+        link_id: id_bytes(id),
+        ..LinkedItemRecord::from(Item::DeletedGroup(group_id.to_owned()))
     };
     state.links.links_of_group(group_id).filter(is_primary).map(item).map(Kind::LinkedItem).map(record).collect()
 }

@@ -1,13 +1,12 @@
 //! ACLs, quotas and limits that a link copies. It changes and removes only those that it has created or taken over.
 
-use thalweg_proto::link_kinds::Item;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::alter_security_request::Change as SecurityChange;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::linked_item_record::Item;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     AclRecord, AlterSecurityRequest, ConfigRecord, CreateAcls, KafkaError, LimitRecord, LinkedItemRecord, QuotaRecord,
-    SourceItems,
+    Record, SourceItems,
 };
 
 use super::groups::is_in_use;
@@ -101,9 +100,11 @@ impl Change<'_> {
     }
 
     pub(super) fn push_item(&mut self, item: Item, removed: bool) {
-        self.push(Kind::LinkedItem(
-            LinkedItemRecord { link_id: self.link.link_id.clone(), removed, ..Default::default() }.with(item),
-        ));
+        self.push(Kind::LinkedItem(LinkedItemRecord {
+            link_id: self.link.link_id.clone(),
+            removed,
+            ..LinkedItemRecord::from(item)
+        }));
     }
 
     fn acl_changes(&self, changes: &[AclRecord]) -> Result<(Vec<Checked>, Vec<Kind>), KafkaError> {
@@ -125,7 +126,7 @@ impl Change<'_> {
     }
 
     fn owns(&self, item: Item) -> bool {
-        self.state.links.item(self.id, &LinkedItemRecord::default().with(item)).is_some()
+        self.state.links.item(self.id, &LinkedItemRecord::from(item)).is_some()
     }
 }
 
@@ -150,5 +151,5 @@ fn item_of(kind: &Kind) -> Option<LinkedItemRecord> {
         }
         _ => return None,
     };
-    Some(LinkedItemRecord { removed, ..Default::default() }.with(item))
+    Some(LinkedItemRecord { removed, ..LinkedItemRecord::from(item) })
 }

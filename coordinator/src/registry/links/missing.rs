@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_proto::link_kinds::{Item, ItemRef};
 use thalweg_proto::v1::MissingChanges;
+use thalweg_proto::v1::linked_item_record::Item;
 
 use super::{Change, Checked, invalid};
 
@@ -22,7 +22,7 @@ impl Change<'_> {
     pub(super) fn check_nothing_missing(&self, names: &[String]) -> Checked {
         let names = BTreeSet::from_iter(names);
         for record in self.state.links.items_of(self.id) {
-            if let Some(ItemRef::Missing(item)) = record.content()
+            if let Some(Item::Missing(item)) = &record.item
                 && (item.topic.is_empty() || names.contains(&item.topic))
             {
                 return Err(invalid(format!("something is missing: {} {}: {}", item.kind, item.subject, item.text)));

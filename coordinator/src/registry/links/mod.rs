@@ -11,10 +11,9 @@ pub(super) mod table;
 mod topics;
 
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::link_kinds::ChangeRef as Kind;
-use thalweg_proto::metadata::record::Kind as RecordKind;
-use thalweg_proto::metadata::{Record, command};
-use thalweg_proto::v1::{KafkaError, LinkChange, LinkRecord, LinkUpdate};
+use thalweg_proto::v1::link_change::Kind;
+use thalweg_proto::v1::record::Kind as RecordKind;
+use thalweg_proto::v1::{KafkaError, LinkChange, LinkRecord, LinkUpdate, Record, command};
 
 pub(crate) use self::deletions::held_offsets;
 pub(super) use self::groups::restarted_retention;
@@ -81,7 +80,7 @@ pub(super) fn check_growth(state: &State, name: &str) -> Checked {
 pub(super) fn needs_complete_links(change: &LinkChange) -> bool {
     let has_new_settings =
         |link: &LinkRecord| link.copies_wide_acls || link.skips_schemas || !link.schema_registry_url.is_empty();
-    match change.content() {
+    match &change.kind {
         Some(Kind::Create(link)) => has_new_settings(link),
         Some(Kind::Update(update)) => update.after.as_ref().is_some_and(has_new_settings),
         kind => matches!(
@@ -93,7 +92,7 @@ pub(super) fn needs_complete_links(change: &LinkChange) -> bool {
 
 pub(super) fn needs_standby(change: &LinkChange) -> bool {
     let has_new_settings = |link: &LinkRecord| link.is_standby || link.is_reversing || link.is_promoted;
-    match change.content() {
+    match &change.kind {
         Some(Kind::Create(link)) => has_new_settings(link),
         Some(Kind::Update(update)) => update.after.as_ref().is_some_and(has_new_settings),
         Some(Kind::Hold(hold)) => {
@@ -128,7 +127,7 @@ fn try_decide(
     request: &LinkChange,
 ) -> Result<(Vec<Checked>, Vec<Record>), KafkaError> {
     let id = topic_id(&request.link_id).map_err(|_| invalid("a link's id has 16 bytes"))?;
-    let kind = request.content().ok_or_else(|| invalid("the change is of an unknown kind"))?;
+    let kind = request.kind.as_ref().ok_or_else(|| invalid("the change is of an unknown kind"))?;
     // Also at a promotion, because the link may come from an earlier level.
     let needs_own_ids = matches!(kind, Kind::Create(_) | Kind::Promote(_));
     let mut records =

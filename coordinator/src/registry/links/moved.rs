@@ -7,10 +7,9 @@ use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, TopicId};
 use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
 use thalweg_proto::LEVEL_OF_USER_GROUPS;
-use thalweg_proto::link_kinds::ItemRef;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{AclRecord, LinkRecord};
+use thalweg_proto::v1::linked_item_record::Item;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{AclRecord, LinkRecord, Record};
 
 use super::groups::{is_in_use, partitions_of};
 use super::{Change, Checked, has_complete_links};
@@ -52,7 +51,7 @@ pub(super) fn keep_wide_acls(state: &State, changes: &[Record]) -> Vec<Record> {
     let mut records = Vec::new();
     for (id, link) in state.links.links().filter(|(_, link)| link.copies_acls) {
         let mut acls = state.links.items_of(id).filter_map(|record| {
-            let Some(ItemRef::Acl(acl)) = record.content() else { return None };
+            let Some(Item::Acl(acl)) = &record.item else { return None };
             acl.to_acl()
         });
         if acls.any(|acl| {
@@ -76,7 +75,7 @@ impl Change<'_> {
             state.transactions().all().map(|one| one.transactional_id.as_str()).collect_tree();
         // An old primary still knows the groups and transactional ids of the applications that have left it.
         let owned = state.links.items_of(self.id).filter(|_| self.link.is_standby).filter_map(|record| {
-            let Some(ItemRef::Acl(acl)) = record.content() else { return None };
+            let Some(Item::Acl(acl)) = &record.item else { return None };
             acl.to_acl().map(|acl| (acl.resource_type, acl.name))
         });
         let owned: BTreeSet<(ResourceType, String)> = owned.collect_tree();
@@ -131,7 +130,7 @@ impl<'a> Moved<'a> {
             .collect();
         let mut principals = BTreeMap::<String, BTreeSet<&str>>::new();
         for record in state.links.items_of(link) {
-            let Some(ItemRef::Acl(acl)) = record.content() else { continue };
+            let Some(Item::Acl(acl)) = &record.item else { continue };
             let Some(acl) = acl.to_acl().filter(|acl| acl.permission == Permission::Allow) else { continue };
             if acl.resource_type == ResourceType::Group {
                 for id in covered(&acl, &groups) {

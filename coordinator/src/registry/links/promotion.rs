@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId, TopicId};
-use thalweg_proto::link_kinds::ReportRef as Kind;
-use thalweg_proto::metadata::record::Kind as RecordKind;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::linked_partition_report::Kind;
+use thalweg_proto::v1::record::Kind as RecordKind;
 use thalweg_proto::v1::{
     KafkaError, LinkPromotion, LinkRecord, LinkedPartitionRecord, LinkedPartitionReport, LinkedTopicRecord,
     LinkedTopicState,
@@ -115,7 +115,7 @@ impl<'a> Change<'a> {
         let stored = reported.get(&(id, index)).or_else(|| self.state.links.partition(id, index));
         let new = || LinkedPartitionRecord { topic_id: id_bytes(id), partition: index, ..Default::default() };
         let mut next = stored.cloned().unwrap_or_else(new);
-        match (report.content(), topic.follows_source()) {
+        match (&report.kind, topic.follows_source()) {
             (Some(Kind::Failure(failure)), true) if !failure.is_empty() => next.failure = shortened(failure),
             (Some(Kind::CaughtUpMsAgo(age_ms)), true) => {
                 // Also if it is earlier: the stored time may come from a clock that was ahead.

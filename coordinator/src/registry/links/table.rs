@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_model::TopicId;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{LinkRecord, LinkedGroupRecord, LinkedItemRecord, LinkedPartitionRecord, LinkedTopicRecord};
 
 use crate::registry::persistent::{Map, shrink, upsert};

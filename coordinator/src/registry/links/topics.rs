@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, TopicId};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_change::Op;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     ConfigChange, ConfigEntry, ConfigResource, GrowTopic, LinkChange, LinkedPartitionRecord, LinkedTopicRecord,
-    NewTopic, SourceTopic,
+    NewTopic, Record, SourceTopic,
 };
 
 use super::{Change, Checked, checked, has_standby, invalid, record, shortened};

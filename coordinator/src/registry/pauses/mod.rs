@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, mutant};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    ChangePause, CommitOffset, ConsumerMember, GroupCommit, GroupPause, GroupPauseRecord, KafkaError, SelectedTopic,
+    ChangePause, CommitOffset, ConsumerMember, GroupCommit, GroupPause, GroupPauseRecord, KafkaError, Record,
+    SelectedTopic,
 };
 
 use self::table::{Selection, covers, listed, names, selection, sorted};

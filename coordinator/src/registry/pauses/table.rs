@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{GroupPause, GroupPauseRecord, SelectedTopic};
 
 use crate::registry::persistent::Map;

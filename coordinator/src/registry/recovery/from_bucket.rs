@@ -10,12 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{Timestamp, TopicConfig, TopicId, TopicName};
 use thalweg_proto::BUCKET_URL_KEY;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     AcceptedLossRecord, BucketHead, BucketRecord, ConfigRecord, CoordinatorRecord, ObjectFooter, PartitionRecord,
-    RecoveryRecord, TopicRecord, TopicRef,
+    Record, RecoveryRecord, TopicRecord, TopicRef,
 };
 
 pub use self::groups::{Groups, Position};

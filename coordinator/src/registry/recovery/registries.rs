@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::collect::CollectTree;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::streams_record::Part;
 
 use crate::registry::state::State;

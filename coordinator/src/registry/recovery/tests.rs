@@ -128,8 +128,8 @@ fn restored(source: &State, catalog: Catalog, is_safe_without_acls: bool) -> Sta
     let mut command = AdoptLogs { reports: reports.collect(), catalog: Some(catalog) };
     adoption::complete_catalog(&state, &mut command);
     let context = Context { index: plan.index + 1, time: NOW, seed: Seed::new(1, 2), default_min_isr: 1 };
-    let raise = adoption::former_level(&state, &command).map(thalweg_proto::metadata::command::Kind::RaiseLevel);
-    for kind in raise.into_iter().chain([thalweg_proto::metadata::command::Kind::AdoptLogs(command)]) {
+    let raise = adoption::former_level(&state, &command).map(thalweg_proto::v1::command::Kind::RaiseLevel);
+    for kind in raise.into_iter().chain([thalweg_proto::v1::command::Kind::AdoptLogs(command)]) {
         let (outcome, records) = crate::registry::decide_command(&state, &context, &kind);
         assert_eq!(outcome, Outcome::Done);
         records.iter().for_each(|record| state.replay_record(record).unwrap());

@@ -5,9 +5,8 @@
 
 use thalweg_model::NodeId;
 use thalweg_proto::LEVEL_OF_TIERING;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{BrokerRecord, BrokerRemoved, RegisterBrokerRequest};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{BrokerRecord, BrokerRemoved, Record, RegisterBrokerRequest};
 
 use crate::registry::election::Partition;
 use crate::registry::features;

@@ -6,9 +6,10 @@ pub(crate) mod table;
 mod tests;
 
 use thalweg_model::ErrorCode;
-use thalweg_proto::metadata::{Record, record};
 use thalweg_proto::v1::schema_entry::Kind;
-use thalweg_proto::v1::{KafkaError, RecoveryRecord, SchemaChange, SchemaEntry, SchemaHead, SchemaPosition};
+use thalweg_proto::v1::{
+    KafkaError, Record, RecoveryRecord, SchemaChange, SchemaEntry, SchemaHead, SchemaPosition, record,
+};
 use thalweg_proto::{LEVEL_OF_LINKED_SCHEMAS, LEVEL_OF_SCHEMAS};
 
 use self::table::{Digest, SchemaTable, removal};

@@ -1,9 +1,8 @@
 //! The stored entries of the schema registry.
 
 use prost::Message;
-use thalweg_proto::metadata::record;
 use thalweg_proto::v1::schema_entry::Kind;
-use thalweg_proto::v1::{SchemaEntry, SchemaHead, SchemaRecord, SchemaVersionRecord};
+use thalweg_proto::v1::{SchemaEntry, SchemaHead, SchemaRecord, SchemaVersionRecord, record};
 
 use crate::registry::persistent::{Map, shrink, upsert};
 use crate::registry::state::ReplayError;

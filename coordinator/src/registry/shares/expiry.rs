@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::NodeId;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{DrainedReport, ShareExpiry, ShareGroupRecord, ShareKey, SharePartitionRecord, ShareResult};
 
 use super::{add_partitions, group_removals};

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, NodeId, TopicId, mutant};
 use thalweg_proto::LEVEL_OF_SHARE_EXPIRY;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::share_range::Status;
 use thalweg_proto::v1::{
-    CommitOffset, DrainedReport, KafkaError, ShareClaim, ShareCommand, ShareExpiry, ShareGroupRecord, ShareGroupUpdate,
-    ShareKey, ShareMemberRecord, ShareOffset, SharePartitionRecord, ShareReset, ShareResult, ShareState,
+    CommitOffset, DrainedReport, KafkaError, Record, ShareClaim, ShareCommand, ShareExpiry, ShareGroupRecord,
+    ShareGroupUpdate, ShareKey, ShareMemberRecord, ShareOffset, SharePartitionRecord, ShareReset, ShareResult,
+    ShareState,
 };
 
 use self::table::ShareGroup;

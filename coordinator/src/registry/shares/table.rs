@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use thalweg_model::TopicId;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{ShareGroupRecord, ShareKey, ShareMemberRecord, SharePartitionRecord};
 
 use crate::registry::persistent::{Map, Set, upsert};

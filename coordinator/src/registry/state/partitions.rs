@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::{NodeId, TopicId};
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{AcceptedLossRecord, PartitionRecord};
 
 use super::State;

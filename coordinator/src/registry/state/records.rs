@@ -1,9 +1,8 @@
 //! The state as records, for backups and for the feed's image.
 
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    ClusterRecord, ConfigRecord, FeatureRecord, NodeIdsRecord, PlanRecord, ProducerIdsRecord, RevocationRecord,
+    ClusterRecord, ConfigRecord, FeatureRecord, NodeIdsRecord, PlanRecord, ProducerIdsRecord, Record, RevocationRecord,
 };
 
 use super::State;

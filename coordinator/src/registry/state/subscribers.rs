@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::collect::CollectTree;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::streams_record::Part;
 use thalweg_proto::v1::{ConsumerSubscription, GroupRecord, StreamsRecord, StreamsTopology};
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::TopicId;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::Record;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::record::Kind;
 
 use super::{State, Topic};
 use crate::registry::persistent::{Map, Set};

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use thalweg_model::{ErrorCode, NodeId, TopicId};
-use thalweg_proto::metadata::Record;
 use thalweg_proto::v1::head_change::Kind;
-use thalweg_proto::v1::{BucketHead, HeadChange, HeadChanges, HeadTrim, HeadUpload, KafkaError, ObjectId};
+use thalweg_proto::v1::{BucketHead, HeadChange, HeadChanges, HeadTrim, HeadUpload, KafkaError, ObjectId, Record};
 
 use super::record;
 use super::settings::{self, TopicSettings};

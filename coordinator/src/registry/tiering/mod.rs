@@ -9,8 +9,8 @@ pub(super) mod settings;
 pub(super) mod table;
 
 use thalweg_proto::LEVEL_OF_TIERING;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::Record;
+use thalweg_proto::v1::record::Kind;
 
 use super::features;
 use super::state::State;

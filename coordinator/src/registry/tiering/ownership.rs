@@ -2,10 +2,9 @@
 
 use thalweg_model::ErrorCode;
 use thalweg_proto::BUCKET_URL_KEY;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::{BucketClaim, BucketRecord};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{BucketClaim, BucketRecord, Record};
 
 use super::{is_available, record, settings};
 use crate::registry::configs::Changed;

@@ -1,8 +1,7 @@
 //! Keeps recovered registries from trusting their heads, which may be older than the bucket (REPLICATION S10).
 
 use thalweg_model::TopicId;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::v1::BucketHead;
+use thalweg_proto::v1::{BucketHead, Record};
 
 use super::ownership::enter_last_recovery;
 use super::record;

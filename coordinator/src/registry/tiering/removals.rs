@@ -6,9 +6,8 @@ use std::collections::BTreeSet;
 
 use thalweg_model::TopicId;
 use thalweg_model::collect::CollectTree;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{BucketTopicRecord, EmptiedTopics};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{BucketTopicRecord, EmptiedTopics, Record};
 
 use super::settings::{self, TopicSettings};
 use super::{is_available, record};

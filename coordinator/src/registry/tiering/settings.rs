@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use thalweg_model::topic_config::{TierConfig, is_tier_key};
 use thalweg_model::{ErrorCode, TopicId};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::KafkaError;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{KafkaError, Record};
 use thalweg_proto::{BUCKET_URL_KEY, LEVEL_OF_TIERING};
 
 use super::is_available;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use thalweg_model::TopicId;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{BucketHead, BucketRecord, BucketTopicRecord};
 
 use crate::registry::persistent::{Map, upsert};

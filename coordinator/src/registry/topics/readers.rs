@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use thalweg_model::collect::CollectTree;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::OffsetRecord;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{OffsetRecord, Record};
 
 use crate::registry::context::Context;
 use crate::registry::features;
@@ -74,9 +73,9 @@ const ROW_BYTES: usize = 64;
 #[cfg(test)]
 mod tests {
     use thalweg_model::{NodeId, TopicId};
-    use thalweg_proto::metadata::command;
     use thalweg_proto::v1::{
         ConsumerSubscription, ConsumerSubscriptionRecord, CreatePartitions, FeatureRecord, GrowTopic, TopicRecord,
+        command,
     };
 
     use super::*;

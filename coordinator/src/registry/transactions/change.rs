@@ -1,11 +1,10 @@
 //! The state transitions of one transactional id, and the records that they produce.
 
 use thalweg_model::{ErrorCode, Timestamp, mutant};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::transactional_id_record::Phase;
 use thalweg_proto::v1::{
-    KafkaError, LatestTransaction, OffsetRecord, PreviousProducer, ProducerIdsRecord, ProducerResponse,
+    KafkaError, LatestTransaction, OffsetRecord, PreviousProducer, ProducerIdsRecord, ProducerResponse, Record,
     TransactionalIdRecord,
 };
 

@@ -17,13 +17,12 @@ mod table;
 use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, Timestamp, mutant};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::transactional_id_record::Phase;
 use thalweg_proto::v1::{
     AddToTransactionRequest, AddToTransactionResponse, EndTransactionRequest, GroupCommit, InitTransactionsRequest,
-    KafkaError, StageOffsetsRequest, TransactionKey, TransactionPartition, TransactionalIdRecord,
+    KafkaError, Record, StageOffsetsRequest, TransactionKey, TransactionPartition, TransactionalIdRecord,
     TransactionalIdRemoved, TransactionalProducer,
 };
 

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{OffsetRecord, StagedOffsetRecord};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{OffsetRecord, Record, StagedOffsetRecord};
 
 use crate::registry::persistent::{Map, Set, shrink, upsert};
 use crate::registry::state::ReplayError;

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use thalweg_model::TopicId;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::transactional_id_record::Phase;
 use thalweg_proto::v1::{StagedOffsetRecord, TransactionPartitionRecord, TransactionalIdRecord};
 

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use thalweg_model::{MonoTime, TopicId};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     Assignor, ChangeConsumerGroup, ClosedConnection, ConsumerHeartbeatResult, DescribedGroup, GroupCommit, KafkaError,
     PauseHolder,

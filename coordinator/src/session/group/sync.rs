@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use thalweg_model::ErrorCode;
 use thalweg_model::collect::CollectTree;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{KafkaError, SaveAssignment, SyncAssignment, SyncRequest, SyncResponse};
 
 use super::member::FIELD_BYTES;

@@ -1,7 +1,7 @@
 //! Proposes the expiry of empty share groups; [`crate::registry::shares::expiry`] decides.
 
 use thalweg_proto::LEVEL_OF_SHARE_EXPIRY;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{ShareExpiry, ShareGroupUpdate};
 
 use crate::registry::features;

@@ -8,7 +8,7 @@ mod expiry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{ErrorCode, MonoTime, TopicId};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::{

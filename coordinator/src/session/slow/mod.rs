@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{MonoTime, NodeId};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{BrokerHeartbeatRequest, CopyTime, MarkSlow, SlowMark, SlowStage};
 
 use self::evidence::Evidence;

@@ -280,7 +280,7 @@ const LEVEL_OF_SIZING_IN_PASSES: u32 = 13;
 
 #[cfg(test)]
 mod tests {
-    use thalweg_proto::metadata::command::Kind;
+    use thalweg_proto::v1::command::Kind;
     use thalweg_proto::v1::{CreateTopics, NewTopic, StreamsCopartitionGroup};
 
     use super::*;

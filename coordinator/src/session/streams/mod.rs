@@ -16,7 +16,7 @@ use std::ops::Bound;
 
 use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::LEVEL_OF_STREAMS_GROUPS;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     DescribedStreamsGroup, KafkaError, LeaveResponse, StreamsCreationFailure, StreamsHeartbeat, StreamsHeartbeatResult,
 };

@@ -1,7 +1,7 @@
 //! What brokers report about their security: an expired certificate, and their settings.
 
 use thalweg_model::NodeId;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 
 use super::*;
 

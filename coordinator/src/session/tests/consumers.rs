@@ -1,6 +1,7 @@
 //! Consumer groups (KIP-848): costs, timers, and their place in the registries. The simulator covers reconciliation.
 
-use thalweg_proto::metadata::command::Kind;
+use prost::Message;
+use thalweg_proto::v1::command::Kind;
 
 use super::*;
 use crate::registry::recovery;

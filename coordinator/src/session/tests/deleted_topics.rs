@@ -1,7 +1,7 @@
 //! What the session keeps of deleted topics.
 
 use thalweg_model::{NodeId, TopicId};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 
 use super::*;
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use thalweg_model::{MonoTime, NodeId};
-use thalweg_proto::metadata::command::Kind;
-use thalweg_proto::metadata::{Record, record};
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
-    AlterReassignmentsRequest, BrokerRecord, DiskReport, FenceBroker, MarkBroker, Reassignment, ReplicaSize,
+    AlterReassignmentsRequest, BrokerRecord, DiskReport, FenceBroker, MarkBroker, Reassignment, Record, ReplicaSize,
+    record,
 };
 
 use super::Leader;

@@ -30,9 +30,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use thalweg_model::{MonoTime, Timestamp};
-use thalweg_proto::metadata::{Command, Record, command, record};
 use thalweg_proto::v1;
 use thalweg_proto::v1::*;
+use thalweg_proto::v1::{Command, Record, command, record};
 
 use super::events::{Call, Effect, Event, Reply};
 use super::{Life, Session, Ticket};

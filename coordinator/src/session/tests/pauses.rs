@@ -1,6 +1,6 @@
 //! Pauses of classic, consumer and share groups. The simulator covers them under faults.
 
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::transaction_command::Action;
 
 use super::adoption::{Eager, group_of, settings, settle, start};

@@ -1,7 +1,7 @@
 //! Plans: the current leader starts a few moves at a time, and ends the plan when all are done.
 
 use thalweg_model::NodeId;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::*;
 
 use super::Leader;

@@ -1,7 +1,7 @@
 //! Members of share groups.
 
 use thalweg_model::NodeId;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     CreatePartitions, DrainedReport, GrowTopic, ShareHeartbeatRequest, ShareHeartbeatResponse, ShareMemberRecord,
     SharePartitionRecord,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::streams_status::Code;
 
 use super::*;

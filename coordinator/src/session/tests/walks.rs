@@ -1,6 +1,6 @@
 //! Expiry and listings visit a large registry in several steps.
 
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 
 use super::*;
 use crate::session::LiveGroups;

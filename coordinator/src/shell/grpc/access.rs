@@ -183,9 +183,8 @@ fn refuse_revoked(role: &Role, enrolled_at_ms: i64, state: &State) -> Status {
 
 #[cfg(test)]
 mod tests {
-    use thalweg_proto::metadata::Record;
-    use thalweg_proto::metadata::record::Kind;
-    use thalweg_proto::v1::RevocationRecord;
+    use thalweg_proto::v1::record::Kind;
+    use thalweg_proto::v1::{Record, RevocationRecord};
 
     use super::{Code, Dismissal, REVOKED_KEY, Role, State, refuse_revoked};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use thalweg_model::MonoTime;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};

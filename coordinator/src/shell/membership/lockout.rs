@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use thalweg_node_tls::NodeTls;
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::RevokeCertificates;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::revoke_certificates::Holder;
 use tokio::time::{sleep, timeout};
 

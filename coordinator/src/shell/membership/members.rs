@@ -10,7 +10,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use thalweg_model::ErrorCode;
 use thalweg_model::collect::CollectTree;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{AdmitCoordinator, KafkaError, Levels, NodeLevels, OfferCoordinator, RetireCoordinator};
 use tracing::{info, warn};
 

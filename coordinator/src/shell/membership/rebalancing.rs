@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use thalweg_model::MonoTime;
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::EndPlan;
+use thalweg_proto::v1::command::Kind;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 

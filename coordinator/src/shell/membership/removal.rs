@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use thalweg_model::{ErrorCode, NodeId};
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     BeginShutdown, FenceBroker, MarkBroker, RemoveNodesRequest, RemoveNodesResponse, RetireCoordinator,
     UnregisterBroker,

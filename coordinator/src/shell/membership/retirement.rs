@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use openraft::ChangeMembers;
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::AdmitCoordinator;
+use thalweg_proto::v1::command::Kind;
 use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};

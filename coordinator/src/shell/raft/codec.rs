@@ -6,8 +6,8 @@ use std::io;
 use openraft::EntryPayload;
 use prost::{DecodeError, Message};
 use thalweg_model::collect::CollectTree;
-use thalweg_proto::metadata::Record;
 use thalweg_proto::v1;
+use thalweg_proto::v1::Record;
 use thalweg_proto::v1::log_entry::Payload;
 
 use super::types::{Commands, CoordinatorNode, Entry, LogId, Membership, StoredMembership, Vote};

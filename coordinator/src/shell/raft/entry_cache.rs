@@ -73,9 +73,8 @@ const BYTES_MAX: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {
-    use thalweg_proto::metadata::CommandBatch;
-    use thalweg_proto::metadata::command::Kind;
-    use thalweg_proto::v1::DeleteGroup;
+    use thalweg_proto::v1::command::Kind;
+    use thalweg_proto::v1::{CommandBatch, DeleteGroup};
 
     use super::*;
     use crate::registry::features::command;

@@ -2,9 +2,8 @@
 
 use thalweg_model::Timestamp;
 use thalweg_model::clock::TimeBounds;
-use thalweg_proto::metadata::Command;
-use thalweg_proto::metadata::command::Kind;
-use thalweg_proto::v1::transaction_command;
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::{Command, transaction_command};
 
 /// An entry has one time, so all its commands have the same variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

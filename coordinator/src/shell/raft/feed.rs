@@ -4,8 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use prost::Message;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::v1::{self, FeedItem};
+use thalweg_proto::v1::{FeedItem, Record};
 use thalweg_world::sync::Mutex;
 use tokio::sync::watch;
 
@@ -69,7 +68,7 @@ impl Feed {
 
     /// Passes on the records of one entry. Called in order of entries, while the state is locked against readers.
     pub(crate) fn append(&self, index: u64, records: Vec<Record>) {
-        let records: Vec<_> = records.into_iter().filter(is_for_brokers).map(v1::Record::from).collect();
+        let records: Vec<_> = records.into_iter().filter(is_for_brokers).map(Record::wrapped).collect();
         if records.is_empty() {
             return;
         }
@@ -160,8 +159,8 @@ impl Inner {
 
 /// The state in items that take about [`IMAGE_ITEM_BYTES`] of memory. A larger record is an item of its own.
 pub(crate) fn image(state: &State, index: u64) -> impl Iterator<Item = FeedItem> {
-    let records = state.fed_records().map(v1::Record::from);
-    let mut records = records.map(|record| (size_of::<v1::Record>() + record.encoded_len(), record)).peekable();
+    let records = state.fed_records().map(Record::wrapped);
+    let mut records = records.map(|record| (size_of::<Record>() + record.encoded_len(), record)).peekable();
     let (mut is_first, mut is_complete) = (true, false);
     std::iter::from_fn(move || {
         if is_complete {
@@ -186,7 +185,7 @@ const QUICK_BYTES_MAX: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {
-    use thalweg_proto::metadata::record::Kind;
+    use thalweg_proto::v1::record::Kind;
     use thalweg_proto::v1::{ClusterRecord, ProducerIdsRecord};
 
     use super::*;

@@ -5,9 +5,8 @@ use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use prost::Message;
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::v1::{SchemaEntry, SchemaPosition, SchemaUpdate};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{Record, SchemaEntry, SchemaPosition, SchemaUpdate};
 use thalweg_world::sync::Mutex;
 use tokio::sync::watch;
 

@@ -10,9 +10,8 @@ use openraft::type_config::alias::SnapshotOf;
 use openraft::{EntryPayload, OptionalSend};
 use prost::Message;
 use thalweg_model::{MonoTime, NodeId, Timestamp};
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::metadata::{CommandBatch, Record};
-use thalweg_proto::v1::Applied;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{Applied, CommandBatch, Record};
 use thalweg_world::sync::{Mutex, RwLock};
 
 use super::blocking::{blocking, blocking_if};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use openraft::declare_raft_types;
 use prost::DecodeError;
-use thalweg_proto::metadata::command::Kind;
-use thalweg_proto::metadata::{Command, CommandBatch};
 use thalweg_proto::v1;
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::{Command, CommandBatch};
 
 use crate::registry::outcome::Outcome;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use thalweg_model::{Timestamp, TopicId};
 use thalweg_proto::LEVEL_OF_TIERING;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{BucketHead, BucketRecord, RecoveryRecord};
 
 use crate::registry::recovery::Source;

@@ -1,7 +1,8 @@
 //! Cluster links: topics, promotion, offsets, ACLs and quotas.
 
 use bytes::Bytes;
-use thalweg_proto::link_kinds::{Change, Report};
+use thalweg_proto::v1::link_change::Kind as Change;
+use thalweg_proto::v1::linked_partition_report::Kind as Report;
 
 use super::*;
 
@@ -57,9 +58,8 @@ impl Cluster {
             broker_epoch,
             replication_factor: 1,
             partitions_max: 10,
-            ..Default::default()
-        }
-        .with(kind);
+            kind: Some(kind),
+        };
         match self.apply(Kind::ChangeLink(Box::new(change))) {
             (Outcome::ChangedLink(results), _) => Ok(results.into_iter().map(|one| one.code).collect()),
             (Outcome::Refused(refused), records) if records.is_empty() => Err(refused.message),
@@ -98,8 +98,7 @@ impl Cluster {
 
     fn report_at(&mut self, partition: i32, leader_epoch: i32, kind: Report) -> i32 {
         let topic_id = self.linked_topic("t").topic_id;
-        let reports =
-            vec![LinkedPartitionReport { topic_id, partition, leader_epoch, ..Default::default() }.with(kind)];
+        let reports = vec![LinkedPartitionReport { topic_id, partition, leader_epoch, kind: Some(kind) }];
         self.link(Change::Report(LinkedPartitionReports { reports })).unwrap()[0]
     }
 

@@ -18,10 +18,10 @@ use thalweg_coordinator::registry::outcome::Outcome;
 use thalweg_coordinator::registry::state::State;
 use thalweg_coordinator::registry::{ApplyError, Machine, features};
 use thalweg_model::{NodeId, Timestamp};
-use thalweg_proto::metadata::Command;
-use thalweg_proto::metadata::command::Kind;
-use thalweg_proto::metadata::record::Kind as Record;
+use thalweg_proto::v1::Command;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::config_change::Op;
+use thalweg_proto::v1::record::Kind as Record;
 use thalweg_proto::v1::*;
 
 struct Cluster {

@@ -35,7 +35,7 @@ fn a_leader_gets_the_epoch_of_a_committed_offset_only_if_a_loss_followed_it() {
     };
     let loss = Record::AcceptedLoss(AcceptedLossRecord { topic_id: topic_id.clone(), partition: 0, leader_epoch: 4 });
     for (record, epoch) in [(commit(3), -1), (loss, 3), (commit(4), -1)] {
-        state.replay_record(&thalweg_proto::metadata::Record { kind: Some(record) }).unwrap();
+        state.replay_record(&thalweg_proto::v1::Record { kind: Some(record) }).unwrap();
         let row = read_offsets(&state, NodeId(1)).next().unwrap();
         assert_eq!((row.offsets, row.leader_epochs), (vec![20], vec![epoch]));
     }

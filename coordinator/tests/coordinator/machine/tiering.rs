@@ -109,7 +109,7 @@ impl Cluster {
     /// Stores what only a recovery writes.
     fn plant(&mut self, kind: Record) {
         let mut state = self.state().clone();
-        state.replay_record(&thalweg_proto::metadata::Record { kind: Some(kind) }).unwrap();
+        state.replay_record(&thalweg_proto::v1::Record { kind: Some(kind) }).unwrap();
         self.machine = Machine::restored(state, self.machine.progress());
     }
 }

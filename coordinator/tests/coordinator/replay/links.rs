@@ -1,8 +1,8 @@
 //! Generates the changes of a cluster link.
 
-use thalweg_proto::metadata::record::Kind as RecordKind;
 use thalweg_proto::v1::link_change::Kind as Change;
 use thalweg_proto::v1::linked_partition_report::Kind as Report;
+use thalweg_proto::v1::record::Kind as RecordKind;
 
 use super::*;
 

@@ -24,10 +24,10 @@ use thalweg_coordinator::registry::keys::{Op, store_ops};
 use thalweg_coordinator::registry::state::State;
 use thalweg_coordinator::registry::{Machine, features};
 use thalweg_model::Timestamp;
-use thalweg_proto::metadata::command::Kind;
-use thalweg_proto::metadata::{CommandBatch, Record, record};
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::*;
+use thalweg_proto::v1::{CommandBatch, Record, record};
 
 /// Applies an entry; returns its records and, as text, its outcomes.
 fn apply(machine: &mut Machine, index: u64, batch: &CommandBatch) -> (Vec<Record>, String) {

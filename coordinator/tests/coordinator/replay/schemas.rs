@@ -1,6 +1,6 @@
 //! Generates the changes of the schema registry.
 
-use thalweg_proto::metadata::record::Kind as RecordKind;
+use thalweg_proto::v1::record::Kind as RecordKind;
 use thalweg_proto::v1::schema_entry::Kind as Entry;
 
 use super::*;

@@ -1,7 +1,9 @@
 //! Commands that reverse a link with a tiered topic, promote it, and reverse it again.
 
-use thalweg_proto::link_kinds::{Change, Item, Report};
 use thalweg_proto::v1::alter_security_request::Change as SecurityChange;
+use thalweg_proto::v1::link_change::Kind as Change;
+use thalweg_proto::v1::linked_item_record::Item;
+use thalweg_proto::v1::linked_partition_report::Kind as Report;
 
 use super::*;
 
@@ -36,7 +38,7 @@ pub fn command_at(state: &State, step: u64) -> Kind {
             is_reversing: true,
             ..Default::default()
         }),
-        6 => hold(0, vec![LinkedItemRecord::default().with(Item::Acl(acl("User:revoked")))]),
+        6 => hold(0, vec![LinkedItemRecord::from(Item::Acl(acl("User:revoked")))]),
         7 => {
             let partitions = vec![PartitionRewind { leader_epoch, common_end_offset: 5, kept_end_offset: Some(5) }];
             Change::Rewind(TopicRewind { topic_id, partitions, deletes_topic: false })
@@ -47,14 +49,21 @@ pub fn command_at(state: &State, step: u64) -> Kind {
         }
         9 => Change::Promote(LinkPromotion { names: vec![TOPIC.into()], force: true }),
         10 => {
-            let report = LinkedPartitionReport { topic_id, leader_epoch, ..Default::default() };
-            Change::Report(LinkedPartitionReports { reports: vec![report.with(Report::ClearedEndOffset(5))] })
+            let kind = Some(Report::ClearedEndOffset(5));
+            let report = LinkedPartitionReport { topic_id, partition: 0, leader_epoch, kind };
+            Change::Report(LinkedPartitionReports { reports: vec![report] })
         }
         11 => hold(0, Vec::new()),
         _ => hold(1, Vec::new()),
     };
     let link_id = vec![8; 16].into();
-    Kind::ChangeLink(Box::new(LinkChange { link_id, broker_id, broker_epoch, ..Default::default() }.with(change)))
+    Kind::ChangeLink(Box::new(LinkChange {
+        link_id,
+        broker_id,
+        broker_epoch,
+        kind: Some(change),
+        ..Default::default()
+    }))
 }
 
 fn preparation(step: u64) -> Kind {

@@ -1,6 +1,6 @@
 //! Generates the changes of streams groups.
 
-use thalweg_proto::metadata::record::Kind as RecordKind;
+use thalweg_proto::v1::record::Kind as RecordKind;
 
 use super::*;
 

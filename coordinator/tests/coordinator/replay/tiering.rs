@@ -1,8 +1,8 @@
 //! Generates the commands of tiered storage.
 
 use thalweg_proto::BUCKET_URL_KEY;
-use thalweg_proto::metadata::record::Kind as RecordKind;
 use thalweg_proto::v1::head_change::Kind as Change;
+use thalweg_proto::v1::record::Kind as RecordKind;
 
 use super::*;
 

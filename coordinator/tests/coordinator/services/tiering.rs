@@ -1,9 +1,10 @@
 //! The Tiering service, and its records in the feed, the store and backups.
 
 use thalweg_coordinator::shell::backup::Registries;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::BUCKET_URL_KEY;
+use thalweg_proto::v1::Record;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::tiering_client::TieringClient;
-use thalweg_proto::{BUCKET_URL_KEY, metadata};
 
 use super::*;
 
@@ -19,9 +20,9 @@ async fn set_bucket(channel: &Channel) -> KafkaError {
 }
 
 /// The log start of each head. Fails if a head precedes its topic.
-fn log_starts(records: impl IntoIterator<Item = impl Into<metadata::Record>>) -> Vec<i64> {
+fn log_starts(records: impl IntoIterator<Item = Record>) -> Vec<i64> {
     let (mut topic_ids, mut starts) = (Vec::new(), Vec::new());
-    for kind in records.into_iter().filter_map(|record| record.into().kind) {
+    for kind in records.into_iter().filter_map(|record| record.kind).map(Kind::unwrapped) {
         if let Kind::BucketHead(head) = &kind {
             assert!(topic_ids.contains(&head.topic_id));
             starts.push(head.log_start_offset);

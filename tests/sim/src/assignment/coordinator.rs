@@ -10,9 +10,8 @@ use thalweg_coordinator::registry::{Machine, features};
 use thalweg_coordinator::session::events::{Call, Effect, Event, Reply};
 use thalweg_coordinator::session::{ProposalId, Session, Ticket};
 use thalweg_model::{MonoTime, Timestamp, TopicId};
-use thalweg_proto::metadata::command::Kind;
-use thalweg_proto::metadata::{Command, Record, record};
-use thalweg_proto::v1::{self, Assignor, ConsumerSettings, OffsetRecord};
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::{self, Assignor, Command, ConsumerSettings, OffsetRecord, Record, record};
 
 use super::{FAULTS_END_MS, GROUP, SESSION_MS, TOPICS, Tp, slot};
 use crate::rng::Rng;

@@ -3,7 +3,7 @@
 use thalweg_coordinator::registry::election::Partition;
 use thalweg_model::NodeId;
 use thalweg_proto::LEVEL_OF_HANDOVER;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 
 use super::Step;
 use crate::hosting::Waiting;

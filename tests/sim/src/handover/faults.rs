@@ -1,7 +1,7 @@
 //! Aims a fault at a step of a handover.
 
 use thalweg_broker::machine::replication::handover::ELECTION_HOLD;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{MarkSlow, SlowMark, SlowStage};
 
 use super::{Situation, Step, Strike};

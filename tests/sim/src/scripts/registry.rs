@@ -4,8 +4,8 @@ use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::election::Partition;
 use thalweg_coordinator::registry::{Machine, brokers, features, offsets};
 use thalweg_model::{ErrorCode, NodeId, Timestamp, TopicId};
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
+use thalweg_proto::v1::command::Kind;
 
 pub fn proposal_of_an_earlier_leader_epoch_is_refused() {
     let mut cluster = Cluster::new();

@@ -14,10 +14,9 @@ use thalweg_coordinator::registry::state::State;
 use thalweg_coordinator::registry::{Machine, features};
 use thalweg_model::clock::TimeBounds;
 use thalweg_model::{MonoTime, Timestamp};
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::metadata::{Record, command};
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::share_command::Action;
-use thalweg_proto::v1::{self, SharePartitionRecord};
+use thalweg_proto::v1::{self, Record, SharePartitionRecord, command};
 
 use crate::checker::Violation;
 use crate::rng::Rng;

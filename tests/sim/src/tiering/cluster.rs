@@ -12,10 +12,9 @@ use thalweg_coordinator::registry::{decide_command, features};
 use thalweg_model::topic_config::TierConfig;
 use thalweg_model::{LeaderEpoch, NodeId, PartitionEpoch, Timestamp, TopicId};
 use thalweg_proto::BUCKET_URL_KEY;
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::metadata::{Record, command};
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::{self, BucketHead, BucketRecord, head_change};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{self, BucketHead, BucketRecord, Record, command, head_change};
 
 use super::broker::Broker;
 use super::checker::History;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_coordinator::registry::state::State;
 use thalweg_coordinator::registry::transactions::{is_ending, is_open};
-use thalweg_proto::metadata::Record;
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::Record;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::transactional_id_record::Phase;
 
 use super::ID_COUNT;

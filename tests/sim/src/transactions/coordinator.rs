@@ -9,9 +9,8 @@ use thalweg_coordinator::registry::{Machine, features};
 use thalweg_coordinator::session::events::{Call, Effect, Reply};
 use thalweg_coordinator::session::{self, ProposalId, Session, Ticket};
 use thalweg_model::{MonoTime, Timestamp, TopicId};
-use thalweg_proto::metadata::record::Kind;
-use thalweg_proto::metadata::{Command, Record};
-use thalweg_proto::v1::{FeatureRecord, ProducerIdsRecord, TopicRecord, TransactionalIdRecord};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{Command, FeatureRecord, ProducerIdsRecord, Record, TopicRecord, TransactionalIdRecord};
 
 use super::partition::Batch;
 use super::producer::RequestId;

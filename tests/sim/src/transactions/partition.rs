@@ -10,7 +10,7 @@ use thalweg_coordinator::registry::transactions::queries;
 use thalweg_coordinator::session::Ticket;
 use thalweg_coordinator::session::events::Call;
 use thalweg_model::{ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, Timestamp};
-use thalweg_proto::metadata::record::Kind;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::{
     AddToTransactionRequest, OpenTransaction, PartitionRecord, ReportMarkersRequest, TransactionMarker,

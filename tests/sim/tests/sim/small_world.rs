@@ -7,8 +7,8 @@ use thalweg_coordinator::registry::election::Partition;
 use thalweg_coordinator::registry::features::command;
 use thalweg_coordinator::registry::{Machine, features};
 use thalweg_model::{NodeId, Timestamp, TopicId};
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
+use thalweg_proto::v1::command::Kind;
 
 /// A state: what the registries say, and what is true of the disks.
 #[derive(Clone)]

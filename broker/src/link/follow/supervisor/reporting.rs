@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use prost::Message;
 use thalweg_client::link::catalog::LogBound;
 use thalweg_inspect::link::SupervisorStatus;
-use thalweg_proto::link_kinds::Change as Kind;
+use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::{LEVEL_OF_COMPLETE_LINKS, v1};
 use thalweg_world::lasting::LEADER_CHANGE;
 use thalweg_world::sync::Mutex;

@@ -6,8 +6,8 @@ use thalweg_inspect::link::LinkWarning;
 use thalweg_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use thalweg_model::collect::CollectTree;
 use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
-use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::v1;
+use thalweg_proto::v1::linked_item_record::Item;
 
 use super::offsets::Offsets;
 use super::topics::is_new;
@@ -211,7 +211,7 @@ impl<'a> Rules<'a> {
 
 pub(super) fn acls_of<'a>(items: impl Iterator<Item = &'a v1::LinkedItemRecord>) -> BTreeSet<Acl> {
     let acls = items.filter_map(|record| {
-        let Some(ItemRef::Acl(acl)) = record.content() else { return None };
+        let Some(Item::Acl(acl)) = &record.item else { return None };
         acl.to_acl()
     });
     acls.collect_tree()

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use thalweg_inspect::link::{LinkWarning, Missing};
 use thalweg_model::collect::CollectTree;
 use thalweg_model::limits::prefix;
-use thalweg_proto::link_kinds::ItemRef;
 use thalweg_proto::v1;
+use thalweg_proto::v1::linked_item_record::Item;
 
 use super::{Local, group_settings, warning};
 use crate::machine::image::Image;
@@ -87,7 +87,7 @@ pub(crate) fn concerns(item: &Missing, topic: &str) -> bool {
 
 pub(crate) fn stored(image: &Image, link_id: &[u8]) -> BTreeSet<Missing> {
     let items = image.linked_items(link_id).filter_map(|record| {
-        let Some(ItemRef::Missing(item)) = record.content() else { return None };
+        let Some(Item::Missing(item)) = &record.item else { return None };
         Some(Missing { topic: item.topic.clone(), warning: warning(&item.kind, &item.subject, &item.text) })
     });
     items.collect_tree()

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use thalweg_inspect::link::LinkWarning;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{MonoTime, NodeId};
-use thalweg_proto::link_kinds::ItemRef;
+use thalweg_proto::v1::linked_item_record::Item;
 use thalweg_proto::{LEVEL_OF_COMPLETE_LINKS, v1};
 
 use super::findings::Findings;
@@ -169,7 +169,7 @@ impl Here<'_> {
 pub(crate) fn owned(local: &Local) -> BTreeMap<String, Values> {
     let mut owned = BTreeMap::<String, Values>::new();
     for record in local.image.linked_items(&local.link.link_id) {
-        if let Some(ItemRef::GroupSetting(v1::ConfigRecord { name, key, value: Some(value), .. })) = record.content() {
+        if let Some(Item::GroupSetting(v1::ConfigRecord { name, key, value: Some(value), .. })) = &record.item {
             owned.entry(name.clone()).or_default().insert(key.clone(), value.clone());
         }
     }

@@ -137,6 +137,7 @@ impl Items {
             match item {
                 Item::Acl(record) => owned_acls.extend(record.to_acl()),
                 Item::Quota(record) => owned_quotas.extend(quota_of(record)),
+                Item::GroupSetting(_) | Item::Missing(_) | Item::DeletedGroup(_) | Item::Limit(_) => {}
             }
         }
         (self.warnings, self.differences, self.doubts) = (wanted.warnings, wanted.differences, wanted.doubts);
@@ -271,9 +272,9 @@ fn linked_items(image: &Image) -> impl Iterator<Item = &v1::LinkedItemRecord> {
 }
 
 fn linked_quotas(image: &Image) -> Quotas {
-    let quotas = linked_items(image).filter_map(|record| match record.item.as_ref()? {
-        Item::Quota(quota) => quota_of(quota),
-        Item::Acl(_) => None,
+    let quotas = linked_items(image).filter_map(|record| {
+        let Some(Item::Quota(quota)) = &record.item else { return None };
+        quota_of(quota)
     });
     quotas.collect()
 }

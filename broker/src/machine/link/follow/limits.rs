@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_inspect::link::LinkWarning;
-use thalweg_proto::link_kinds::ItemRef;
+use thalweg_proto::v1::linked_item_record::Item;
 use thalweg_proto::v1::{LimitRecord, LinkedItemRecord};
 
 use super::{Local, warning};
@@ -51,7 +51,7 @@ pub(super) fn changes(local: &Local, wanted: &[LimitRecord], differences: &mut V
 
 fn names<'a>(items: impl Iterator<Item = &'a LinkedItemRecord>) -> BTreeSet<&'a str> {
     let names = items.filter_map(|item| {
-        let Some(ItemRef::Limit(name)) = item.content() else { return None };
+        let Some(Item::Limit(name)) = &item.item else { return None };
         Some(name.as_str())
     });
     names.collect()

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use thalweg_model::acl::{Acl, ResourceType};
 use thalweg_model::collect::CollectTree;
-use thalweg_proto::link_kinds::Item;
 use thalweg_proto::v1;
+use thalweg_proto::v1::linked_item_record::Item;
 
 use super::Selection;
 use super::acls::{Names, needs_wide_link, why_not_copied};
@@ -67,6 +67,6 @@ pub(crate) fn items<'a>(
     let others = image.links().filter(|link| link.name != ours.name);
     let of_others = others.flat_map(|link| image.linked_items(&link.link_id));
     let of_others: BTreeSet<Vec<u8>> = of_others.map(v1::LinkedItemRecord::item_key).collect_tree();
-    let record = |item| v1::LinkedItemRecord { link_id: ours.link_id.clone(), ..Default::default() }.with(item);
+    let record = |item: Item| v1::LinkedItemRecord { link_id: ours.link_id.clone(), ..item.into() };
     Ok(items.into_iter().map(record).filter(|item| !of_others.contains(&item.item_key())).collect())
 }

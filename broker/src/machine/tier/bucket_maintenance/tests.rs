@@ -1,4 +1,3 @@
-use thalweg_proto::metadata::record;
 use thalweg_proto::v1;
 use thalweg_proto::v1::record::Kind;
 
@@ -24,7 +23,7 @@ fn topic() -> Kind {
 
 fn deletion(index: u64) -> Kind {
     let record = v1::BucketTopicRecord { topic_id: TOPIC.0.to_vec().into(), index, ..Default::default() };
-    record::Kind::BucketTopic(record).into()
+    Kind::BucketTopic(record)
 }
 
 /// Runs three brokers for an hour, in which the Raft index is the second. Returns the second and the rank of each backup.
@@ -127,9 +126,7 @@ fn topics_and_users_need_a_backup_and_heads_do_not() {
     let mut builder = ImageBuilder::default();
     let head = v1::BucketHead { topic_id: TOPIC.0.to_vec().into(), ..Default::default() };
     let user = v1::ScramCredentialRecord { user: "u".into(), ..Default::default() };
-    for (kind, is_needed) in
-        [(topic(), true), (record::Kind::BucketHead(head).into(), false), (Kind::ScramCredential(user), true)]
-    {
+    for (kind, is_needed) in [(topic(), true), (Kind::BucketHead(head), false), (Kind::ScramCredential(user), true)] {
         let before = builder.image();
         assert_eq!(needs_backup(&before, &apply(&mut builder, kind)), is_needed);
     }

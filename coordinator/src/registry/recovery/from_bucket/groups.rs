@@ -9,8 +9,8 @@ use std::ops::Range;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::topic_config::TierConfig;
 use thalweg_model::{Timestamp, TopicId};
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{BucketHead, OffsetRecord, SharePartitionRecord, ShareState};
 
 use super::{Merged, put};

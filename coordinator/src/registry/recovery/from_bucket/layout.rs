@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use thalweg_model::{NodeId, TopicId};
-use thalweg_proto::metadata::record::Kind;
 use thalweg_proto::v1::BrokerRemoved;
 use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::record::Kind;
 
 use super::{Description, put, set};
 use crate::registry::context::Seed;

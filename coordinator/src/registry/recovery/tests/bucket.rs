@@ -1,7 +1,7 @@
 //! What a recovery does with the records of tiered storage.
 
 use thalweg_proto::BUCKET_URL_KEY;
-use thalweg_proto::metadata::command::Kind as Command;
+use thalweg_proto::v1::command::Kind as Command;
 use thalweg_proto::v1::{AlterConfigs, BucketTopicRecord, ConfigChange, ConfigResource, ReportedLog, TopicLogs};
 
 use super::*;

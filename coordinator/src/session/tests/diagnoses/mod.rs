@@ -5,7 +5,7 @@ mod healthy;
 mod paused;
 mod remedies;
 
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 
 use super::consumers::beat;
 use super::*;

@@ -1,6 +1,6 @@
 //! Consumer offsets in transactions (KIP-447).
 
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 
 use super::*;
 use crate::registry::offsets::is_unstable;

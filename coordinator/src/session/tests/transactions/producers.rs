@@ -172,7 +172,7 @@ fn verifying_adds_nothing_and_a_success_needs_no_entry() {
 
 #[test]
 fn at_level_12_new_producers_get_ids_of_the_clusters_own_range() {
-    use thalweg_proto::metadata::command::Kind;
+    use thalweg_proto::v1::command::Kind;
 
     use crate::registry::state::State;
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use thalweg_model::{ErrorCode, NodeId, Timestamp};
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_server::Admin;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     AddCoordinatorRequest, AddCoordinatorResponse, AlterConfigsRequest, AlterConfigsResponse,
     AlterReassignmentsRequest, AlterReassignmentsResponse, AlteredConfig, CoordinatorNode, CreatePartitionsRequest,

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use thalweg_model::ErrorCode;
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::v1::certificates_server::Certificates;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::nodes_server::Nodes;
 use thalweg_proto::v1::revoke_certificates::Holder;
 use thalweg_proto::v1::{

@@ -1,7 +1,7 @@
 //! The gRPC service through which brokers change cluster links.
 
-use thalweg_proto::link_kinds::ChangeRef;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::link_change::Kind as Change;
 use thalweg_proto::v1::links_server::Links;
 use thalweg_proto::v1::{LinkChange, LinkResults, NewTopic};
 use tonic::{Request, Response, Status};
@@ -15,7 +15,7 @@ use crate::shell::grpc::access::require_broker;
 impl Links for Services {
     async fn change_link(&self, request: Request<LinkChange>) -> Result<Response<LinkResults>, Status> {
         require_broker(&request, request.get_ref().broker_id)?;
-        if let Some(ChangeRef::ListHeld(_)) = request.get_ref().content() {
+        if let Some(Change::ListHeld(_)) = &request.get_ref().kind {
             // An outdated list only delays a deletion.
             let held = links::held_offsets(self.shared.machine().state(), &request.get_ref().link_id);
             return Ok(Response::new(LinkResults { held, ..Default::default() }));

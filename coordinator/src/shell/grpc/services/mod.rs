@@ -77,7 +77,7 @@ impl Services {
         })
     }
 
-    async fn propose(&self, kind: thalweg_proto::metadata::command::Kind) -> Result<Settled, Status> {
+    async fn propose(&self, kind: thalweg_proto::v1::command::Kind) -> Result<Settled, Status> {
         // Commands keep their order from here on, so a retry after a later fencing cannot overtake this one.
         if let Some(stamp) = stamped::current() {
             // A new leader may not have applied the fencing yet.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use thalweg_model::ErrorCode;
 use thalweg_model::collect::CollectTree;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::nodes_server::Nodes;
 use thalweg_proto::v1::{
     AdmitNode, CreateToken, CreateTokenRequest, CreateTokenResponse, JoinClusterRequest, JoinClusterResponse,

@@ -1,6 +1,6 @@
 //! The gRPC service through which brokers change limits and report sizes.
 
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::limits_server::Limits;
 use thalweg_proto::v1::{ChangeLimit, ChangeLimitResponse, LimitBytes, SizeReport};
 use tonic::{Request, Response, Status};

@@ -1,7 +1,7 @@
 //! Blocks of producer ids for brokers (REPLICATION P1).
 
 use thalweg_proto::SKIPPED_PRODUCER_ID_COUNT;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{AllocateProducerIds, AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 use tonic::Status;
 

@@ -6,7 +6,7 @@ use futures_util::stream::{BoxStream, StreamExt};
 use openraft::async_runtime::WatchReceiver;
 use thalweg_model::{NodeId, TopicId};
 use thalweg_proto::headers::access_of;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::recovery_server::Recovery;
 use thalweg_proto::v1::{
     AdoptLogs, BackupPart, BackupRequest, Catalog, LogReport, ReportLogsRequest, ReportLogsResponse,

@@ -7,8 +7,8 @@ use futures_util::stream::{self, Stream, StreamExt};
 use thalweg_model::NodeId;
 use thalweg_proto::headers;
 use thalweg_proto::headers::access_of;
-use thalweg_proto::metadata::command::Kind;
 use thalweg_proto::stamp::write_fencing_index;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::registry_server::Registry;
 use thalweg_proto::v1::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterIsrRequest, AlterIsrResponse, BrokerHeartbeatRequest,

@@ -1,6 +1,6 @@
 //! The gRPC service for replicas that lack records.
 
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::replicas_server::Replicas;
 use thalweg_proto::v1::{ElectReplicaRequest, ReplicasResponse, WithdrawReplicasRequest};
 use tonic::{Request, Response, Status};

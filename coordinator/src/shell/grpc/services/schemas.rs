@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use prost::Message;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::schemas_server::Schemas;
 use thalweg_proto::v1::{ReadSchemaPositionRequest, SchemaChange, SchemaChangeResult, SchemaPosition, SchemaUpdate};
 use tonic::{Request, Response, Status};

@@ -1,6 +1,6 @@
 //! The gRPC service that changes ACLs and users.
 
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::security_server::Security;
 use thalweg_proto::v1::{AlterSecurityRequest, AlterSecurityResponse};
 use tonic::{Request, Response, Status};

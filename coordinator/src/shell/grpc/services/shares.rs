@@ -1,7 +1,7 @@
 //! The gRPC service for share groups.
 
 use thalweg_model::NodeId;
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::share_retention_server::ShareRetention;
 use thalweg_proto::v1::shares_server::Shares;

@@ -1,6 +1,6 @@
 //! The gRPC service through which brokers report what the bucket holds.
 
-use thalweg_proto::metadata::command::Kind;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::tiering_server::Tiering;
 use thalweg_proto::v1::{BackupRequest, BucketClaim, EmptiedTopics, HeadChanges, HeadResults, TieringResponse};
 use tonic::{Request, Response, Status};

@@ -1,16 +1,17 @@
 use super::*;
+use crate::v1;
 
 fn batch(level: u32, kind: command::Kind) -> CommandBatch {
     CommandBatch { time_ms: 7, commands: vec![Command { level, kind: Some(kind) }], ..CommandBatch::default() }
 }
 
 /// A message for each field number, in which that field is an empty message. Decoding finds every kind of a `oneof`.
-fn each_field<M: Message + Default>() -> impl Iterator<Item = M> {
+fn each_field<M: Message + Default>() -> impl Iterator<Item = (u32, M)> {
     (1..2_000).filter_map(|number| {
         let mut bytes = Vec::new();
         encode_key(number, WireType::LengthDelimited, &mut bytes);
         bytes.push(0);
-        M::decode(&bytes[..]).ok()
+        Some((number, M::decode(&bytes[..]).ok()?))
     })
 }
 
@@ -40,51 +41,50 @@ fn a_record_has_these_bytes_at_levels_12_and_13() {
 }
 
 #[test]
-fn every_released_command_keeps_its_name_and_its_bytes_at_level_12() {
-    let plain = each_field::<v1::Command>().filter_map(|one| one.kind).map(|kind| (format!("{kind:?}"), kind));
-    let added = each_field::<v1::CommandExtension>().filter_map(|one| one.kind);
-    let all: Vec<_> = plain.chain(added.map(|kind| (format!("{kind:?}"), kind.into_kind()))).collect();
-    assert_eq!(all.len(), 45 + 9);
-    for (level, (text, released)) in (0..).zip(all) {
-        let kind = command::Kind::from(released.clone());
-        assert_eq!(format!("{kind:?}"), text);
-        let commands = vec![v1::Command { level, kind: Some(released) }];
-        let expected = v1::CommandBatch { time_ms: 7, commands, ..Default::default() };
-        assert_eq!(batch(level, kind).encode_at(12), expected.encode_to_vec(), "{text}");
+fn a_later_kind_of_link_change_follows_the_fields_with_lower_numbers() {
+    let kind = Some(v1::link_change::Kind::ListHeld(v1::HeldOffsetsQuery {}));
+    let change = v1::LinkChange { broker_id: 1, kind, replication_factor: 3, ..Default::default() };
+    let batch = batch(0, command::Kind::ChangeLink(Box::new(change)));
+    assert_eq!(batch.encode_at(13), b"\x08\x07\x2a\x0a\x92\x0d\x07\x10\x01\x78\x03\xba\x01\x00");
+}
+
+#[test]
+fn the_removal_of_a_linked_item_has_its_fields_in_the_order_of_their_numbers() {
+    use v1::linked_item_record::Item;
+    let golden: [(Item, &[u8]); 2] = [
+        (Item::Acl(v1::AclRecord::default()), b"\xb2\x0d\x04\x12\x00\x20\x01"),
+        (Item::DeletedGroup("g".into()), b"\xb2\x0d\x06\x20\x01\xe2\x03\x01g"),
+    ];
+    for (item, bytes) in golden {
+        let removal = v1::LinkedItemRecord { item: Some(item), removed: true, ..Default::default() };
+        let record = Record { kind: Some(record::Kind::LinkedItem(removal)) };
+        assert_eq!(record.encode_at(13), bytes);
+        assert!(record.wrapped().encode_to_vec().ends_with(&bytes[2..]));
     }
 }
 
 #[test]
-fn every_released_record_keeps_its_name_and_its_bytes_at_level_12() {
-    let plain = each_field::<v1::Record>().filter_map(|one| one.kind).map(|kind| (format!("{kind:?}"), kind));
-    let added = each_field::<v1::RecordExtension>().filter_map(|one| one.kind);
-    let all: Vec<_> = plain.chain(added.map(|kind| (format!("{kind:?}"), kind.into_kind()))).collect();
-    assert_eq!(all.len(), 36 + 13);
-    for (text, released) in all {
-        let kind = record::Kind::from(released.clone());
-        assert_eq!(format!("{kind:?}"), text);
-        let expected = v1::Record { kind: Some(released) };
-        assert_eq!(Record { kind: Some(kind) }.encode_at(12), expected.encode_to_vec(), "{text}");
-    }
-}
-
-#[test]
-fn every_kind_reads_back_from_each_form_and_has_no_carrier_at_level_13() {
-    for kind in each_field::<generated::Command>().filter_map(|one| one.kind) {
-        assert_eq!(command::Kind::from(v1::command::Kind::from(kind.clone())), kind);
-        let batch = batch(1, kind.clone());
+fn every_command_reads_back_and_only_those_above_200_have_a_carrier() {
+    for (number, command) in each_field::<Command>() {
+        let Some(kind) = command.kind else { continue };
+        let batch = batch(1, kind);
         for level in [12, 13] {
             assert_eq!(CommandBatch::decode(&batch.encode_at(level)).unwrap(), batch);
         }
-        assert_eq!(generated::CommandBatch::decode(&batch.encode_at(13)[..]).unwrap().commands[0].kind, Some(kind));
+        assert_eq!(batch.encode_at(13), batch.encode_to_vec());
+        assert_eq!(batch.encode_at(12) != batch.encode_to_vec(), number > 200, "{batch:?}");
     }
-    for stored in each_field::<generated::Record>() {
-        let record = Record { kind: stored.kind.clone() };
-        assert_eq!(Record::from(v1::Record::from(record.clone())), record);
+}
+
+#[test]
+fn every_record_reads_back_and_only_those_above_200_have_a_carrier() {
+    for (number, record) in each_field::<Record>().filter(|(_, record)| record.kind.is_some()) {
         for level in [12, 13] {
             assert_eq!(Record::decode(&record.encode_at(level)).unwrap(), record);
         }
-        assert_eq!(record.encode_at(13), stored.encode_to_vec());
+        assert_eq!(record.encode_at(13), record.encode_to_vec());
+        assert_eq!(record.encode_at(12) != record.encode_to_vec(), number > 200, "{record:?}");
+        assert_eq!(record.clone().wrapped().encode_to_vec(), record.encode_at(12));
     }
 }
 

@@ -1,3 +1,0 @@
-//! Released items that only other programs use.
-
-pub mod extension;
