@@ -181,6 +181,15 @@ impl Schema {
         found
     }
 
+    /// Whether a comparison with this schema can find [a changed scale](Incompatibility::is_changed_scale).
+    pub fn has_scales(&self) -> bool {
+        match &self.0 {
+            Parsed::Avro(parsed) => parsed.has_scales(),
+            Parsed::Protobuf(_) => false,
+            Parsed::Json(parsed) => parsed.has_scales(),
+        }
+    }
+
     /// The payload as JSON on one line, which [`Schema::encode`] accepts.
     ///
     /// # Errors

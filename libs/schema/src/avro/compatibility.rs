@@ -12,7 +12,6 @@ use std::mem::discriminant;
 
 use super::model::{Content, Enum, FieldDefault, Id, Model, Name, Node, Record, RecordField, Temporal, Union};
 use crate::Incompatibility;
-use crate::columns::conversion::Conversion;
 use crate::limits::{DEPTH_MAX, INCOMPATIBILITIES_MAX};
 use crate::scale::Scale;
 
@@ -29,6 +28,13 @@ pub(super) fn compare(reader: &Model, writer: &Model) -> Vec<Incompatibility> {
         return vec![Incompatibility::new("SCHEMA_TOO_COMPLEX", TOP_LEVEL, message)];
     }
     found
+}
+
+pub(super) fn has_scales(model: &Model) -> bool {
+    model.nodes.iter().any(|node| match node {
+        Node::Record(record) => record.fields.iter().any(|field| field.connect_scale.is_some()),
+        _ => scale(node).is_some(),
+    })
 }
 
 /// The reader's type and the writer's.
@@ -203,7 +209,7 @@ impl<'a> Comparison<'a> {
                 }
                 Some(first) => {
                     let (step, written) = (Step::Field(&field.name), &writer.fields[first]);
-                    if field.conversion.or(written.conversion).is_some() {
+                    if field.connect_scale.or(written.connect_scale).is_some() {
                         let scales = [(self.reader, field), (self.writer, written)];
                         let [own, written] = scales.map(|(model, field)| self.unit_of_field(model, field));
                         if let Some(mismatch) = changed_scale(step, own, written) {
@@ -222,18 +228,18 @@ impl<'a> Comparison<'a> {
     /// By Connect's name, or else by the logical type of the first number in the field's unions, arrays and maps.
     fn unit_of_field(&mut self, model: &Model, field: &RecordField) -> Option<Scale> {
         let mut ids = vec![field.node];
-        while field.conversion.is_none()
+        while field.connect_scale.is_none()
             && let Some(id) = ids.pop()
         {
             self.steps += 1;
             match &model[id] {
                 Node::Union(union) => ids.extend(union.branches.iter().rev()),
                 Node::Array(inner) | Node::Map(inner) => ids.push(*inner),
-                node @ (Node::Int(_) | Node::Long(_)) => return scale(node),
+                node @ (Node::Int(_) | Node::Long(_) | Node::Bytes(_) | Node::Fixed(_)) => return scale(node),
                 _ => {}
             }
         }
-        field.conversion.and_then(Conversion::scale)
+        field.connect_scale
     }
 
     /// The branches of the reader's union that have the kind and the name to read `writer`.
@@ -330,7 +336,8 @@ fn scale(node: &Node) -> Option<Scale> {
         Node::Int(temporal) | Node::Long(temporal) => {
             return temporal.map(|temporal| match temporal {
                 Temporal::Date => Scale::Days,
-                Temporal::Time(unit) | Temporal::Timestamp { unit, .. } => Scale::Time(unit.public()),
+                Temporal::Time(unit) => Scale::TimeOfDay(unit.public()),
+                Temporal::Timestamp { unit, is_utc } => Scale::Timestamp { unit: unit.public(), is_utc },
             });
         }
         Node::Bytes(content) => *content,

@@ -8,7 +8,6 @@ use super::binary::{Fault, Input};
 use super::decimal::DIGITS_MAX;
 use super::json::Json;
 use super::model::{Content, Temporal, Unit};
-use crate::columns::conversion::Conversion;
 use crate::decimal::Decimal;
 
 pub(super) fn of_int(json: &Json<'_>) -> Option<Temporal> {
@@ -31,13 +30,17 @@ pub(super) fn of_long(json: &Json<'_>) -> Option<Temporal> {
 }
 
 /// Debezium marks dates and times only with `connect.name`. Looks into unions, arrays and maps.
-pub(super) fn of_connect(json: &Json<'_>) -> Option<Conversion> {
+///
+/// `read` gets that name, and the `scale` among the `connect.parameters`.
+pub(super) fn of_connect<T>(json: &Json<'_>, read: fn(&str, Option<&str>) -> Option<T>) -> Option<T> {
     if let Some(branches) = json.as_array() {
-        return branches.iter().find_map(of_connect);
+        return branches.iter().find_map(|branch| of_connect(branch, read));
     }
     match json.member("items").or_else(|| json.member("values")) {
-        Some(content) => of_connect(content),
-        None => Conversion::of_connect(json.text_of("connect.name")?),
+        Some(content) => of_connect(content, read),
+        None => {
+            read(json.text_of("connect.name")?, json.member("connect.parameters").and_then(|all| all.text_of("scale")))
+        }
     }
 }
 

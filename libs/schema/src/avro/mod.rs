@@ -55,6 +55,10 @@ impl AvroSchema {
         compatibility::compare(&self.model, &writer.model)
     }
 
+    pub(crate) fn has_scales(&self) -> bool {
+        compatibility::has_scales(&self.model)
+    }
+
     pub(crate) fn to_json(&self, payload: &[u8]) -> Result<String> {
         let decoded = Decoder::new(&self.model, payload).whole(|decoder| decoder.json(self.model.root, 0));
         decoded.map_err(|fault| self.invalid_record(&fault))

@@ -4,6 +4,7 @@ use std::ops::Index;
 
 use crate::TimeUnit;
 use crate::columns::conversion::Conversion;
+use crate::scale::Scale;
 
 pub(super) struct Model {
     pub(super) nodes: Vec<Node>,
@@ -193,6 +194,8 @@ pub(super) struct RecordField {
     pub(super) default: FieldDefault,
     /// By the `connect.name` of its type. It is no part of the node, because it changes only an export's columns.
     pub(super) conversion: Option<Conversion>,
+    /// By the same name. It changes only the compatibility.
+    pub(super) connect_scale: Option<Scale>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]

@@ -9,8 +9,10 @@ use super::model::{
     Enum, FieldDefault, Fixed, Id, Lookup, Model, Name, Node, Record, RecordField, Union, full_name, split_name,
 };
 use crate::Source;
+use crate::columns::conversion::Conversion;
 use crate::json_budget::JsonBudget;
 use crate::limits::SOURCE_BYTES_MAX;
+use crate::scale::Scale;
 
 type Parsed<T> = Result<T, String>;
 
@@ -188,14 +190,15 @@ impl Parser {
                 return Err("\"order\" must be ascending, descending or ignore".to_owned());
             }
             let kind = required(item, "a field", "type")?;
-            let (node, conversion) = (self.node(kind, namespace, scope)?, logical::of_connect(kind));
+            let node = self.node(kind, namespace, scope)?;
             let aliases = strings(item, "aliases")?;
             fields.push(RecordField {
                 name: field_name.into(),
                 aliases,
                 node,
                 default: FieldDefault::Absent,
-                conversion,
+                conversion: logical::of_connect(kind, |name, _| Conversion::of_connect(name)),
+                connect_scale: logical::of_connect(kind, Scale::of_connect),
             });
         }
         scope.field = outer_field;

@@ -4,7 +4,6 @@
 
 use super::Leaf;
 use super::chunk::{Misfit, WRONG_TYPE};
-use crate::scale::Scale;
 use crate::{TimeUnit, Type, Value};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -43,14 +42,6 @@ impl Conversion {
             *kind == Type::String
         } else {
             matches!(kind, Type::Int32 | Type::Int64)
-        }
-    }
-
-    pub(crate) fn scale(self) -> Option<Scale> {
-        match self {
-            Conversion::Date => Some(Scale::Days),
-            Conversion::Timestamp { unit, .. } | Conversion::TimeAsText(unit) => Some(Scale::Time(unit)),
-            Conversion::ZonedTimestamp => None,
         }
     }
 

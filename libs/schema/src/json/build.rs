@@ -12,6 +12,7 @@ use super::resolve::{Draft, Place, Resolver, Target};
 use super::tree::{Kind, Tree, excerpt};
 use crate::columns::conversion::Conversion;
 use crate::limits::DEPTH_MAX;
+use crate::scale::Scale;
 
 const SUBSCHEMAS_MAX: usize = 100_000;
 const NUMBER_BYTES_MAX: usize = 400;
@@ -34,8 +35,9 @@ pub(super) fn build<'a>(root: &'a Tree<'a>, references: &'a [(Vec<&'a str>, Tree
     builder.graph.root = builder.node_at(place).map_err(|_| "a JSON schema must be an object, true or false")?;
     while let Some(pending) = builder.pending.get_mut(builder.graph.nodes.len()) {
         let start = builder.graph.rules.len();
-        let title = if let Pending::Schema(place) = pending { place.tree.get("title") } else { None };
-        let conversion = title.and_then(Tree::as_str).and_then(Conversion::of_connect);
+        let tree = if let Pending::Schema(place) = pending { Some(place.tree) } else { None };
+        let title = tree.and_then(|tree| tree.get("title")?.as_str());
+        let parameter = tree.and_then(|tree| tree.get("connect.parameters")?.get("scale")?.as_str());
         match std::mem::replace(pending, Pending::Nothing) {
             Pending::Schema(place) => builder.read(place).map_err(|reason| {
                 let reference = references.get(builder.resolver.document(place));
@@ -46,8 +48,9 @@ pub(super) fn build<'a>(root: &'a Tree<'a>, references: &'a [(Vec<&'a str>, Tree
             Pending::Required(names) => builder.assert(Assertion::Required(names)),
             Pending::Nothing => {}
         }
-        if let Some(conversion) = conversion.filter(|_| builder.graph.rules.len() > start) {
-            builder.graph.conversions.insert(start, conversion);
+        if let Some(title) = title.filter(|_| builder.graph.rules.len() > start) {
+            builder.graph.conversions.extend(Conversion::of_connect(title).map(|conversion| (start, conversion)));
+            builder.graph.scales.extend(Scale::of_connect(title, parameter).map(|scale| (start, scale)));
         }
         builder.graph.nodes.push(start..builder.graph.rules.len());
     }

@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use super::number::Number;
 use super::pattern::{self, Compiled};
 use crate::columns::conversion::Conversion;
+use crate::scale::Scale;
 
 /// The index of a subschema.
 pub(super) type NodeId = usize;
@@ -186,6 +187,8 @@ pub(super) struct Graph {
     pub(super) patterns: Vec<String>,
     /// By the first rule of each subschema whose `title` names a date or time of Kafka Connect.
     pub(super) conversions: BTreeMap<RuleId, Conversion>,
+    /// Likewise, also for its decimals and durations.
+    pub(super) scales: BTreeMap<RuleId, Scale>,
     compiled: OnceLock<Vec<Option<Compiled>>>,
 }
 

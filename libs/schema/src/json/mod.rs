@@ -72,6 +72,10 @@ impl JsonSchema {
         compatibility::compare(self, writer, compatibility::STEPS)
     }
 
+    pub(crate) fn has_scales(&self) -> bool {
+        !self.graph.scales.is_empty()
+    }
+
     pub(crate) fn to_json(&self, payload: &[u8]) -> Result<String> {
         Ok(record(payload)?.compact().into_owned())
     }

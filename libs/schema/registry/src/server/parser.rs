@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use thalweg_schema::limits::SCHEMA_BYTES_MAX;
-use thalweg_schema::{Format, Schema, Source};
+use thalweg_schema::{Format, Incompatibility, Schema, Source};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::cache::Cache;
-use super::error::{Error, Result};
+use super::error::{self, Error, Result};
 use super::replica::Replica;
 use super::state::{Comparison, Content, Digest, Direction, Key, Sources};
 use crate::client::Definition;
@@ -16,9 +16,11 @@ use crate::threads::{self, SMALL_THREADS};
 pub(super) struct Parser {
     small: Pool,
     large: Pool,
-    /// With their weights.
-    stored: Cache<Key, (Arc<Schema>, usize)>,
+    stored: Cache<Key, Weighed>,
 }
+
+/// A schema with its weight.
+type Weighed = (Arc<Schema>, usize);
 
 struct Pool {
     /// Requests wait here and not in the queue of the threads, which would keep the work of a dropped request.
@@ -34,7 +36,8 @@ pub(super) struct Draft {
     pub plain_digest: Digest,
     /// Before and after normalization, of the same Protobuf file with every map written as `map<>`.
     map_form_digests: [Digest; 2],
-    schema: Schema,
+    schema: Arc<Schema>,
+    has_scales: bool,
     weight: usize,
     _memory: OwnedSemaphorePermit,
 }
@@ -43,6 +46,10 @@ impl Draft {
     /// Before and after normalization, and then those of the `map<>` form.
     pub fn digests(&self) -> [Digest; 4] {
         [self.plain_digest, self.content.digest, self.map_form_digests[0], self.map_form_digests[1]]
+    }
+
+    fn parsed(&self) -> Weighed {
+        (Arc::clone(&self.schema), self.weight)
     }
 }
 
@@ -98,12 +105,13 @@ impl Parser {
                 return Err(Error::invalid_schema(cause));
             }
             let content = Arc::new(Content::new(format, text, references, digest));
-            Ok(Arc::new(Draft { content, plain_digest, map_form_digests, schema, weight, _memory: memory }))
+            let (has_scales, schema) = (schema.has_scales(), Arc::new(schema));
+            Ok(Arc::new(Draft { content, plain_digest, map_form_digests, schema, has_scales, weight, _memory: memory }))
         })
         .await
     }
 
-    async fn stored(&self, replica: &Replica, key: Key) -> Result<(Arc<Schema>, usize)> {
+    async fn stored(&self, replica: &Replica, key: Key) -> Result<Weighed> {
         if let Some(cached) = self.stored.get(&key) {
             return Ok(cached);
         }
@@ -129,32 +137,66 @@ impl Parser {
     }
 
     /// The reasons against the first version that has any. Other requests get a thread between two comparisons.
-    pub async fn compare(&self, replica: &Replica, draft: &Arc<Draft>, all: &[Comparison]) -> Result<Vec<String>> {
+    pub async fn compare(&self, replica: &Replica, draft: &Draft, all: &[Comparison]) -> Result<Vec<String>> {
         let mut messages = Vec::new();
         for comparisons in all.chunk_by(|one, other| one.version == other.version) {
-            for &Comparison { version, key, direction } in comparisons {
-                let (draft, (stored, weight)) = (Arc::clone(draft), self.stored(replica, key).await?);
-                let weight = weight.max(draft.weight);
-                let compare = move || {
-                    let (found, roles) = match direction {
-                        Direction::Backward => (
-                            draft.schema.incompatibilities(&stored),
-                            format!("The new schema (reader) cannot read records of version {version} (writer)"),
-                        ),
-                        Direction::Forward => (
-                            stored.incompatibilities(&draft.schema),
-                            format!("Version {version} (reader) cannot read records of the new schema (writer)"),
-                        ),
-                    };
-                    Ok(found.iter().map(|reason| format!("{roles}: {reason}")).collect::<Vec<_>>())
+            for &comparison @ Comparison { version, key, direction, is_only_of_scales } in comparisons {
+                let found = if is_only_of_scales {
+                    match self.changed_scales(replica, draft, comparison, all).await {
+                        // The level does not need this version, so one that cannot be parsed refuses nothing.
+                        Err(error) if error.code == error::INVALID_SCHEMA => continue,
+                        found => found?,
+                    }
+                } else {
+                    self.check(draft.parsed(), self.stored(replica, key).await?, direction).await?
                 };
-                messages.extend(self.run(weight, compare).await?);
+                let roles = match direction {
+                    Direction::Backward => {
+                        format!("The new schema (reader) cannot read records of version {version} (writer)")
+                    }
+                    Direction::Forward => {
+                        format!("Version {version} (reader) cannot read records of the new schema (writer)")
+                    }
+                };
+                messages.extend(found.iter().map(|reason| format!("{roles}: {reason}")));
             }
             if !messages.is_empty() {
                 break;
             }
         }
         Ok(messages)
+    }
+
+    /// The scales that differ from those of the version `old`, unless a version in between has changed them already.
+    async fn changed_scales(
+        &self,
+        replica: &Replica,
+        draft: &Draft,
+        old: Comparison,
+        all: &[Comparison],
+    ) -> Result<Vec<Incompatibility>> {
+        if !draft.has_scales {
+            return Ok(Vec::new());
+        }
+        let stored = self.stored(replica, old.key).await?;
+        let mut found = self.check(draft.parsed(), stored.clone(), old.direction).await?;
+        found.retain(Incompatibility::is_changed_scale);
+        for later in all.iter().filter(|later| later.version > old.version && later.direction == old.direction) {
+            if found.is_empty() {
+                break;
+            }
+            let admitted = self.check(self.stored(replica, later.key).await?, stored.clone(), old.direction).await?;
+            found.retain(|change| !admitted.iter().any(|one| one.is_changed_scale() && one.path == change.path));
+        }
+        Ok(found)
+    }
+
+    async fn check(&self, new: Weighed, old: Weighed, direction: Direction) -> Result<Vec<Incompatibility>> {
+        let ((reader, reader_weight), (writer, writer_weight)) = match direction {
+            Direction::Backward => (new, old),
+            Direction::Forward => (old, new),
+        };
+        self.run(reader_weight.max(writer_weight), move || Ok(reader.incompatibilities(&writer))).await
     }
 }
 

@@ -77,6 +77,29 @@ async fn each_level_compares_its_versions_in_its_directions() {
 }
 
 #[tokio::test]
+async fn a_scale_does_not_change_through_a_version_without_it() {
+    let [a, b, _] = Cluster::new().nodes;
+    let decimal = |scale: u32| json!({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": scale});
+    let version = |doc: &str, kind: serde_json::Value| {
+        let fields = json!([{"name": "price", "type": kind}]);
+        json!({"schema": json!({"type": "record", "name": "R", "doc": doc, "fields": fields}).to_string()})
+    };
+    a.register("s", version("1", decimal(2))).await.unwrap();
+    b.register("s", version("2", json!("bytes"))).await.unwrap();
+    let (_, message) = a.call("POST subjects/s/versions", Some(version("3", decimal(4)))).await.unwrap_err();
+    assert!(message.contains("version 1 (writer): DECIMAL_SCALE_CHANGED at R.price"), "{message}");
+    b.register("s", version("3", decimal(2))).await.unwrap();
+
+    // A change that was admitted once does not refuse the versions after it.
+    a.set("config/s", "compatibility", "NONE").await;
+    a.register("s", version("4", decimal(4))).await.unwrap();
+    a.set("config/s", "compatibility", "BACKWARD").await;
+    b.register("s", version("5", json!("bytes"))).await.unwrap();
+    assert_eq!(a.register("s", version("6", decimal(2))).await, Err(409));
+    b.register("s", version("6", decimal(4))).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_refusal_names_the_version_the_reader_the_field_and_the_rule() {
     let [a, b, _] = Cluster::new().nodes;
     a.register("s", record(&["x"])).await.unwrap();

@@ -27,6 +27,11 @@ fn a_number_keeps_its_scale_and_its_unit() {
     let logical = |kind: &str, name: &str| format!("{{'type':'{kind}','logicalType':'{name}'}}");
     let debezium = |name: &str| format!("['null',{{'type':'long','connect.name':'io.debezium.time.{name}'}}]");
     let (millis, micros) = (logical("long", "timestamp-millis"), logical("long", "timestamp-micros"));
+    let local = logical("long", "local-timestamp-millis");
+    let connect = |scale: u32| {
+        let name = "org.apache.kafka.connect.data.Decimal";
+        format!("{{'type':'bytes','connect.name':'{name}','connect.parameters':{{'scale':'{scale}'}}}}")
+    };
     let (scale, unit) = ("DECIMAL_SCALE_CHANGED R.f", "TIME_UNIT_CHANGED R.f");
     for (reader, writer, expected) in [
         (decimal("'precision':9,'scale':4"), decimal("'precision':9,'scale':2"), scale),
@@ -41,7 +46,15 @@ fn a_number_keeps_its_scale_and_its_unit() {
         (millis.clone(), "'long'".to_owned(), ""),
         (debezium("MicroTimestamp"), debezium("Timestamp"), unit),
         (format!("['null',{micros}]"), debezium("Timestamp"), unit),
-        (format!("['null',{millis}]"), debezium("Timestamp"), ""),
+        (format!("['null',{local}]"), debezium("Timestamp"), ""),
+        (format!("['null',{millis}]"), debezium("Timestamp"), unit),
+        (local.clone(), millis.clone(), unit),
+        (micros.clone(), logical("long", "time-micros"), unit),
+        (debezium("MicroTimestamp"), debezium("MicroTime"), unit),
+        (debezium("NanoDuration"), debezium("MicroDuration"), unit),
+        (connect(4), connect(2), scale),
+        (decimal("'precision':9,'scale':4"), connect(2), scale),
+        (decimal("'precision':9,'scale':2"), connect(2), ""),
     ] {
         let [reader, writer] = [reader, writer].map(|kind| record("R", &[&format!("f {kind}")]));
         assert_eq!(found(&reader, &writer), expected, "{reader} from {writer}");

@@ -238,7 +238,7 @@ impl<'a> Comparison<'a> {
 
     /// The reader's unit and the writer's, if Connect's titles of these rules name different ones.
     fn changed_unit(&self, written: &[RuleId], read: &[RuleId]) -> Option<(Scale, Scale)> {
-        let unit = |graph: &Graph, rules: &[RuleId]| rules.iter().find_map(|rule| graph.conversions.get(rule)?.scale());
+        let unit = |graph: &Graph, rules: &[RuleId]| rules.iter().find_map(|rule| graph.scales.get(rule).copied());
         Some((unit(&self.reader.graph, read)?, unit(&self.writer.graph, written)?)).filter(|(own, other)| own != other)
     }
 

@@ -26,6 +26,15 @@ fn a_time_of_connect_keeps_its_unit() {
     assert_eq!(differences(&time("MicroTimestamp"), &time("Timestamp")), ["TIME_UNIT_CHANGED the top level"]);
     assert_eq!(differences(&optional("MicroTimestamp"), &optional("Timestamp")).len(), 1);
     assert_eq!(differences(&time("Timestamp"), &json!({"type": "integer"})), [""; 0]);
+    assert_eq!(differences(&time("NanoDuration"), &time("MicroDuration")), ["TIME_UNIT_CHANGED the top level"]);
+}
+
+#[test]
+fn a_decimal_of_connect_keeps_its_scale() {
+    let title = "org.apache.kafka.connect.data.Decimal";
+    let decimal = |scale: &str| json!({"type": "number", "title": title, "connect.parameters": {"scale": scale}});
+    assert_eq!(differences(&decimal("4"), &decimal("2")), ["DECIMAL_SCALE_CHANGED the top level"]);
+    assert_eq!(differences(&decimal("2"), &decimal("2")), [""; 0]);
 }
 
 #[test]

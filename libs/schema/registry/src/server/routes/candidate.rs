@@ -65,7 +65,7 @@ async fn try_register(call: &Call<'_>, subject: &str, definition: &Definition, w
                 Decision::Compare(comparisons) => {
                     match server.parser.compare(&server.replica, &draft, &comparisons).await {
                         Ok(reasons) if reasons.is_empty() => {
-                            registration.passed.extend(comparisons.iter().map(|done| (done.key, done.direction)));
+                            registration.passed.extend(comparisons);
                         }
                         Ok(reasons) => return Err(incompatible(call, subject, &reasons)),
                         // The version was deleted meanwhile.

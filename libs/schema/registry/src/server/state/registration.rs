@@ -17,7 +17,7 @@ pub(in crate::server) struct Registration {
     pub wanted: Wanted,
     /// The schemas that the direct references named when the text was parsed.
     pub referenced: Vec<Key>,
-    pub passed: BTreeSet<(Key, Direction)>,
+    pub passed: BTreeSet<Comparison>,
 }
 
 /// The id and version that a request names.
@@ -36,10 +36,13 @@ pub(in crate::server) enum Direction {
     Forward,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::server) struct Comparison {
     pub version: i32,
     pub key: Key,
     pub direction: Direction,
+    /// The level leaves this version out, but a scale must not change through a version that lacks it.
+    pub is_only_of_scales: bool,
 }
 
 impl Catalog {
@@ -68,14 +71,16 @@ impl Catalog {
     /// What the subject's level demands of a new schema, newest version first. `only` replaces the level's choice of versions.
     pub fn comparisons(&self, subject: &str, only: Option<Versioned>) -> Result<Vec<Comparison>> {
         let level = self.level(subject);
+        let count = if level.is_transitive() { usize::MAX } else { VERSIONS_FOR_SCALES_MAX };
         let versions: Vec<Versioned> = match only {
             Some(only) => vec![only],
-            None => self.live_versions(subject).take(if level.is_transitive() { usize::MAX } else { 1 }).collect(),
+            None => self.live_versions(subject).take(count).collect(),
         };
         let mut comparisons = Vec::new();
-        for Versioned { version, id, .. } in versions {
-            let key = self.key(id)?;
-            comparisons.extend(level.directions().iter().map(|&direction| Comparison { version, key, direction }));
+        for (position, Versioned { version, id, .. }) in versions.into_iter().enumerate() {
+            let (key, is_only_of_scales) = (self.key(id)?, position > 0 && !level.is_transitive());
+            let towards = |&direction: &Direction| Comparison { version, key, direction, is_only_of_scales };
+            comparisons.extend(level.directions().iter().map(towards));
         }
         Ok(comparisons)
     }
@@ -113,7 +118,7 @@ impl Registration {
         let version = self.version(catalog, id)?;
         if !is_import {
             let mut comparisons = catalog.comparisons(subject, None)?;
-            comparisons.retain(|comparison| !self.passed.contains(&(comparison.key, comparison.direction)));
+            comparisons.retain(|comparison| !self.passed.contains(comparison));
             if !comparisons.is_empty() {
                 return Ok(Decision::Compare(comparisons));
             }
@@ -171,6 +176,7 @@ pub(super) fn versions_max(subject: &str) -> usize {
 
 /// New ids lie above every id that was ever used, so one import could otherwise use them all up.
 pub(super) const IMPORTED_ID_MAX: i32 = 2_000_000_000;
+const VERSIONS_FOR_SCALES_MAX: usize = 100;
 
 #[cfg(test)]
 mod tests {
