@@ -3,7 +3,6 @@
 //! The variants of `ClientError` are released and cannot gain a field, and brokers tell some refusals apart only by their message.
 //! No other module reads these texts. This crate writes its own phrases from the constants below.
 
-use thalweg_inspect::Question;
 use thalweg_model::ErrorCode;
 
 use crate::ClientError;
@@ -33,16 +32,6 @@ pub enum CertificateFault {
     Untrusted,
 }
 
-/// A refusal that has no error code of its own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// A compacted topic got a record without a key.
-    MissingKey,
-    /// The broker is of a release without links.
-    NoLinks,
-}
-
-#[doc(hidden)]
 impl ClientError {
     /// `None` for other errors and for unknown causes. Of the faults of several addresses, the first in the enum's order.
     pub fn connection_fault(&self) -> Option<ConnectionFault> {
@@ -51,21 +40,6 @@ impl ClientError {
                 PHRASES.into_iter().find(|(phrase, _)| cause.contains(phrase)).map(|(_, fault)| fault)
             }
             ClientError::TimedOut { .. } => Some(ConnectionFault::NoAnswer),
-            _ => None,
-        }
-    }
-
-    pub fn refusal(&self) -> Option<Refusal> {
-        let ClientError::Broker { code, detail: Some(detail), .. } = self else { return None };
-        match code {
-            // Thalweg's words, and Apache Kafka's.
-            ErrorCode::InvalidRecord if detail.contains("without a key") || detail.contains("without key") => {
-                Some(Refusal::MissingKey)
-            }
-            // Earlier releases name the question that they do not know.
-            ErrorCode::InvalidRequest if detail.contains(&format!("kind {}", Question::LinkOrder.code())) => {
-                Some(Refusal::NoLinks)
-            }
             _ => None,
         }
     }

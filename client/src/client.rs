@@ -302,8 +302,8 @@ impl Client {
         self.metadata().leader(topic, partition)
     }
 
-    /// Calls any broker: live ones first, then the bootstrap addresses, each once.
-    pub(crate) async fn call_any<R: Request>(&self, request: &R) -> Result<R::Response> {
+    /// Calls any broker: live ones first, then the bootstrap addresses, each once. For [requests without a method](crate::raw).
+    pub async fn call_any<R: Request>(&self, request: &R) -> Result<R::Response> {
         let connection = self.any_connection().await?;
         connection.call(request, Duration::ZERO).await
     }

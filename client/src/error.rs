@@ -79,8 +79,8 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// An error for a code that is not `NONE`.
-    pub(crate) fn from_code(code: i16, subject: impl Into<String>, detail: Option<String>) -> ClientError {
+    /// The error for a response's code that is not `NONE`. `subject` names what was refused, and `detail` is the broker's message.
+    pub fn from_code(code: i16, subject: impl Into<String>, detail: Option<String>) -> ClientError {
         let detail = detail.filter(|text| !text.is_empty());
         match ErrorCode::from_code(code) {
             Some(code) => ClientError::Broker { code, subject: subject.into(), detail },
@@ -88,8 +88,8 @@ impl ClientError {
         }
     }
 
-    /// `Ok` for code 0.
-    pub(crate) fn check(code: i16, subject: impl FnOnce() -> String, detail: Option<String>) -> Result<()> {
+    /// `Ok` for code 0, else as [`ClientError::from_code`].
+    pub fn check(code: i16, subject: impl FnOnce() -> String, detail: Option<String>) -> Result<()> {
         if code == 0 { Ok(()) } else { Err(ClientError::from_code(code, subject(), detail)) }
     }
 

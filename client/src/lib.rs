@@ -94,12 +94,10 @@ mod security;
 mod share;
 
 pub mod admin;
-#[doc(hidden)]
 pub mod cause;
 pub mod consumer;
-#[doc(hidden)]
-pub mod link;
 pub mod producer;
+pub mod raw;
 
 pub use admin::{Admin, NewTopic};
 pub use client::Client;

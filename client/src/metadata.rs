@@ -88,7 +88,8 @@ impl TopicInfo {
 }
 
 impl Metadata {
-    pub(crate) fn from_answer(answer: &MetadataResponse) -> Metadata {
+    /// Reads the response to a [request of the caller's own](crate::raw).
+    pub fn from_answer(answer: &MetadataResponse) -> Metadata {
         let brokers = answer.brokers.iter().filter_map(|broker| {
             let port = u16::try_from(broker.port).ok()?;
             let node = NodeId(broker.node_id);

@@ -1,7 +1,5 @@
 //! Offsets by time, and the two ends of a log.
 
-mod epochs;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 

@@ -53,7 +53,6 @@ impl Security {
     ///
     /// # Errors
     /// As [`Security::tls`].
-    #[doc(hidden)]
     pub fn tls_from_stores(self, stores: &ClientStores) -> Result<Security> {
         Ok(Security { tls: Some(stores.config().map_err(invalid_tls)?.into()), ..self })
     }

@@ -514,7 +514,7 @@ fn a_late_broker_confirms_a_placement_only_with_the_latest_changes() {
     let held = relay.hold();
     cli.ok("broker cordon 1");
     assert!(!runtime.block_on(late.placement()).unwrap().brokers[0].is_cordoned);
-    let confirmed = runtime.spawn(async move { late.confirmed_placement(|_| true).await });
+    let confirmed = runtime.spawn(async move { thalweg_calls::confirmed_placement(&late, |_| true).await });
     std::thread::sleep(Duration::from_millis(1500));
     drop(held);
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use thalweg_calls::link::catalog::{LogBound, log_offsets};
+use thalweg_calls::link::fetch::Source;
 use thalweg_client::Client;
-use thalweg_client::link::catalog::{LogBound, log_offsets};
-use thalweg_client::link::fetch::Source;
 use thalweg_inspect::link::{LinkWarning, PlannedTopic};
 use thalweg_model::NodeId;
 use thalweg_wire::batch::{BatchError, BatchHeader};
@@ -64,7 +64,7 @@ async fn read(source: &Source, leader: NodeId, topics: Vec<FetchTopic>) -> Vec<L
         for topic in topics {
             let name = topic.topic.clone();
             let request = FetchRequest { replica_id: -1, max_bytes: 1, topics: vec![topic], ..Default::default() };
-            let response = broker.call(&request, LAST_VERSION_WITH_NAMES, Duration::ZERO).await.ok()?;
+            let response = broker.call_at_most(&request, LAST_VERSION_WITH_NAMES, Duration::ZERO).await.ok()?;
             let records = response.responses.first().and_then(|topic| topic.partitions.first()?.records.as_deref());
             warnings.extend(warning_for(&name, records.unwrap_or_default()));
         }

@@ -175,7 +175,7 @@ impl Run {
         let ask = move |question: String| -> Answer {
             let client = client.clone();
             Box::pin(async move {
-                thalweg_client::link::schemas::ask(&client, question).await.map_err(|error| error.to_string())
+                thalweg_calls::link::schemas::ask(&client, question).await.map_err(|error| error.to_string())
             })
         };
         let subjects = move || -> UseOf {

@@ -1,7 +1,7 @@
 //! Access control lists.
 
 use serde_json::json;
-use thalweg_inspect::access::{AccessReport, AccessRequest, Rights, RightsRequest};
+use thalweg_inspect::access::{AccessReport, AccessRequest};
 use thalweg_inspect::{TypedQuestion, typed};
 use thalweg_model::NodeId;
 use thalweg_model::acl::{ANY, Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
@@ -113,44 +113,12 @@ impl Admin {
     ///
     /// # Errors
     /// The same.
-    #[doc(hidden)]
     pub async fn explain_access_of_member(&self, request: &AccessRequest, groups: &[String]) -> Result<AccessReport> {
         let mut subject = json!(request);
         subject["groups"] = json!(groups);
         let request = typed::Access::about(subject.to_string());
         let response = self.client.call_controller(&request, self.timeout()).await?;
-        super::inspect::answer::<typed::Access>(NodeId::NONE, response, "ACLs")
-    }
-
-    /// What this client may do with each named resource. Asking causes no denial. Apache Kafka and releases before 0.7.0 do
-    /// not tell, so their entries are empty.
-    ///
-    /// # Errors
-    /// No broker responds.
-    #[doc(hidden)]
-    pub async fn rights(&self, resource_type: ResourceType, names: &[String]) -> Result<Vec<Rights>> {
-        let mut all = Vec::new();
-        for some in names.chunks(RightsRequest::NAMES_MAX) {
-            let subject = json!(RightsRequest { resource_type: resource_type.code(), names: some.to_vec() });
-            match self.inspect_any::<typed::Rights>(&subject.to_string(), "the caller's rights").await {
-                Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { .. }) => break,
-                rights => all.extend(rights?),
-            }
-        }
-        all.resize(names.len(), Rights::new());
-        Ok(all)
-    }
-
-    /// How the brokers see this client. `None` from Apache Kafka and from releases before 0.7.0.
-    ///
-    /// # Errors
-    /// No broker responds.
-    #[doc(hidden)]
-    pub async fn caller(&self) -> Result<Option<thalweg_inspect::access::CallerReport>> {
-        match self.inspect_any::<typed::Caller>("", "the caller").await {
-            Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { .. }) => Ok(None),
-            report => report.map(Some),
-        }
+        crate::raw::document(NodeId::NONE, response, "ACLs")
     }
 }
 

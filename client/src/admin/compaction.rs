@@ -11,13 +11,13 @@ use thalweg_model::{NodeId, Offset, PartitionIndex, TopicPartition};
 
 use super::Admin;
 use crate::client::Lane;
-use crate::error::{ClientError, Result};
+use crate::error::Result;
 
 impl Admin {
     /// The cleaner's state for each of a broker's replicas of `topic` that is or was compacted.
     ///
     /// # Errors
-    /// [`ClientError::UnsupportedApi`] from Apache Kafka; error 42 from an earlier release; the broker does not respond.
+    /// [`crate::ClientError::UnsupportedApi`] from Apache Kafka; error 42 from an earlier release; the broker does not respond.
     pub async fn compaction_status(&self, node: NodeId, topic: &str) -> Result<Vec<ReplicaCompaction>> {
         self.call_cleaner(node, &CompactionRequest::Status { topic: topic.to_owned() }).await
     }
@@ -50,8 +50,7 @@ impl Admin {
     async fn call_cleaner<T: DeserializeOwned>(&self, node: NodeId, request: &CompactionRequest) -> Result<T> {
         let request = Question::Compaction.about(json!(request).to_string());
         let response = self.client.call_node(node, Lane::Control, &request, Duration::ZERO).await?;
-        ClientError::check(response.error_code, || format!("broker {node}"), response.error_message)?;
-        super::inspect::read(node, &response.document)
+        crate::raw::document(node, response, &format!("broker {node}"))
     }
 }
 

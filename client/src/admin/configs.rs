@@ -128,7 +128,6 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::describe_configs`].
-    #[doc(hidden)]
     pub async fn describe_configs_with_synonyms(
         &self,
         resource: &ConfigResource,

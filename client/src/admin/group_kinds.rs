@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_inspect::group_rebalance::GroupPlan;
-use thalweg_inspect::{TypedQuestion, typed};
+use thalweg_inspect::typed;
 use thalweg_model::ErrorCode;
 use thalweg_wire::messages::consumer_group_describe::Assignment;
 use thalweg_wire::messages::{ConsumerGroupDescribeRequest, ShareGroupDescribeRequest};
@@ -95,11 +95,6 @@ impl Admin {
     /// As [`Admin::plan_group_rebalance`].
     pub async fn rebalance_group(&self, group_id: &str) -> Result<GroupPlan> {
         self.inspect_group::<typed::GroupRebalance>(group_id).await
-    }
-
-    pub(super) async fn inspect_group<Q: TypedQuestion>(&self, group_id: &str) -> Result<Q::Answer> {
-        let what = format!("group {group_id}");
-        self.client.retrying(|| self.inspect_any::<Q>(group_id, &what)).await
     }
 
     async fn describe_as(&self, group_id: &str, kind: GroupKind) -> Result<GroupDetails> {

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use thalweg_inspect::reset::{LastReset, SEEK_GENERATION};
-use thalweg_inspect::typed;
+use thalweg_inspect::reset::SEEK_GENERATION;
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 use thalweg_wire::messages::leave_group::MemberIdentity;
 use thalweg_wire::messages::{LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest, OffsetCommitResponse};
@@ -57,7 +56,6 @@ impl Admin {
     ///
     /// # Errors
     /// As there.
-    #[doc(hidden)]
     pub async fn seek_group(&self, group_id: &str, offsets: &[(&TopicPartition, Offset, &str)]) -> Result<()> {
         let request = commit_request(group_id, offsets.iter().copied());
         let request = OffsetCommitRequest { generation_id_or_member_epoch: SEEK_GENERATION, ..request };
@@ -69,18 +67,8 @@ impl Admin {
     ///
     /// # Errors
     /// As there.
-    #[doc(hidden)]
     pub async fn seek_group_live(&self, group_id: &str, offsets: &[(&TopicPartition, Offset, &str)]) -> Result<usize> {
         self.commit_live(group_id, &commit_request(group_id, offsets.iter().copied())).await
-    }
-
-    /// `None` if the cluster has stored no reset of the group's offsets.
-    ///
-    /// # Errors
-    /// Error 69 if there is no such group, 35 until the feature level stores resets, and 42 from an older broker.
-    #[doc(hidden)]
-    pub async fn last_group_reset(&self, group_id: &str) -> Result<Option<LastReset>> {
-        self.inspect_group::<typed::LastReset>(group_id).await
     }
 
     async fn commit_live(&self, group_id: &str, commit: &OffsetCommitRequest) -> Result<usize> {

@@ -26,23 +26,6 @@ impl Admin {
         self.inspect::<typed::LagHistory>(node, group_id, format!("broker {node}")).await
     }
 
-    /// The broker's share of each topic that the caller may see.
-    ///
-    /// # Errors
-    /// A broker before 0.7.0 does not know the request (42).
-    #[doc(hidden)]
-    pub async fn topic_usage(&self, node: NodeId) -> Result<BTreeMap<String, thalweg_inspect::history::TopicUsage>> {
-        self.inspect::<typed::Usage>(node, "", format!("broker {node}")).await
-    }
-
-    /// By topic and led partition, where the records begin that arrived late within the last `age_ms`.
-    ///
-    /// # Errors
-    /// A broker before 0.8.0 does not know the request (42).
-    pub async fn recent_arrivals(&self, node: NodeId, age_ms: i64) -> Result<BTreeMap<String, BTreeMap<i32, i64>>> {
-        self.inspect::<typed::RecentArrivals>(node, &age_ms.to_string(), format!("broker {node}")).await
-    }
-
     /// By group; at most a few seconds old.
     ///
     /// # Errors

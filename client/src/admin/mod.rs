@@ -6,14 +6,11 @@ mod configs;
 mod group_kinds;
 mod group_members;
 mod group_offsets;
-mod group_pauses;
 pub mod group_rebalance;
 mod groups;
 mod health;
 mod history;
 mod inspect;
-mod limits;
-mod links;
 mod log_dirs;
 mod moves;
 mod quorum;
@@ -67,6 +64,11 @@ impl Client {
 }
 
 impl Admin {
+    /// The client whose connections it uses.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
     /// Brokers, the controller, and every topic.
     ///
     /// # Errors
@@ -79,7 +81,6 @@ impl Admin {
     ///
     /// # Errors
     /// That of the last try.
-    #[doc(hidden)]
     pub async fn retrying<T, F>(&self, read: impl Fn() -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,
@@ -98,7 +99,9 @@ impl Admin {
 
     /// Sends a change to `node` or else to the controller. Sends it again while `error_code` finds `NOT_CONTROLLER`, which says
     /// that nothing was applied, and another try of the same length would end within the request timeout.
-    async fn change_at<R: Request>(
+    ///
+    /// `extra` is how long the broker may take beyond that timeout. For [requests without a method](crate::raw).
+    pub async fn change_at<R: Request>(
         &self,
         node: Option<NodeId>,
         request: &R,

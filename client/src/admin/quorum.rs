@@ -44,7 +44,6 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::quorum`].
-    #[doc(hidden)]
     pub async fn quorum_state(&self) -> Result<(QuorumPartition, Vec<QuorumNode>)> {
         let partitions = vec![DescribeQuorumPartition { partition_index: 0 }];
         let topic = DescribeQuorumTopic { topic_name: METADATA_TOPIC.to_owned(), partitions };

@@ -12,13 +12,13 @@ use thalweg_model::{NodeId, Offset, TopicPartition};
 
 use super::Admin;
 use crate::client::Lane;
-use crate::error::{ClientError, Result};
+use crate::error::Result;
 
 impl Admin {
     /// The replicas of a broker that are damaged or refuse to follow their leader.
     ///
     /// # Errors
-    /// [`ClientError::UnsupportedApi`] from Apache Kafka; error 42 from an earlier release; the broker does not respond.
+    /// [`crate::ClientError::UnsupportedApi`] from Apache Kafka; error 42 from an earlier release; the broker does not respond.
     pub async fn replica_problems(&self, node: NodeId) -> Result<Vec<ReplicaProblem>> {
         self.call_replica(node, ReplicaRequest::Problems).await
     }
@@ -95,7 +95,6 @@ impl Admin {
     async fn call_replica<T: DeserializeOwned>(&self, node: NodeId, request: ReplicaRequest) -> Result<T> {
         let request = Question::Replicas.about(json!(request).to_string());
         let response = self.client.call_node(node, Lane::Control, &request, std::time::Duration::ZERO).await?;
-        ClientError::check(response.error_code, || format!("broker {node}"), response.error_message)?;
-        super::inspect::read(node, &response.document)
+        crate::raw::document(node, response, &format!("broker {node}"))
     }
 }

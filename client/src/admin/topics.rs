@@ -74,7 +74,6 @@ impl Admin {
     }
 
     /// As [`Admin::create_topic`]. `replicas` lists the brokers of each partition, in place of the two counts.
-    #[doc(hidden)]
     pub async fn create_topic_on(&self, topic: &NewTopic, replicas: &[Vec<NodeId>]) -> Result<TopicCreated> {
         let assignments = (0..).zip(replicas).map(|(partition_index, nodes)| CreatableReplicaAssignment {
             partition_index,
@@ -143,7 +142,6 @@ impl Admin {
     }
 
     /// The request of [`Admin::add_partitions`], which the cluster can also only validate.
-    #[doc(hidden)]
     pub async fn request_partitions(&self, topic: &str, count: i32, validate_only: bool) -> Result<()> {
         let request = CreatePartitionsRequest {
             topics: vec![CreatePartitionsTopic { name: topic.to_owned(), count, assignments: None }],

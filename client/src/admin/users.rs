@@ -70,7 +70,6 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::set_password`].
-    #[doc(hidden)]
     pub async fn set_password_for(
         &self,
         mechanisms: &[Mechanism],
@@ -106,9 +105,10 @@ impl Admin {
         Ok(existed)
     }
 
+    /// Deletes the password of one mechanism.
+    ///
     /// # Errors
     /// The user has no password for `mechanism` (91), or the caller lacks Alter on the cluster (31).
-    #[doc(hidden)]
     pub async fn delete_password_for(&self, mechanism: Mechanism, user: &str) -> Result<()> {
         self.delete_passwords(&[mechanism], user).await
     }

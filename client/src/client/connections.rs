@@ -217,7 +217,8 @@ impl Client {
         }
     }
 
-    pub(crate) fn connection_config(&self) -> ConnectionConfig {
+    /// The timeouts and the login for a [`Connection`] of the caller's own.
+    pub fn connection_config(&self) -> ConnectionConfig {
         let config = &self.inner.config;
         ConnectionConfig {
             client_id: config.client_id.clone(),

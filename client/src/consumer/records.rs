@@ -99,7 +99,6 @@ impl RecordSet {
     }
 
     /// The leader epoch of the set's last batch that begins below `end`.
-    #[doc(hidden)]
     pub fn leader_epoch_below(&self, end: Offset) -> Option<LeaderEpoch> {
         let headers = Batches::new(&self.data).map_while(std::result::Result::ok).map(|(header, _)| header);
         headers.take_while(|header| header.base_offset < end).last().map(|header| header.leader_epoch)
@@ -124,7 +123,6 @@ impl RecordSet {
     }
 
     /// Whether the producer or the broker set the timestamp of the record returned last.
-    #[doc(hidden)]
     pub fn timestamp_type(&self) -> TimestampType {
         self.current.as_ref().map_or(TimestampType::CreateTime, |records| records.header().timestamp_type())
     }

@@ -29,15 +29,15 @@ use crate::cause::{CLOSED_BY_BROKER, NOTHING_LISTENS};
 use crate::error::{ClientError, Result};
 use crate::security::Security;
 
-/// A connection that has agreed on versions. Clones share it; it closes when the last is dropped.
+/// A connection that has agreed on versions. Clones share it; it closes when the last is dropped, and never reconnects.
 #[derive(Clone, Debug)]
-pub(crate) struct Connection {
+pub struct Connection {
     shared: Arc<Shared>,
 }
 
-/// What a connection needs of the client's settings.
+/// What a connection needs of the client's settings, from [`crate::Client::connection_config`].
 #[derive(Clone, Debug)]
-pub(crate) struct ConnectionConfig {
+pub struct ConnectionConfig {
     pub(crate) client_id: String,
     pub(crate) connect_timeout: Duration,
     pub(crate) request_timeout: Duration,
@@ -112,7 +112,7 @@ impl Connection {
     ///
     /// # Errors
     /// [`ClientError::Disconnected`], [`ClientError::TimedOut`], [`ClientError::Malformed`].
-    pub(crate) async fn open(address: &str, config: ConnectionConfig) -> Result<Connection> {
+    pub async fn open(address: &str, config: ConnectionConfig) -> Result<Connection> {
         let connecting =
             tokio::time::timeout(config.connect_timeout, stream::connect(address, config.security.tls.as_ref())).await;
         let (read, write, socket) = match connecting {
@@ -171,7 +171,7 @@ impl Connection {
     }
 
     /// The version that a request would be sent in, at most `version_max`.
-    pub(crate) fn version_of<R: Request>(&self, version_max: i16) -> Result<i16> {
+    pub fn version_of<R: Request>(&self, version_max: i16) -> Result<i16> {
         let ours = R::API.oldest_in_kafka_4()..=version_max.min(*R::VERSIONS.end());
         self.shared.version::<R>(&ours)
     }
@@ -187,11 +187,12 @@ impl Connection {
     }
 
     /// Sends a request and waits for its answer; `extra` is how long the broker may hold it back.
-    pub(crate) async fn call<R: Request>(&self, request: &R, extra: Duration) -> Result<R::Response> {
+    pub async fn call<R: Request>(&self, request: &R, extra: Duration) -> Result<R::Response> {
         self.call_at_most(request, i16::MAX, extra).await
     }
 
-    pub(crate) async fn call_at_most<R: Request>(
+    /// As [`Connection::call`], in a version of at most `version_max`.
+    pub async fn call_at_most<R: Request>(
         &self,
         request: &R,
         version_max: i16,

@@ -4,4 +4,5 @@ mod connection;
 mod stream;
 mod versions;
 
-pub(crate) use connection::{Answer, Connection, ConnectionConfig};
+pub(crate) use connection::Answer;
+pub use connection::{Connection, ConnectionConfig};

@@ -184,7 +184,6 @@ impl Producer {
 
     /// For a proxy that makes its own clients wait instead: reports each pause that a broker's quota imposes, and goes on over a
     /// new connection. Needs an `in_flight_max` of 1, or a request that is already written waits out the pause.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_delegated_pauses(self, on_pause: impl Fn(NodeId, Duration) + Send + Sync + 'static) -> Producer {
         self.shared.on_pause.get_or_init(|| PauseObserver(Box::new(on_pause)));
@@ -235,7 +234,6 @@ impl Producer {
     }
 
     /// The last error and the age of the oldest batch that is being retried.
-    #[doc(hidden)]
     pub fn retry_cause(&self) -> Option<(ClientError, Duration)> {
         self.shared.state().accumulator.retry_cause(self.shared.client.clock().mono())
     }

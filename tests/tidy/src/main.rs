@@ -58,8 +58,12 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("libs/bucket", &["model", "proto", "security", "wire"]),
     ("coordinator", &["model", "proto", "security", "node-tls", "world"]),
     ("coordinator/rocks", &["coordinator", "world"]),
-    ("broker", &["model", "wire", "inspect", "proto", "security", "node-tls", "storage", "bucket", "client", "world"]),
+    (
+        "broker",
+        &["model", "wire", "inspect", "proto", "security", "node-tls", "storage", "bucket", "client", "calls", "world"],
+    ),
     ("client", &["model", "security", "wire", "inspect", "world"]),
+    ("libs/calls", &["model", "wire", "inspect", "client", "world"]),
     ("libs/schema", &[]),
     ("libs/schema/registry", &["model", "proto", "schema", "security"]),
     ("libs/iceberg", &["bucket", "schema", "security"]),

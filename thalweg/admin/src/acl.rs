@@ -134,7 +134,7 @@ pub(crate) async fn with_right(
     names: impl IntoIterator<Item = String>,
 ) -> thalweg_client::Result<BTreeSet<String>> {
     let names = Vec::from_iter(names);
-    let rights = admin.rights(resource_type, &names).await?;
+    let rights = thalweg_calls::rights(admin, resource_type, &names).await?;
     let kept = names.into_iter().zip(rights).filter(|(_, rights)| rights.get(right) != Some(&false));
     Ok(kept.map(|(name, _)| name).collect())
 }

@@ -100,7 +100,7 @@ pub async fn throughput(admin: &Admin, cluster: &Metadata, notes: &mut Notes) ->
 /// Of the topics that the user may see.
 pub async fn topic_usage(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Result<BTreeMap<String, TopicUsage>> {
     let request = |node| async move {
-        match admin.topic_usage(node).await {
+        match thalweg_calls::topic_usage(admin, node).await {
             Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => usage_of_older_broker(admin, node).await,
             usage => usage.map(Vec::from_iter),
         }

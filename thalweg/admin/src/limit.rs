@@ -10,7 +10,7 @@ use crate::{Notes, revert};
 
 /// By name. Empty if the cluster's release or feature level has no limits.
 pub async fn list(admin: &Admin) -> Result<Vec<LimitUsage>, Failure> {
-    Ok(admin.retrying(|| admin.limit_report(None)).await?.limits)
+    Ok(admin.retrying(|| thalweg_calls::limit_report(admin, None)).await?.limits)
 }
 
 /// Creates the limit, or replaces the one of its name.
@@ -18,7 +18,7 @@ pub async fn set(admin: &Admin, limit: &Limit) -> Result<Notes, Failure> {
     limit.check().map_err(Failure::usage)?;
     let (limit, name) = (limit.clone().sorted(), &limit.name);
     let before = find(admin, name).await.ok();
-    admin.change_limit(&LimitOrder::Set(limit.clone())).await?;
+    thalweg_calls::change_limit(admin, &LimitOrder::Set(limit.clone())).await?;
 
     let way_back = match before {
         Some(Some(before)) => (before != limit).then(|| command(&before)),
@@ -32,7 +32,7 @@ pub async fn delete(admin: &Admin, name: &str, commands: &Commands) -> Result<No
     let Some(before) = find(admin, name).await? else {
         return Err(Failure::not_found(format!("there is no limit {name}; see {}", commands.line("limit list"))));
     };
-    admin.change_limit(&LimitOrder::Delete(name.to_owned())).await?;
+    thalweg_calls::change_limit(admin, &LimitOrder::Delete(name.to_owned())).await?;
     Ok([format!("deleted limit {name}")].into_iter().chain(revert::note([command(&before)])).collect())
 }
 

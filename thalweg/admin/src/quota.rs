@@ -25,7 +25,7 @@ pub async fn list(admin: &Admin) -> Result<Vec<(QuotaEntity, Limits)>, Failure> 
 pub async fn throttled(client: &Client, notes: &mut Notes) -> Result<Vec<ThrottledUser>, Failure> {
     let (admin, mut users) = (client.admin(), Vec::new());
     for node in client.fetch_brokers().await?.brokers.keys() {
-        match admin.limit_report(Some(*node)).await {
+        match thalweg_calls::limit_report(&admin, Some(*node)).await {
             Ok(report) => users.extend(report.throttled),
             Err(error) if error.code().is_some_and(is_denial) => return Err(error.into()),
             Err(error) => notes.push(format!("broker {node} is left out: {error}")),

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_client::link::fetch::{Source, SourceBroker};
+use thalweg_calls::link::fetch::Source;
+use thalweg_client::raw::Connection;
 use thalweg_client::{ClientError, Metadata, TopicInfo};
 use thalweg_model::{ErrorCode, NodeId, Offset, TopicName};
 use thalweg_proto::v1::LinkRecord;
@@ -23,7 +24,7 @@ pub(super) struct SourceReader {
     link: Arc<LinkRecord>,
     source: OnceCell<Source>,
     /// Those without a fetch in flight.
-    connections: Mutex<BTreeMap<NodeId, (SourceBroker, SourceSession)>>,
+    connections: Mutex<BTreeMap<NodeId, (Connection, SourceSession)>>,
 }
 
 impl SourceReader {
@@ -87,7 +88,7 @@ fn source_topic(metadata: &Metadata, topic: &TopicInfo) -> SourceTopic {
 }
 
 async fn fetch(
-    broker: &SourceBroker,
+    broker: &Connection,
     session: &mut SourceSession,
     reads: &[Read],
     wait: Duration,
@@ -95,7 +96,7 @@ async fn fetch(
     let version_max = if reads.iter().any(|read| read.source_id.is_zero()) { TOPIC_ID_VERSION - 1 } else { i16::MAX };
     let version = broker.version_of::<FetchRequest>(version_max).map_err(|error| failed(&error))?;
     let request = session.request(version, reads, wait);
-    let response = broker.call(&request, version, wait).await.map_err(|error| failed(&error))?;
+    let response = broker.call_at_most(&request, version, wait).await.map_err(|error| failed(&error))?;
     let (mut answers, mut out_of_range) = (Vec::with_capacity(reads.len()), Vec::new());
     for reply in session.replies(reads, &response).map_err(refusal)? {
         if reply.as_ref().is_err_and(|code| *code == ErrorCode::OffsetOutOfRange.code()) {
@@ -117,7 +118,7 @@ async fn fetch(
     Ok(answers)
 }
 
-async fn list_offsets(broker: &SourceBroker, reads: &[&Read], timestamp: i64) -> Result<Vec<Option<Offset>>, String> {
+async fn list_offsets(broker: &Connection, reads: &[&Read], timestamp: i64) -> Result<Vec<Option<Offset>>, String> {
     let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for read in reads {
         let (partition_index, current_leader_epoch) = (read.ticket.key.1.0, read.source_epoch.0);
@@ -127,7 +128,7 @@ async fn list_offsets(broker: &SourceBroker, reads: &[&Read], timestamp: i64) ->
     let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name: name.to_owned(), partitions });
     let request =
         ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics: topics.collect(), timeout_ms: 5_000 };
-    let response = broker.call(&request, i16::MAX, Duration::ZERO).await.map_err(|error| failed(&error))?;
+    let response = broker.call_at_most(&request, i16::MAX, Duration::ZERO).await.map_err(|error| failed(&error))?;
     let mut found = BTreeMap::new();
     for topic in &response.topics {
         let listed = topic.partitions.iter().filter(|listed| listed.error_code == 0 && listed.offset >= 0);

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use thalweg_calls::link::catalog::LogBound;
 use thalweg_client::Client;
-use thalweg_client::link::catalog::LogBound;
 use thalweg_inspect::link::{LinkPlan, PlannedTopic};
 use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use thalweg_client::link::catalog::{self, LogBound};
-use thalweg_client::link::groups;
+use thalweg_calls::link::catalog::{self, LogBound};
+use thalweg_calls::link::groups;
 use thalweg_client::{Client, ClientError, Metadata, TopicInfo};
 use thalweg_inspect::limit::LimitReport;
 use thalweg_inspect::link::LinkedTopic;
@@ -275,7 +275,7 @@ impl<'a> Source<'a> {
 
     /// A source that cannot have limits removes none here.
     async fn limits(&self, wanted: &mut Wanted, denials: &mut Denials) {
-        match self.client.admin().limit_report(None).await {
+        match thalweg_calls::limit_report(&self.client.admin(), None).await {
             Ok(LimitReport { has_level, limits, .. }) => {
                 self.count(5 * limits.len());
                 wanted.limits = has_level.then(|| limits.into_iter().map(|usage| to_record(usage.limit)).collect());
@@ -287,7 +287,10 @@ impl<'a> Source<'a> {
     /// By name, the topics of the source's links from the cluster `id`. Empty if it has none, or does not show them.
     pub async fn linked_topics(&self, id: &str, denials: &mut Denials) -> BTreeMap<String, LinkedTopic> {
         for broker in self.metadata.brokers.keys() {
-            match self.client.admin().link_reports(*broker, "").await.map_err(|error| denials.classify(&error)) {
+            match thalweg_calls::link_reports(&self.client.admin(), *broker, "")
+                .await
+                .map_err(|error| denials.classify(&error))
+            {
                 Ok(reports) => {
                     self.count(reports.iter().map(|one| 5 * (one.topics.len() + one.partitions.len())).sum());
                     let topics = reports.into_iter().filter(|one| one.link.source_cluster_id == id);

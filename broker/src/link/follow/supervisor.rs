@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
+use thalweg_calls::link::catalog::LogBound;
 use thalweg_client::Client;
-use thalweg_client::link::catalog::LogBound;
 use thalweg_inspect::link::{LateWrite, LinkedTopic, RepeatedJobs};
 use thalweg_model::{ErrorCode, jittered};
 use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;

@@ -51,7 +51,7 @@ pub async fn stop(admin: &Admin, id: i32, notes: &mut Notes) -> Result<(), Failu
     check_registered(&admin.placement().await?, id)?;
     // First, or the coordinator could start the next plan in between.
     admin.order(&Order::Mark { broker: id, cordoned: None, draining: Some(false) }).await?;
-    let report = admin.confirmed_placement(|_| true).await?;
+    let report = thalweg_calls::confirmed_placement(admin, |_| true).await?;
     let is_leaving = |from: &[i32], to: &[i32]| from.contains(&id) && !to.contains(&id);
     if let Some(plan) = report.plan.filter(|plan| plan.steps.iter().any(|step| is_leaving(&step.from, &step.to))) {
         admin.order(&Order::End { id: plan.id, cancel: true }).await?;
@@ -68,7 +68,8 @@ pub async fn is_empty(admin: &Admin, id: i32, notes: &mut Notes) -> Result<bool,
 
 /// The placement, confirmed by the coordinators if it ends the drain.
 pub async fn read_placement(admin: &Admin, id: i32) -> Result<PlacementReport, ClientError> {
-    admin.confirmed_placement(|report| is_undrained(report, id) || held_by(report, &[id]).is_empty()).await
+    thalweg_calls::confirmed_placement(admin, |report| is_undrained(report, id) || held_by(report, &[id]).is_empty())
+        .await
 }
 
 fn is_undrained(report: &PlacementReport, id: i32) -> bool {

@@ -64,7 +64,7 @@ impl<'a> Plan<'a> {
         }
         let mut passwords = BTreeMap::new();
         if !steps.is_empty() {
-            match client.admin().caller().await? {
+            match thalweg_calls::caller(&client.admin()).await? {
                 Some(caller) => {
                     rights::order(&caller, &mut steps);
                     let objections = rights::objections(&caller, &current.found.acls, &steps, options.is_preview);
@@ -153,7 +153,7 @@ impl<'a> Plan<'a> {
                 configure(self.client, resource, before, after, true).await?
             }
             Step::DeleteTopic(name) => {
-                let rights = admin.rights(ResourceType::Topic, std::slice::from_ref(name)).await?;
+                let rights = thalweg_calls::rights(&admin, ResourceType::Topic, std::slice::from_ref(name)).await?;
                 if rights.iter().any(|rights| rights.get("delete") == Some(&false)) {
                     let failure = Failure::failed(format!("topic {name}: deleting it needs Delete on it"));
                     return Err(failure.with_error_code(ErrorCode::TopicAuthorizationFailed));

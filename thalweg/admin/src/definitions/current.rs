@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_calls::link::catalog;
 use thalweg_client::admin::{Admin, ConfigResource, ConfigSource};
-use thalweg_client::link::catalog;
 use thalweg_client::{Client, ClientError, TopicInfo};
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::{AclFilter, CLUSTER_NAME, ResourceType};
@@ -63,7 +63,7 @@ impl Current {
 
 /// Asks first, because a denial would be logged.
 async fn sees_limits(admin: &Admin) -> Result<bool, Failure> {
-    let rights = admin.rights(ResourceType::Cluster, &[CLUSTER_NAME.to_owned()]).await?;
+    let rights = thalweg_calls::rights(admin, ResourceType::Cluster, &[CLUSTER_NAME.to_owned()]).await?;
     Ok(rights.iter().any(|rights| rights.get("describe_configs") == Some(&true)))
 }
 

@@ -54,7 +54,7 @@ pub(super) async fn examine_groups(admin: &Admin, brokers: &BTreeSet<NodeId>) ->
     }
     let is_denial = |acl: &&Acl| acl.permission == Permission::Deny && acl.principal.starts_with(GROUP_PREFIX);
     let Some(denial) = acls.iter().find(is_denial) else { return Vec::new() };
-    let requests: Vec<_> = brokers.iter().map(|broker| admin.obstacles(*broker)).collect();
+    let requests: Vec<_> = brokers.iter().map(|broker| thalweg_calls::obstacles(admin, *broker)).collect();
     let reports = join_all(requests).await.into_iter().flatten().flatten();
     unseen_claims(&denial.principal, reports.flat_map(|report| report.token_keys).flatten())
 }

@@ -44,7 +44,7 @@ pub async fn diagnose_after(
     let mut is_explained = false;
     for broker in cluster.brokers.values().filter(|broker| !health.unavailable.contains(&broker.node)) {
         found.extend(examine_broker(admin, broker, commands).await?);
-        match admin.obstacles(broker.node).await {
+        match thalweg_calls::obstacles(admin, broker.node).await {
             Ok(report) => {
                 let report = report.unwrap_or_default();
                 is_explained |= !report.unreached.is_empty() || !report.saturated.is_empty();

@@ -41,7 +41,7 @@ pub(super) async fn examine(admin: &Admin, brokers: &BTreeSet<NodeId>, is_explai
 async fn try_from(admin: &Admin, from: NodeId, brokers: &BTreeSet<NodeId>) -> Result<Vec<TriedPath>, String> {
     let mut paths = Vec::new();
     for _ in 0..2 {
-        paths = admin.try_paths(from).await.map_err(|error| error.to_string())?.unwrap_or_default();
+        paths = thalweg_calls::try_paths(admin, from).await.map_err(|error| error.to_string())?.unwrap_or_default();
         paths.retain(|path| brokers.contains(&NodeId(path.node_id)));
         if paths.iter().all(|path| path.error.is_none()) {
             break;

@@ -24,7 +24,7 @@ pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> 
         Err(error) => return vec![Finding::unchecked(ABOUT, &error.to_string())],
     };
     let mut requests: FuturesUnordered<_> =
-        cluster.brokers.keys().copied().take(BROKERS_ASKED).map(|id| admin.voter_racks(id)).collect();
+        cluster.brokers.keys().copied().take(BROKERS_ASKED).map(|id| thalweg_calls::voter_racks(admin, id)).collect();
     let mut cause = "the brokers' version does not report the coordinators' racks".to_owned();
     while let Some(response) = requests.next().await {
         match response {

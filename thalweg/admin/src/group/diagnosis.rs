@@ -42,7 +42,7 @@ pub struct EventView {
 
 /// Of one group with its timeline, or of all groups. `None` if the broker or the coordinator has no diagnoses.
 pub async fn fetch(admin: &Admin, group: Option<&str>) -> Result<Option<Diagnoses>, Failure> {
-    match tokio::time::timeout(TIMEOUT, admin.diagnose_groups(group)).await {
+    match tokio::time::timeout(TIMEOUT, thalweg_calls::diagnose_groups(admin, group)).await {
         Ok(Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { code: ErrorCode::InvalidRequest, .. })) => {
             Ok(None)
         }

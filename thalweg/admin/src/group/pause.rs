@@ -64,7 +64,7 @@ impl PauseChange {
         let (admin, (mut order, _)) = (client.admin(), self.order(client).await?);
         // Each further round is for partitions that were added, or subscribed to, since the one before.
         for round in 1.. {
-            let without_offset = admin.change_group_pause(&order).await?.without_offset;
+            let without_offset = thalweg_calls::change_group_pause(&admin, &order).await?.without_offset;
             if without_offset.is_empty() {
                 break;
             } else if round == ROUNDS_MAX {
@@ -102,14 +102,16 @@ impl PauseChange {
         });
         let resume = PauseOrder { is_resume: true, ..order.clone() };
         if unread.is_empty() {
-            unread = admin.change_group_pause(&PauseOrder { dry_run: true, ..resume.clone() }).await?.without_offset;
+            unread = thalweg_calls::change_group_pause(&admin, &PauseOrder { dry_run: true, ..resume.clone() })
+                .await?
+                .without_offset;
         }
         if !unread.is_empty() {
             order.first_offsets = self.first_offsets(client, &unread).await?;
-            admin.change_group_pause(&PauseOrder { topics: unread, ..order.clone() }).await?;
+            thalweg_calls::change_group_pause(&admin, &PauseOrder { topics: unread, ..order.clone() }).await?;
         }
         self.pass_deleted_records(client, &before, &order.topics, notes).await?;
-        if !self.dry_run && !admin.change_group_pause(&resume).await?.without_offset.is_empty() {
+        if !self.dry_run && !thalweg_calls::change_group_pause(&admin, &resume).await?.without_offset.is_empty() {
             return Err(Failure::failed("the group's partitions have changed; nothing was resumed, so try again"));
         }
 
@@ -265,7 +267,7 @@ impl FromStr for UnreadFrom {
 
 /// `None` if the cluster has no pauses.
 pub async fn status(admin: &Admin, group: &str) -> Result<Option<PauseStatus>, Failure> {
-    match admin.group_pause(group).await {
+    match thalweg_calls::group_pause(admin, group).await {
         Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { code: ErrorCode::InvalidRequest, .. }) => {
             Ok(None)
         }

@@ -42,7 +42,9 @@ pub async fn queue_problems(admin: &Admin, only: Option<&str>, commands: &Comman
     let examine = |group: GroupListing| async move {
         let reports = in_time(admin.share_queues(&group.group_id)).await;
         let pause = match group.state.as_str() {
-            "Empty" if reports.is_ok() => timeout(CALL_TIMEOUT, admin.group_pause(&group.group_id)).await.ok(),
+            "Empty" if reports.is_ok() => {
+                timeout(CALL_TIMEOUT, thalweg_calls::group_pause(admin, &group.group_id)).await.ok()
+            }
             _ => None,
         };
         (group, reports, pause.and_then(|status| status.ok()??.pause))

@@ -26,7 +26,7 @@ pub(super) async fn former_offsets(
     notes: &mut Notes,
 ) -> Result<BTreeMap<TopicPartition, Former>, Failure> {
     let name = shell_word(group);
-    let reset = match admin.last_group_reset(group).await {
+    let reset = match thalweg_calls::last_group_reset(admin, group).await {
         Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { code: ErrorCode::InvalidRequest, .. }) => {
             return Err(Failure::failed("this cluster stores no resets, because it is Kafka or an older Thalweg"));
         }
@@ -61,6 +61,6 @@ pub(super) async fn former_offsets(
 
 /// After a reset, if the cluster has stored it.
 pub(super) async fn note(admin: &Admin, group: &str) -> Option<String> {
-    admin.last_group_reset(group).await.ok()?.filter(|reset| !reset.is_too_large)?;
+    thalweg_calls::last_group_reset(admin, group).await.ok()?.filter(|reset| !reset.is_too_large)?;
     crate::revert::note([format!("group seek --undo {}", last_argument(group))])
 }

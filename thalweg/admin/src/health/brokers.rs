@@ -177,7 +177,7 @@ pub async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examinat
 async fn count_uploaded_as_free(admin: &Admin, id: NodeId, dirs: &mut [LogDir]) -> Result<(), ClientError> {
     let is_low = |(total, usable)| free_percent(usable, total) < FREE_PERCENT_MIN;
     if dirs.iter().filter_map(|dir| dir.total_bytes.zip(dir.usable_bytes)).any(is_low) {
-        let space = admin.tiered_space(id).await?;
+        let space = thalweg_calls::tiered_space(admin, id).await?;
         for dir in dirs {
             let uploaded = space.uploaded_bytes.get(&dir.path).copied().unwrap_or(0);
             dir.usable_bytes = dir.usable_bytes.map(|usable| usable.saturating_add(uploaded));

@@ -28,7 +28,7 @@ pub(crate) struct Survey {
 
 impl Survey {
     pub async fn of_unfenced(admin: &Admin, cluster: &Metadata) -> Survey {
-        let requests: Vec<_> = cluster.brokers.keys().map(|id| in_time(admin.obstacles(*id))).collect();
+        let requests: Vec<_> = cluster.brokers.keys().map(|id| in_time(thalweg_calls::obstacles(admin, *id))).collect();
         let responses = join_all(requests).await;
         let mut survey = Survey::default();
         for (id, response) in cluster.brokers.keys().zip(responses) {
@@ -44,8 +44,10 @@ impl Survey {
     pub async fn add_fenced(&mut self, admin: &Admin) {
         let fenced: BTreeMap<i32, String> =
             self.reports.values().flat_map(|report| report.fenced_addresses.clone()).collect_tree();
-        let requests: Vec<_> =
-            fenced.values().map(|address| timeout(FENCED_TIMEOUT, admin.obstacles_at(address))).collect();
+        let requests: Vec<_> = fenced
+            .values()
+            .map(|address| timeout(FENCED_TIMEOUT, thalweg_calls::obstacles_at(admin, address)))
+            .collect();
         let responses = join_all(requests).await;
         for (id, response) in fenced.keys().zip(responses) {
             if let Ok(Ok(report)) = response

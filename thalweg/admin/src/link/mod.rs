@@ -8,7 +8,7 @@ mod tests;
 
 use futures_util::future::join_all;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use thalweg_client::cause::Refusal;
+use thalweg_calls::Refusal;
 use thalweg_client::{Client, ClientError};
 use thalweg_common::text::printable;
 use thalweg_inspect::link::{LinkLogin, LinkOrder, LinkSummary, LinkWarning};
@@ -17,7 +17,7 @@ use thalweg_model::{ErrorCode, NodeId};
 use crate::failure::{Failure, is_denial};
 
 pub async fn order<T: DeserializeOwned>(client: &Client, order: &LinkOrder) -> Result<T, Failure> {
-    client.admin().order_link(None, order).await.map_err(refusal)
+    thalweg_calls::order_link(&client.admin(), None, order).await.map_err(refusal)
 }
 
 /// Gives every live broker the login that the link was just created or updated with.
@@ -26,7 +26,7 @@ pub async fn distribute_login(client: &Client, link: &LinkSummary, login: Option
     let order = LinkOrder::StoreLogin { link_id: link.id.clone(), login_version: link.login_version, login };
     let (admin, brokers) = (client.admin(), client.fetch_brokers().await?.brokers);
     let store = async |id: NodeId| {
-        let error = admin.order_link::<IgnoredAny>(Some(id), &order).await.err()?;
+        let error = thalweg_calls::order_link::<IgnoredAny>(&admin, Some(id), &order).await.err()?;
         Some(format!("broker {id}: {}", refusal(error).message()))
     };
     let errors: Vec<String> = join_all(brokers.keys().map(|id| store(*id))).await.into_iter().flatten().collect();
@@ -49,7 +49,7 @@ fn refusal(error: ClientError) -> Failure {
     match &error {
         ClientError::Broker { code, detail: Some(detail), .. } if !is_denial(*code) => match code {
             ErrorCode::ResourceNotFound | ErrorCode::UnknownTopicOrPartition => Failure::not_found(printable(detail)),
-            _ if error.refusal() == Some(Refusal::NoLinks) => Failure::failed(
+            _ if Refusal::of(&error) == Some(Refusal::NoLinks) => Failure::failed(
                 "this broker is too old for links: upgrade every node, then run `thalweg cluster upgrade finalize`",
             ),
             _ => Failure::failed(printable(detail)).with_error_code(*code),

@@ -56,7 +56,8 @@ impl LinkStatus {
         name: &str,
         notes: &mut Notes,
     ) -> Result<Vec<LinkStatus>, Failure> {
-        let ask = async |id: NodeId| match timeout(RESPONSE_TIMEOUT, admin.link_reports(id, name)).await {
+        let ask = async |id: NodeId| match timeout(RESPONSE_TIMEOUT, thalweg_calls::link_reports(admin, id, name)).await
+        {
             Ok(reports) => (id, reports.map_err(Failure::from)),
             Err(_) => (
                 id,

@@ -213,7 +213,7 @@ impl PlanFile {
         while !self.steps.is_empty() {
             match admin.order(&Order::Start { steps: self.steps.clone() }).await {
                 Err(refusal) if refusal.code() == Some(ErrorCode::InvalidRequest) => {
-                    let report = admin.confirmed_placement(|_| true).await?;
+                    let report = thalweg_calls::confirmed_placement(admin, |_| true).await?;
                     notes.push(skip_deleted(&report, &mut self.steps).ok_or(refusal)?);
                 }
                 result => return Ok(result?),

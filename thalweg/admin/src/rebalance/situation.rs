@@ -81,7 +81,7 @@ impl Situation {
             online.retain(|dir| dir.error.is_none());
             dirs.insert(id, online);
 
-            let mut space = admin.tiered_space(NodeId(id)).await?;
+            let mut space = thalweg_calls::tiered_space(admin, NodeId(id)).await?;
             for replica in std::mem::take(&mut space.replicas) {
                 let known = tails.entry((replica.topic, replica.partition)).or_default();
                 *known = replica.tail_bytes.max(*known);

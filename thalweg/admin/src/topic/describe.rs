@@ -64,7 +64,7 @@ impl TopicDetails {
         let topic = client.metadata().topic(name).filter(|now| now.id == topic.id).cloned().unwrap_or(topic);
         let answering = ends.keys().find_map(|index| topic.partition(*index)?.leader);
         let link = match answering {
-            Some(leader) => admin.topic_link(leader, name).await,
+            Some(leader) => thalweg_calls::topic_link(admin, leader, name).await,
             None => Ok(None),
         };
         let link = link.unwrap_or_else(|error| {

@@ -13,7 +13,7 @@ use crate::Notes;
 
 /// Sorted. With an empty `topic`, only the groups that hold or have lost records, in all topics.
 pub async fn fetch(admin: &Admin, brokers: BTreeSet<NodeId>, topic: &str, notes: &mut Notes) -> Vec<GroupHold> {
-    let calls = brokers.iter().map(|node| timeout(RESPONSE_TIMEOUT, admin.group_holds(*node, topic)));
+    let calls = brokers.iter().map(|node| timeout(RESPONSE_TIMEOUT, thalweg_calls::group_holds(admin, *node, topic)));
     let mut holds: Vec<GroupHold> = Vec::new();
     for (node, response) in brokers.iter().zip(join_all(calls).await) {
         match response {

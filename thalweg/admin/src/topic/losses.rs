@@ -67,7 +67,9 @@ type Kept = BTreeMap<String, BTreeMap<i32, i64>>;
 async fn kept_by_arrival(client: &Client, topics: &[&TopicInfo], retention_ms: i64) -> Kept {
     let (admin, mut kept) = (client.admin(), Kept::new());
     let leaders = BTreeSet::from_iter(topics.iter().flat_map(|topic| &topic.partitions).filter_map(|one| one.leader));
-    let calls = leaders.into_iter().map(|node| timeout(COUNT_TIMEOUT, admin.recent_arrivals(node, retention_ms)));
+    let calls = leaders
+        .into_iter()
+        .map(|node| timeout(COUNT_TIMEOUT, thalweg_calls::recent_arrivals(&admin, node, retention_ms)));
     for (topic, partitions) in join_all(calls).await.into_iter().flatten().flatten().flatten() {
         kept.entry(topic).or_default().extend(partitions);
     }

@@ -26,7 +26,7 @@ impl ApiVersions {
         let client = self.target.connect().await?;
         for broker in client.fetch_brokers().await?.brokers.values() {
             // As in Kafka, only the bootstrap address must answer. An advertised one may work only outside the container.
-            let versions = match client.admin().api_versions(broker.node).await {
+            let versions = match thalweg_calls::api_versions(&client.admin(), broker.node).await {
                 Ok(apis) => format!("(\n{}\n)", apis.iter().filter_map(api_line).collect::<Vec<_>>().join(",\n")),
                 Err(error) => format!("ERROR: {error}"),
             };

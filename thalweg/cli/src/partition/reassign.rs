@@ -131,7 +131,7 @@ async fn until_settled(
 
 /// `None` from Kafka.
 async fn current_placement(admin: &Admin) -> Result<Option<PlacementReport>, Failure> {
-    match read_with_retries(|| admin.confirmed_placement(|_| true)).await {
+    match read_with_retries(|| thalweg_calls::confirmed_placement(admin, |_| true)).await {
         Err(ClientError::UnsupportedApi { .. }) => Ok(None),
         result => result.map(Some).map_err(wait_failure),
     }

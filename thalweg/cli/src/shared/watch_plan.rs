@@ -78,7 +78,8 @@ pub async fn follow(admin: &Admin, steps: &[PlanStep]) -> Result<Vec<String>, Fa
     let (mut looks_without, mut was_seen) = (0, false);
     let (mut last, mut rate, mut next_report) = (None::<(Instant, u64)>, None::<u64>, 0);
     loop {
-        let report = read_with_retries(|| admin.confirmed_placement(|report| !is_running(report))).await;
+        let report =
+            read_with_retries(|| thalweg_calls::confirmed_placement(admin, |report| !is_running(report))).await;
         let report = report.map_err(|error| Failure::from(error).at("the plan continues without this command"))?;
 
         let progress = progress_of(admin, &report, steps).await;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use clap::{ArgGroup, Args, ValueEnum};
 use thalweg_admin::failure::Failure;
 use thalweg_admin::topic::partitioner::{Partitioner, TOMBSTONE_WARNING};
-use thalweg_client::cause::Refusal;
+use thalweg_calls::Refusal;
 use thalweg_client::{Acks, Client, ClientError, Delivery, Header, Producer, ProducerConfig, ProducerRecord};
 use thalweg_common::file_argument;
 use thalweg_common::format::grouped;
@@ -330,7 +330,7 @@ impl Produce {
             _ => {}
         }
         match error.code()? {
-            _ if error.refusal() == Some(Refusal::MissingKey) => {
+            _ if Refusal::of(error) == Some(Refusal::MissingKey) => {
                 let remedy = match self.key_delimiter {
                     _ if self.reads_saved() => "use a topic with cleanup.policy=delete",
                     _ if self.console.is_some() => "add --property parse.key=true, and begin each line with a key",

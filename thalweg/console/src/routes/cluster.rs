@@ -73,7 +73,7 @@ pub async fn rights(call: &mut Call) -> Result<Reply> {
         (None, Some(group)) => (ResourceType::Group, group),
         (Some(_), Some(_)) => return Err(ApiError::invalid("give either topic or group")),
     };
-    let rights = call.admin().rights(resource_type, &[name]).await?.pop().unwrap_or_default();
+    let rights = thalweg_calls::rights(&call.admin(), resource_type, &[name]).await?.pop().unwrap_or_default();
     if !rights.is_empty() || resource_type != ResourceType::Cluster {
         return Ok(Reply { data: json!(rights), ..Reply::default() });
     }

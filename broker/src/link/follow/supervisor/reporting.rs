@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use prost::Message;
-use thalweg_client::link::catalog::LogBound;
+use thalweg_calls::link::catalog::LogBound;
 use thalweg_inspect::link::SupervisorStatus;
 use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::{LEVEL_OF_COMPLETE_LINKS, v1};

@@ -60,7 +60,9 @@ impl Topic {
             let mut asked = BTreeMap::new();
             marks = marks.into_iter().filter_map(|(index, mark)| Some((index, asked.insert(index, mark)?))).collect();
             let epochs = BTreeMap::from_iter(asked.iter().map(|(index, mark)| (*index, mark.epoch)));
-            for (index, (epoch, end)) in self.client.epoch_ends(self.name.as_str(), &epochs).await.map_err(of_client)? {
+            for (index, (epoch, end)) in
+                thalweg_calls::epoch_ends(&self.client, self.name.as_str(), &epochs).await.map_err(of_client)?
+            {
                 if asked.get(&index).is_some_and(|mark| (Offset::ZERO..mark.next).contains(&end)) {
                     found.insert(index, Mark { next: end, epoch });
                 }

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use thalweg_admin::failure::Failure;
-use thalweg_client::link::catalog::{LogBound, log_offsets};
-use thalweg_client::link::fetch::{Source, SourceBroker};
+use thalweg_calls::link::catalog::{LogBound, log_offsets};
+use thalweg_calls::link::fetch::Source;
+use thalweg_client::raw::Connection;
 use thalweg_client::{Client, ClientError, TopicInfo};
 use thalweg_model::{ErrorCode, NodeId, Offset, ProducerId};
 use thalweg_wire::batch::{BatchError, BatchHeader, verify_crc};
@@ -22,7 +23,7 @@ pub struct Site {
     /// For messages.
     place: &'static str,
     brokers: Source,
-    connections: BTreeMap<NodeId, SourceBroker>,
+    connections: BTreeMap<NodeId, Connection>,
 }
 
 /// A topic, and the offsets that each of its partitions had in the leader epochs of `topic`.
@@ -135,7 +136,7 @@ impl RemoteLog<'_> {
             ..Default::default()
         };
         let version_max = if self.topic.id.is_zero() { VERSION_WITH_NAMES } else { i16::MAX };
-        let response = broker.call(&request, version_max, Duration::from_millis(FETCH_WAIT_MS.into())).await?;
+        let response = broker.call_at_most(&request, version_max, Duration::from_millis(FETCH_WAIT_MS.into())).await?;
         self.site.connections.insert(leader, broker);
         let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
         let data = data.ok_or_else(|| refused(ErrorCode::RequestTimedOut))?;

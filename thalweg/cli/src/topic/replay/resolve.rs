@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
 use thalweg_admin::failure::Failure;
-use thalweg_client::link::catalog::denied_topics;
+use thalweg_calls::link::catalog::denied_topics;
 use thalweg_client::{Client, ClientError, ErrorCode, Isolation, Offset, ProducerRecord, Record, TopicPartition};
 use thalweg_model::acl::Operation;
 

@@ -2,17 +2,13 @@
 
 use std::time::Duration;
 
+use thalweg_client::raw::{Connection, ConnectionConfig};
+use thalweg_client::{BrokerInfo, Client, ClientError, Metadata, Result};
 use thalweg_model::NodeId;
-use thalweg_wire::codec::Request;
 use thalweg_wire::messages::MetadataRequest;
 use thalweg_wire::messages::metadata::MetadataRequestTopic;
 use thalweg_world::race::{HANDSHAKE_HEAD_START, first_success};
 use thalweg_world::sync::Mutex;
-
-use crate::client::Client;
-use crate::error::{ClientError, Result};
-use crate::metadata::{BrokerInfo, Metadata};
-use crate::net::{Connection, ConnectionConfig};
 
 /// A source cluster.
 #[derive(Debug)]
@@ -23,10 +19,6 @@ pub struct Source {
     /// As last listed.
     brokers: Mutex<Vec<BrokerInfo>>,
 }
-
-/// One connection. It closes with its last clone.
-#[derive(Clone, Debug)]
-pub struct SourceBroker(Connection);
 
 impl Source {
     /// With the addresses and the login of `client`.
@@ -60,13 +52,13 @@ impl Source {
     ///
     /// # Errors
     /// It does not respond, or belongs to another cluster.
-    pub async fn connect(&self, node: NodeId) -> Result<SourceBroker> {
+    pub async fn connect(&self, node: NodeId) -> Result<Connection> {
         let address = self.brokers().iter().find(|broker| broker.node == node).map(BrokerInfo::address);
         let address = address.ok_or_else(|| ClientError::Disconnected {
             address: format!("broker {node}"),
             cause: "it is not in the cluster's list of live brokers".to_owned(),
         })?;
-        Ok(SourceBroker(self.open(&address, &[]).await?.0))
+        Ok(self.open(&address, &[]).await?.0)
     }
 
     async fn open(&self, address: &str, topics: &[String]) -> Result<(Connection, Metadata)> {
@@ -85,24 +77,6 @@ impl Source {
 
     fn brokers(&self) -> std::sync::MutexGuard<'_, Vec<BrokerInfo>> {
         self.brokers.lock()
-    }
-}
-
-impl SourceBroker {
-    /// The highest version up to `version_max` that both sides know.
-    ///
-    /// # Errors
-    /// There is none.
-    pub fn version_of<R: Request>(&self, version_max: i16) -> Result<i16> {
-        self.0.version_of::<R>(version_max)
-    }
-
-    /// Makes one attempt, after the pause that the source's quotas demand. The broker may hold the response back for `wait`.
-    ///
-    /// # Errors
-    /// The connection has failed.
-    pub async fn call<R: Request>(&self, request: &R, version_max: i16, wait: Duration) -> Result<R::Response> {
-        self.0.call_at_most(request, version_max, wait).await
     }
 }
 

@@ -1,10 +1,8 @@
 //! Reads the schema registry of a source that is a Thalweg cluster.
 
+use thalweg_client::{Client, ClientError, Result};
 use thalweg_inspect::Question;
 use thalweg_model::ErrorCode;
-
-use crate::client::Client;
-use crate::error::{ClientError, Result};
 
 /// Both texts are JSON. `None` from Kafka and from earlier releases, which do not know the question.
 ///

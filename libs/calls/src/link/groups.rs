@@ -4,17 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use thalweg_client::admin::GroupListing;
+use thalweg_client::raw::Connection;
+use thalweg_client::{Client, ClientError, Result};
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
 use thalweg_wire::messages::offset_fetch::OffsetFetchRequestGroup;
 use thalweg_wire::messages::{
     DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, ListGroupsRequest, OffsetFetchRequest,
 };
-
-use crate::admin::GroupListing;
-use crate::client::{Client, Lane};
-use crate::error::{ClientError, Result};
-use crate::net::Connection;
 
 /// A committed offset, or the start offset of a share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +42,7 @@ pub async fn list_groups(client: &Client, brokers: &[NodeId]) -> (Vec<GroupListi
 }
 
 async fn groups_of(client: &Client, coordinator: NodeId) -> Result<Vec<GroupListing>> {
-    let response = client.call_node(coordinator, Lane::Control, &ListGroupsRequest::default(), Duration::ZERO).await?;
+    let response = client.call_broker(coordinator, &ListGroupsRequest::default()).await?;
     ClientError::check(response.error_code, || format!("ListGroups on broker {coordinator}"), None)?;
     let listings = response.groups.into_iter().map(|group| GroupListing {
         group_id: group.group_id,
@@ -62,7 +60,7 @@ async fn groups_of(client: &Client, coordinator: NodeId) -> Result<Vec<GroupList
 /// The group has no coordinator now, or the source denies Describe on it (30).
 pub async fn unlisted_group(client: &Client, broker: NodeId, id: &str, is_share: bool) -> Result<GroupListing> {
     let request = FindCoordinatorRequest { key: id.to_owned(), ..Default::default() };
-    let connection = client.connection(broker, Lane::Control).await?;
+    let connection = client.shared_connection(broker).await?;
     let response = connection.call_at_most(&request, VERSION_WITH_ONE_KEY, Duration::ZERO).await?;
     ClientError::check(response.error_code, || "FindCoordinator".to_owned(), None)?;
     Ok(GroupListing {
@@ -92,7 +90,7 @@ pub async fn group_offsets(client: &Client, groups: &[GroupListing]) -> Offsets 
 async fn offsets_at(client: &Client, coordinator: NodeId, is_share: bool, ids: &[&str]) -> Offsets {
     let mut found = Offsets::new();
     let read = async {
-        let connection = client.connection(coordinator, Lane::Control).await?;
+        let connection = client.shared_connection(coordinator).await?;
         let has_batches = is_share || connection.version_of::<OffsetFetchRequest>(VERSION_WITH_NAMES)? >= 8;
         for ids in ids.chunks(if has_batches { GROUPS_PER_REQUEST } else { 1 }) {
             let offsets =

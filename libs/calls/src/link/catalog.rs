@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use thalweg_client::{Client, ClientError, Result, TopicInfo};
 use thalweg_model::acl::{ANY, Operation};
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::messages::describe_acls::DescribeAclsResource;
@@ -15,11 +16,6 @@ use thalweg_wire::messages::{
     ConsumerGroupDescribeRequest, DescribeAclsRequest, DescribeClientQuotasRequest, DescribeConfigsRequest,
     ListConfigResourcesRequest, ListOffsetsRequest, MetadataRequest,
 };
-
-use crate::client::{Client, Lane};
-use crate::error::{ClientError, Result};
-use crate::metadata::TopicInfo;
-use crate::offsets::Isolation;
 
 type Configs = BTreeMap<String, Result<Vec<DescribeConfigsResourceResult>>>;
 
@@ -66,7 +62,7 @@ pub async fn group_configs(client: &Client, ids: &[&str]) -> Result<Configs> {
 /// # Errors
 /// The source is older than Kafka 4.1, or denies DescribeConfigs on the cluster (31).
 pub async fn configured_groups(client: &Client, broker: NodeId) -> Result<Vec<String>> {
-    let connection = client.connection(broker, Lane::Control).await?;
+    let connection = client.shared_connection(broker).await?;
     // Version 0 lists only subscriptions to client metrics.
     if connection.version_of::<ListConfigResourcesRequest>(1)? == 0 {
         return Ok(Vec::new());
@@ -106,7 +102,6 @@ pub async fn unreadable_topics(client: &Client, names: &[&str]) -> Result<Vec<St
 ///
 /// # Errors
 /// No broker responds.
-#[doc(hidden)]
 pub async fn denied_topics(client: &Client, names: &[&str], operation: Operation) -> Result<Vec<String>> {
     let topic = |name: &&str| MetadataRequestTopic { name: Some((*name).to_owned()), ..Default::default() };
     let request = MetadataRequest {
@@ -136,7 +131,6 @@ pub async fn log_offsets(
     topics: &[&TopicInfo],
     bound: LogBound,
 ) -> BTreeMap<String, BTreeMap<i32, i64>> {
-    let isolation = if bound == LogBound::LastStable { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
     let mut by_leader: BTreeMap<NodeId, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
     for topic in topics {
         for partition in &topic.partitions {
@@ -152,11 +146,11 @@ pub async fn log_offsets(
         let topic = |(name, partitions): (&str, _)| ListOffsetsTopic { name: name.to_owned(), partitions };
         let request = ListOffsetsRequest {
             replica_id: -1,
-            isolation_level: isolation.code(),
+            isolation_level: i8::from(bound == LogBound::LastStable),
             topics: topics.into_iter().map(topic).collect(),
             timeout_ms: i32::try_from(client.config().request_timeout.as_millis()).unwrap_or(i32::MAX),
         };
-        async move { client.call_node(leader, Lane::Control, &request, Duration::ZERO).await }
+        async move { client.call_broker(leader, &request).await }
     });
     let calls: Vec<_> = calls.collect();
     let mut offsets: BTreeMap<String, BTreeMap<i32, i64>> = BTreeMap::new();

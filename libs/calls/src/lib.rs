@@ -1,0 +1,20 @@
+//! The calls to a cluster that only Thalweg's own brokers and tools make. They build on `thalweg_client::raw`.
+
+mod access;
+mod brokers;
+mod epochs;
+mod groups;
+mod limits;
+pub mod link;
+mod refusal;
+
+pub use access::{caller, rights};
+pub use brokers::{
+    api_versions, confirmed_placement, group_holds, obstacles, obstacles_at, recent_arrivals, tiered_space,
+    topic_usage, try_paths, voter_racks,
+};
+pub use epochs::epoch_ends;
+pub use groups::{change_group_pause, diagnose_groups, group_pause, last_group_reset};
+pub use limits::{change_limit, limit_report};
+pub use link::orders::{link_reports, order_link, topic_link};
+pub use refusal::Refusal;

@@ -1,0 +1,35 @@
+//! Limits on topic prefixes.
+
+use std::time::Duration;
+
+use thalweg_client::{Admin, ClientError, Result};
+use thalweg_inspect::limit::{LimitOrder, LimitReport};
+use thalweg_inspect::typed;
+use thalweg_model::{ErrorCode, NodeId};
+
+/// What `node` knows, or any broker. The report of Kafka and of an earlier release is empty.
+///
+/// # Errors
+/// The user may not describe the cluster's configuration, or the broker does not respond.
+pub async fn limit_report(admin: &Admin, node: Option<NodeId>) -> Result<LimitReport> {
+    let report = match node {
+        Some(node) => {
+            admin.optional_report::<typed::Limits>(node, "", Duration::ZERO).await.map(Option::unwrap_or_default)
+        }
+        None => admin.inspect_any::<typed::Limits>("", "limits").await,
+    };
+    match report {
+        Err(ClientError::UnsupportedApi { .. }) => Ok(LimitReport::default()),
+        Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => Ok(LimitReport::default()),
+        report => report,
+    }
+}
+
+/// Deleting a limit that does not exist is no error.
+///
+/// # Errors
+/// Error 35 until the cluster's feature level has limits, and 42 for an invalid limit or from an earlier release.
+pub async fn change_limit(admin: &Admin, order: &LimitOrder) -> Result<()> {
+    let subject = serde_json::json!(order).to_string();
+    admin.retrying(|| admin.inspect_any::<typed::ChangeLimit>(&subject, "limits")).await.map(drop)
+}
