@@ -1,121 +1,128 @@
-//! The causes that a [`ClientError`] holds only as text, as enums.
-//!
-//! The variants of `ClientError` are released and cannot gain a field, and brokers tell some refusals apart only by their message.
-//! No other module reads these texts. This crate writes its own phrases from the constants below.
+//! Why a connection failed.
 
-use thalweg_model::ErrorCode;
+use std::io;
 
-use crate::ClientError;
+use thalweg_world::names::LookupError;
+use tokio_rustls::rustls::{self, CertificateError};
 
-/// Why a connection failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The cause in [`ClientError::Unreachable`](crate::ClientError::Unreachable) and
+/// [`ClientError::Disconnected`](crate::ClientError::Disconnected). Its message is for people, and may change.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct ConnectionError {
+    fault: ConnectionFault,
+    message: String,
+}
+
+/// The kind of a [`ConnectionError`]. If several addresses fail, it is the least of their faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum ConnectionFault {
     /// The identity provider failed, not the broker.
     NoToken,
     NothingListens,
     UnknownHost,
     NoAnswer,
-    /// We refuse the broker's certificate.
+    /// The client refuses the broker's certificate.
     Certificate(CertificateFault),
-    /// The broker ended the TLS session, usually because of our certificate.
+    /// The broker ended the TLS session, usually because of the client's certificate.
     TlsAlert,
     /// The TLS handshake failed in another way.
     Handshake,
     ClosedByBroker,
+    /// The cluster does not list the broker as live.
+    Unlisted,
+    /// A later release may give some of these a variant.
+    Other,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What is wrong with a broker's certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum CertificateFault {
     /// It is the certificate of a CA.
     OfAuthority,
+    /// It does not name the host.
     OtherName,
     Untrusted,
 }
 
-impl ClientError {
-    /// `None` for other errors and for unknown causes. Of the faults of several addresses, the first in the enum's order.
-    pub fn connection_fault(&self) -> Option<ConnectionFault> {
-        match self {
-            ClientError::Unreachable { cause, .. } | ClientError::Disconnected { cause, .. } => {
-                PHRASES.into_iter().find(|(phrase, _)| cause.contains(phrase)).map(|(_, fault)| fault)
-            }
-            ClientError::TimedOut { .. } => Some(ConnectionFault::NoAnswer),
-            _ => None,
-        }
+impl ConnectionError {
+    pub fn new(fault: ConnectionFault, message: impl Into<String>) -> ConnectionError {
+        ConnectionError { fault, message: message.into() }
     }
 
-    /// Whether the broker answered with `code`, if only to the last of several tries.
-    pub fn ends_in(&self, code: ErrorCode) -> bool {
-        match self {
-            ClientError::UnknownOutcome { cause: last, .. }
-            | ClientError::DeliveryTimedOut { last: Some(last), .. } => last.contains(&format!("({})", code.name())),
-            _ => self.code() == Some(code),
-        }
+    pub fn fault(&self) -> ConnectionFault {
+        self.fault
+    }
+
+    pub(crate) fn of_io(error: &io::Error) -> ConnectionError {
+        let fault = match error.kind() {
+            io::ErrorKind::ConnectionRefused => {
+                return Self::new(ConnectionFault::NothingListens, "connection refused, nothing listens there");
+            }
+            io::ErrorKind::UnexpectedEof => return Self::new(ConnectionFault::ClosedByBroker, "closed by the broker"),
+            io::ErrorKind::ConnectionReset => ConnectionFault::ClosedByBroker,
+            _ if error.get_ref().is_some_and(|inner| inner.is::<LookupError>()) => ConnectionFault::UnknownHost,
+            // In TLS 1.3, the broker refuses the client's certificate after the client's handshake has ended.
+            _ => tls_fault(error).unwrap_or(ConnectionFault::Other),
+        };
+        Self::new(fault, error.to_string())
+    }
+
+    pub(crate) fn of_handshake(error: &io::Error) -> ConnectionError {
+        Self::new(tls_fault(error).unwrap_or(ConnectionFault::Handshake), format!("TLS handshake failed: {error}"))
+    }
+
+    pub(crate) fn closed_here() -> ConnectionError {
+        Self::new(ConnectionFault::Other, "closed here")
     }
 }
 
-pub(crate) const NO_TOKEN: &str = "no access token from";
-pub(crate) const NOTHING_LISTENS: &str = "connection refused, nothing listens there";
-pub(crate) const NO_ANSWER: &str = "got no answer";
-pub(crate) const HANDSHAKE_FAILED: &str = "TLS handshake failed";
-pub(crate) const CLOSED_BY_BROKER: &str = "closed by the broker";
-
-const PHRASES: [(&str, ConnectionFault); 11] = [
-    (NO_TOKEN, ConnectionFault::NoToken),
-    (NOTHING_LISTENS, ConnectionFault::NothingListens),
-    // The standard library has no error kind for it.
-    ("failed to lookup", ConnectionFault::UnknownHost),
-    (NO_ANSWER, ConnectionFault::NoAnswer),
-    ("CaUsedAsEndEntity", ConnectionFault::Certificate(CertificateFault::OfAuthority)),
-    ("not valid for name", ConnectionFault::Certificate(CertificateFault::OtherName)),
-    ("invalid peer certificate", ConnectionFault::Certificate(CertificateFault::Untrusted)),
-    ("fatal alert", ConnectionFault::TlsAlert),
-    (HANDSHAKE_FAILED, ConnectionFault::Handshake),
-    (CLOSED_BY_BROKER, ConnectionFault::ClosedByBroker),
-    ("reset", ConnectionFault::ClosedByBroker),
-];
+fn tls_fault(error: &io::Error) -> Option<ConnectionFault> {
+    match error.get_ref()?.downcast_ref::<rustls::Error>()? {
+        rustls::Error::InvalidCertificate(cause) => Some(ConnectionFault::Certificate(match cause {
+            CertificateError::NotValidForNameContext { .. } => CertificateFault::OtherName,
+            _ if thalweg_security::tls::is_of_authority(cause) => CertificateFault::OfAuthority,
+            _ => CertificateFault::Untrusted,
+        })),
+        rustls::Error::AlertReceived(_) => Some(ConnectionFault::TlsAlert),
+        _ => None,
+    }
+}
 
 #[cfg(test)]
 mod tests {
     use tokio_rustls::rustls::pki_types::ServerName;
-    use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
+    use tokio_rustls::rustls::{AlertDescription, Error};
 
     use super::*;
 
-    /// Goal: an upgrade of rustls that changes its messages is noticed.
     #[test]
     fn the_errors_of_rustls_are_distinguished() {
-        let expected = ServerName::try_from("lookup").unwrap();
+        let expected = ServerName::try_from("reset").unwrap();
         let other_name = CertificateError::NotValidForNameContext { expected, presented: Vec::new() };
+        let untrusted = CertificateError::UnknownIssuer;
         for (error, fault) in [
             (Error::InvalidCertificate(other_name), ConnectionFault::Certificate(CertificateFault::OtherName)),
-            (
-                Error::InvalidCertificate(CertificateError::UnknownIssuer),
-                ConnectionFault::Certificate(CertificateFault::Untrusted),
-            ),
+            (Error::InvalidCertificate(untrusted), ConnectionFault::Certificate(CertificateFault::Untrusted)),
             (Error::AlertReceived(AlertDescription::CertificateRequired), ConnectionFault::TlsAlert),
             (Error::DecryptError, ConnectionFault::Handshake),
         ] {
-            let error =
-                ClientError::Unreachable { addresses: "a:1".to_owned(), cause: format!("{HANDSHAKE_FAILED}: {error}") };
-            assert_eq!(error.connection_fault(), Some(fault), "{error}");
+            let error = io::Error::new(io::ErrorKind::InvalidData, error);
+            assert_eq!(ConnectionError::of_handshake(&error).fault(), fault, "{error}");
         }
     }
 
     #[test]
-    fn the_certificate_of_an_identity_provider_is_not_taken_for_the_brokers() {
-        let cause = format!("{NO_TOKEN} https://b/: {}", Error::InvalidCertificate(CertificateError::UnknownIssuer));
-        let error = ClientError::Unreachable { addresses: "a:1".to_owned(), cause };
-        assert_eq!(error.connection_fault(), Some(ConnectionFault::NoToken));
-    }
-
-    #[test]
-    fn a_code_is_found_behind_an_unknown_outcome_but_not_in_a_name() {
-        let (code, named) = (ErrorCode::TopicAuthorizationFailed, ErrorCode::GroupAuthorizationFailed);
-        let last = ClientError::from_code(code.code(), named.name(), None);
-        let unknown = ClientError::UnknownOutcome { topic: "a".to_owned(), partition: 0, cause: last.to_string() };
-        for error in [last, unknown] {
-            assert!(error.ends_in(code) && !error.ends_in(named), "{error}");
+    fn an_alert_after_the_handshake_and_a_reset_are_known_by_their_types_and_not_by_words() {
+        let alert = Error::AlertReceived(AlertDescription::CertificateRequired);
+        for (error, fault) in [
+            (io::Error::new(io::ErrorKind::InvalidData, alert), ConnectionFault::TlsAlert),
+            (io::ErrorKind::ConnectionReset.into(), ConnectionFault::ClosedByBroker),
+            (io::Error::other("failed to lookup a reset: fatal alert"), ConnectionFault::Other),
+        ] {
+            assert_eq!(ConnectionError::of_io(&error).fault(), fault, "{error}");
         }
     }
 }

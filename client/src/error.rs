@@ -2,21 +2,22 @@
 
 use std::time::Duration;
 
-use thalweg_model::{ErrorCode, Offset};
+use thalweg_model::{ErrorCode, NodeId, Offset};
 
-use crate::cause::NO_ANSWER;
+use crate::cause::{ConnectionError, ConnectionFault};
 
 /// Cheap to clone: every record of a batch gets the error of its batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ClientError {
     /// No bootstrap address answers.
     #[error("no broker answers at {addresses}: {cause}")]
-    Unreachable { addresses: String, cause: String },
+    Unreachable { addresses: String, cause: ConnectionError },
     /// The connection broke, or could not be made. The request may or may not have been carried out.
     #[error("connection to {address} failed: {cause}")]
-    Disconnected { address: String, cause: String },
+    Disconnected { address: String, cause: ConnectionError },
     /// No answer within the time. The request may or may not have been carried out.
-    #[error("{what} to {address} {} within {} ms (request_timeout)", NO_ANSWER, after.as_millis())]
+    #[error("{what} to {address} got no answer within {} ms (request_timeout)", after.as_millis())]
     TimedOut { what: &'static str, address: String, after: Duration },
     /// The broker does not offer a version of the API that this client speaks.
     #[error(
@@ -54,10 +55,10 @@ pub enum ClientError {
         if *unknown { "; it may have been written" } else { "; it was not written" },
         detail_of(last)
     )]
-    DeliveryTimedOut { topic: String, partition: i32, after: Duration, unknown: bool, last: Option<String> },
+    DeliveryTimedOut { topic: String, partition: i32, after: Duration, unknown: bool, last: Option<Box<ClientError>> },
     /// A try whose answer was lost may have written the record; another try was refused.
     #[error("{topic}-{partition}: may have been written by a try whose answer was lost; then: {cause}")]
-    UnknownOutcome { topic: String, partition: i32, cause: String },
+    UnknownOutcome { topic: String, partition: i32, cause: Box<ClientError> },
     /// Asked for no reset, and there is no valid position.
     #[error(
         "{topic}-{partition}: offset {offset} is not in the log ({start} to {end}) and auto_offset_reset is none; seek to a valid one"
@@ -93,10 +94,34 @@ impl ClientError {
         if code == 0 { Ok(()) } else { Err(ClientError::from_code(code, subject(), detail)) }
     }
 
+    /// The error for a call to a broker that the cluster does not list as live.
+    pub fn unlisted(node: NodeId) -> ClientError {
+        let cause = ConnectionError::new(ConnectionFault::Unlisted, "it is not in the cluster's list of live brokers");
+        ClientError::Disconnected { address: format!("broker {node}"), cause }
+    }
+
     /// The broker's code, if that is what this is.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             ClientError::Broker { code, .. } => Some(*code),
+            _ => None,
+        }
+    }
+
+    /// Whether the broker answered with `code`, if only to the last of several tries.
+    pub fn ends_in(&self, code: ErrorCode) -> bool {
+        match self {
+            ClientError::UnknownOutcome { cause: last, .. }
+            | ClientError::DeliveryTimedOut { last: Some(last), .. } => last.ends_in(code),
+            _ => self.code() == Some(code),
+        }
+    }
+
+    /// Why a connection failed, if that is what this is.
+    pub fn connection_fault(&self) -> Option<ConnectionFault> {
+        match self {
+            ClientError::Unreachable { cause, .. } | ClientError::Disconnected { cause, .. } => Some(cause.fault()),
+            ClientError::TimedOut { .. } => Some(ConnectionFault::NoAnswer),
             _ => None,
         }
     }
@@ -163,7 +188,7 @@ fn refusal_text(code: ErrorCode, detail: &Option<String>) -> String {
     }
 }
 
-fn detail_of(detail: &Option<String>) -> String {
+fn detail_of(detail: &Option<impl std::fmt::Display>) -> String {
     detail.as_ref().map(|text| format!(": {text}")).unwrap_or_default()
 }
 
@@ -186,6 +211,16 @@ mod tests {
         let text = |detail: &str| ClientError::from_code(56, "t-0", Some(detail.into())).to_string();
         assert_eq!(text("limit 'a' is full"), "t-0: limit 'a' is full (KAFKA_STORAGE_ERROR)");
         assert_eq!(text(""), "t-0: the disk of this log failed (KAFKA_STORAGE_ERROR)");
+    }
+
+    #[test]
+    fn a_code_is_found_behind_an_unknown_outcome_but_not_in_a_name() {
+        let (code, named) = (ErrorCode::TopicAuthorizationFailed, ErrorCode::GroupAuthorizationFailed);
+        let last = ClientError::from_code(code.code(), format!("({})", named.name()), None);
+        let unknown = ClientError::UnknownOutcome { topic: "a".to_owned(), partition: 0, cause: last.clone().into() };
+        for error in [last, unknown] {
+            assert!(error.ends_in(code) && !error.ends_in(named), "{error}");
+        }
     }
 
     #[test]

@@ -83,6 +83,7 @@
 //! Whole programs are in `examples/`: `write_lines`, `work_in_group`, `work_in_batches`,
 //! `work_on_queue`, `copy_exactly_once` and `look_after_topic`.
 
+mod cause;
 mod client;
 mod config;
 mod error;
@@ -94,12 +95,12 @@ mod security;
 mod share;
 
 pub mod admin;
-pub mod cause;
 pub mod consumer;
 pub mod producer;
 pub mod raw;
 
 pub use admin::{Admin, NewTopic};
+pub use cause::{CertificateFault, ConnectionError, ConnectionFault};
 pub use client::Client;
 pub use config::{ClientConfig, Compression};
 pub use consumer::{

@@ -9,6 +9,7 @@ use thalweg_world::race::{HANDSHAKE_HEAD_START, first_success};
 use tracing::debug;
 
 use super::{Client, Lane, OwnerId};
+use crate::cause::{ConnectionError, ConnectionFault};
 use crate::error::{ClientError, Result};
 use crate::net::{Connection, ConnectionConfig};
 
@@ -35,7 +36,7 @@ impl Client {
     pub(crate) async fn connection(&self, node: NodeId, lane: Lane) -> Result<Connection> {
         let address = self.inner.broker_addresses.lock().get(&node).cloned();
         let address = address.or_else(|| self.metadata().brokers.get(&node).map(crate::metadata::BrokerInfo::address));
-        let address = address.ok_or_else(|| unlisted(node))?;
+        let address = address.ok_or_else(|| ClientError::unlisted(node))?;
         tokio::select! {
             biased;
             connection = self.connect_to(Target::Node(node), lane, &address) => connection,
@@ -48,7 +49,7 @@ impl Client {
         loop {
             tokio::time::sleep(LISTING_INTERVAL).await;
             if !self.metadata().brokers.contains_key(&node) && !self.inner.broker_addresses.lock().contains_key(&node) {
-                return unlisted(node);
+                return ClientError::unlisted(node);
             }
             // With no other broker to ask, the question would only queue behind the silent request.
             if self.metadata().brokers.len() > 1 {
@@ -235,25 +236,19 @@ impl Client {
     }
 }
 
-fn unlisted(node: NodeId) -> ClientError {
-    ClientError::Disconnected {
-        address: format!("broker {node}"),
-        cause: "it is not in the cluster's list of live brokers".to_owned(),
-    }
-}
-
 /// One error for all addresses that were tried.
 fn unreachable(causes: &BTreeMap<String, ClientError>) -> ClientError {
     let addresses = causes.keys().cloned().collect::<Vec<_>>().join(", ");
     let mut reasons: Vec<String> = causes
         .values()
         .map(|error| match error {
-            ClientError::Disconnected { cause, .. } => cause.clone(),
+            ClientError::Disconnected { cause, .. } => cause.to_string(),
             other => other.to_string(),
         })
         .collect();
     reasons.dedup();
-    ClientError::Unreachable { addresses, cause: reasons.join("; ") }
+    let fault = causes.values().filter_map(ClientError::connection_fault).min().unwrap_or(ConnectionFault::Other);
+    ClientError::Unreachable { addresses, cause: ConnectionError::new(fault, reasons.join("; ")) }
 }
 
 /// How long a connection to each other broker may take where one is at a loss.

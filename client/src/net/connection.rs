@@ -25,7 +25,7 @@ use self::reader::read_answers;
 use self::writer::Writer;
 use super::stream::{self, SocketHandle};
 use super::versions::OfferedVersions;
-use crate::cause::{CLOSED_BY_BROKER, NOTHING_LISTENS};
+use crate::cause::ConnectionError;
 use crate::error::{ClientError, Result};
 use crate::security::Security;
 
@@ -117,7 +117,7 @@ impl Connection {
             tokio::time::timeout(config.connect_timeout, stream::connect(address, config.security.tls.as_ref())).await;
         let (read, write, socket) = match connecting {
             Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return Err(disconnected(address, describe_io(&error))),
+            Ok(Err(cause)) => return Err(disconnected(address, cause)),
             Err(_) => {
                 let after = config.connect_timeout;
                 return Err(ClientError::TimedOut { what: "connecting", address: address.to_owned(), after });
@@ -339,7 +339,7 @@ impl Shared {
 
     fn closed_error(&self) -> ClientError {
         let closed = lock(&self.pending).closed.clone();
-        closed.unwrap_or_else(|| disconnected(&self.address, "closed here"))
+        closed.unwrap_or_else(|| disconnected(&self.address, ConnectionError::closed_here()))
     }
 }
 
@@ -450,20 +450,12 @@ fn lock(pending: &Mutex<Pending>) -> std::sync::MutexGuard<'_, Pending> {
     pending.lock()
 }
 
-fn disconnected(address: &str, cause: impl Into<String>) -> ClientError {
-    ClientError::Disconnected { address: address.to_owned(), cause: cause.into() }
+fn disconnected(address: &str, cause: ConnectionError) -> ClientError {
+    ClientError::Disconnected { address: address.to_owned(), cause }
 }
 
 fn malformed(what: &'static str, address: &str, detail: impl Into<String>) -> ClientError {
     ClientError::Malformed { what, address: address.to_owned(), detail: detail.into() }
-}
-
-fn describe_io(error: &std::io::Error) -> String {
-    match error.kind() {
-        std::io::ErrorKind::ConnectionRefused => NOTHING_LISTENS.to_owned(),
-        std::io::ErrorKind::UnexpectedEof => CLOSED_BY_BROKER.to_owned(),
-        _ => error.to_string(),
-    }
 }
 
 /// Version 5 only adds the cluster and node that we expect, which we do not know when we connect.

@@ -14,7 +14,7 @@ use tokio::net::tcp::OwnedWriteHalf;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::cause::HANDSHAKE_FAILED;
+use crate::cause::{ConnectionError, ConnectionFault};
 
 pub(super) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
 pub(super) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
@@ -23,11 +23,11 @@ pub(super) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 pub(super) async fn connect(
     address: &str,
     tls: Option<&TlsConnector>,
-) -> io::Result<(ReadHalf, WriteHalf, SocketHandle)> {
-    let invalid = |reason: &str| io::Error::new(io::ErrorKind::InvalidInput, reason);
+) -> Result<(ReadHalf, WriteHalf, SocketHandle), ConnectionError> {
+    let invalid = |reason: &str| ConnectionError::new(ConnectionFault::Other, reason);
     let (host, port) = address.rsplit_once(':').ok_or_else(|| invalid("invalid socket address"))?;
     let (host, port) = (host.trim_matches(['[', ']']), port.parse::<u16>().map_err(|_| invalid("invalid port value"))?);
-    let stream = Box::pin(names::connect(host, port)).await?;
+    let stream = Box::pin(names::connect(host, port)).await.map_err(|error| ConnectionError::of_io(&error))?;
     // Only latency is lost without it.
     let _ = stream.set_nodelay(true);
     // Without it the request timeout ends what waits in vain.
@@ -38,11 +38,10 @@ pub(super) async fn connect(
     let Some(tls) = tls else {
         return Ok((Box::new(read), Box::new(write), socket));
     };
-    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    let name = ServerName::try_from(host.to_owned()).map_err(|error| invalid(&error.to_string()))?;
     // Boxed, because every caller's future would carry the session.
     let stream = Box::pin(tls.connect(name, tokio::io::join(read, write))).await;
-    let (read, write) =
-        tokio::io::split(stream.map_err(|error| io::Error::other(format!("{HANDSHAKE_FAILED}: {error}")))?);
+    let (read, write) = tokio::io::split(stream.map_err(|error| ConnectionError::of_handshake(&error))?);
     Ok((Box::new(read), Box::new(write), socket))
 }
 

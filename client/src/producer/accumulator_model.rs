@@ -166,7 +166,7 @@ impl World {
                     if i < usize::from(carried_out) {
                         let _ = self.broker.produce(&batch);
                     }
-                    let error = ClientError::Disconnected { address: "a".into(), cause: "broke".into() };
+                    let error = ClientError::unlisted(thalweg_model::NodeId(1));
                     self.machine.on_failed(&tp(), batch.id, error, true, self.now);
                 }
             }

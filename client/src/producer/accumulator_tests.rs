@@ -68,7 +68,7 @@ impl Bench {
     }
 
     fn lose(&mut self, batch: &Outbound) {
-        let error = ClientError::Disconnected { address: "a".into(), cause: "gone".into() };
+        let error = ClientError::unlisted(thalweg_model::NodeId(1));
         self.machine.on_failed(&batch.tp, batch.id, error, true, self.now);
     }
 

@@ -98,7 +98,7 @@ impl Batch {
             partition: tp.partition.0,
             after,
             unknown: !self.is_surely_unwritten(),
-            last: last.map(|error| error.to_string()),
+            last: last.map(Box::new),
         }
     }
 
@@ -107,7 +107,7 @@ impl Batch {
         let is_unknown = self.maybe_written || (!self.is_surely_unwritten() && concerns_producer(&error));
         if is_unknown && !error.is_outcome_unknown() {
             let (topic, partition) = (tp.topic.to_string(), tp.partition.0);
-            error = ClientError::UnknownOutcome { topic, partition, cause: error.to_string() };
+            error = ClientError::UnknownOutcome { topic, partition, cause: Box::new(error) };
         }
         self.finish(Fate::Failed(error), totals);
     }

@@ -222,7 +222,7 @@ async fn whatever_answers_garbage_is_an_error_and_no_panic() {
     for bytes in [long, http, other_correlation, cut] {
         let fake = Fake::start(move |_, _, _| Reply::Frame(BytesMut::from(&bytes[..]))).await;
         match Client::connect(fake.config()).await {
-            Err(ClientError::Unreachable { cause, .. }) => assert!(cause.contains("malformed"), "{cause}"),
+            Err(ClientError::Unreachable { cause, .. }) => assert!(cause.to_string().contains("malformed"), "{cause}"),
             other => panic!("{other:?}"),
         }
     }
@@ -242,7 +242,8 @@ async fn an_address_where_nothing_listens_is_named() {
     match Client::connect(ClientConfig::new(&address)).await {
         Err(ClientError::Unreachable { addresses, cause }) => {
             assert_eq!(addresses, address);
-            assert!(cause.contains("nothing listens"), "{cause}");
+            assert_eq!(cause.fault(), thalweg_client::ConnectionFault::NothingListens);
+            assert!(cause.to_string().contains("nothing listens"), "{cause}");
         }
         other => panic!("{other:?}"),
     }

@@ -188,6 +188,12 @@ pub fn client_config(ca: Option<&Path>, identity: Option<&Identity>) -> Result<A
     stores.config()
 }
 
+/// Whether a peer was refused because it presented the certificate of a CA as its own.
+pub fn is_of_authority(cause: &rustls::CertificateError) -> bool {
+    let rustls::CertificateError::Other(other) = cause else { return false };
+    matches!(other.0.downcast_ref::<webpki::Error>(), Some(webpki::Error::CaUsedAsEndEntity))
+}
+
 pub(crate) fn client_config_of(store: TrustStore) -> Arc<ClientConfig> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()

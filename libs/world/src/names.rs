@@ -4,6 +4,7 @@
 //! connection still asks for a look-up, but takes the name's last addresses if that is slow. A name occupies at most one thread.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -29,6 +30,18 @@ pub async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
 pub async fn resolve(host: &str) -> io::Result<Vec<SocketAddr>> {
     Ok(NAMES.resolve(host, PATIENCE, ask_system).await?.addresses)
 }
+
+/// Within an `io::Error`, it marks a failure of the resolver, for which the standard library has no kind.
+#[derive(Debug)]
+pub struct LookupError(Arc<io::Error>);
+
+impl fmt::Display for LookupError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.0)
+    }
+}
+
+impl std::error::Error for LookupError {}
 
 fn ask_system(host: String) -> io::Result<Vec<SocketAddr>> {
     Ok((host, 0).to_socket_addrs()?.collect())
@@ -74,7 +87,7 @@ impl Names {
             outcome.changed().await.map_err(io::Error::other)?;
         }
         let ended = outcome.borrow().clone().ok_or(ErrorKind::Interrupted)?;
-        let addresses = ended.map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
+        let addresses = ended.map_err(|error| io::Error::new(error.kind(), LookupError(error)))?;
         Ok(Resolved { addresses, is_current: true })
     }
 
@@ -167,7 +180,8 @@ mod tests {
             let resolved = names.resolve("a", LONG, move |_| Ok(at(last))).await;
             assert_eq!(resolved.unwrap(), Resolved { addresses: at(last), is_current: true });
         }
-        names.resolve("a", LONG, |_| Err(io::Error::other("no such name"))).await.unwrap_err();
+        let error = names.resolve("a", LONG, |_| Err(io::Error::other("no such name"))).await.unwrap_err();
+        assert!(error.get_ref().unwrap().is::<LookupError>() && error.to_string() == "no such name", "{error:?}");
     }
 
     /// Method: Linux ignores attempts to connect to a listener whose queue is full.

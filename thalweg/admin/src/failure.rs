@@ -2,8 +2,7 @@
 
 use std::io;
 
-use thalweg_client::ClientError;
-use thalweg_client::cause::{CertificateFault, ConnectionFault};
+use thalweg_client::{CertificateFault, ClientError, ConnectionError, ConnectionFault};
 use thalweg_common::text::{last_argument, printable};
 use thalweg_common::tls_error::without_type_names;
 use thalweg_model::ErrorCode;
@@ -45,34 +44,34 @@ impl Failure {
     }
 
     /// Nothing answers at `addresses`. `tried` says for how long they were tried, and where they came from.
-    pub fn unreachable(addresses: &str, cause: &str, fault: Option<ConnectionFault>, tried: &str) -> Failure {
-        let remedy = match fault {
-            Some(ConnectionFault::NoToken) => {
+    pub fn unreachable(addresses: &str, cause: &ConnectionError, tried: &str) -> Failure {
+        let remedy = match cause.fault() {
+            ConnectionFault::NoToken => {
                 "check the identity provider at that URL; SSL_CERT_FILE names a private CA for it"
             }
-            Some(ConnectionFault::NothingListens) => "start a node with `thalweg dev`, or name another with -b",
-            Some(ConnectionFault::UnknownHost) => "check the name's spelling, or use an IP address",
-            Some(ConnectionFault::NoAnswer) => "check that the machine is up and that no firewall blocks this port",
-            Some(ConnectionFault::Certificate(CertificateFault::OfAuthority)) => {
+            ConnectionFault::NothingListens => "start a node with `thalweg dev`, or name another with -b",
+            ConnectionFault::UnknownHost => "check the name's spelling, or use an IP address",
+            ConnectionFault::NoAnswer => "check that the machine is up and that no firewall blocks this port",
+            ConnectionFault::Certificate(CertificateFault::OfAuthority) => {
                 "the broker's certificate is self-made; name it, or its CA, with --tls-ca"
             }
-            Some(ConnectionFault::Certificate(CertificateFault::OtherName)) => {
+            ConnectionFault::Certificate(CertificateFault::OtherName) => {
                 "use one of these names, or restart that node with --set node.tls.hosts=NAME if the cluster \
                  issues its certificate"
             }
-            Some(ConnectionFault::Certificate(CertificateFault::Untrusted)) => {
+            ConnectionFault::Certificate(_) => {
                 "name the brokers' CA with --tls-ca, and use a host name that their certificate lists"
             }
-            Some(ConnectionFault::TlsAlert) => {
+            ConnectionFault::TlsAlert => {
                 "give a client certificate that the broker trusts with --tls-cert and --tls-key; its log has the cause"
             }
-            Some(ConnectionFault::Handshake) => "check that this listener uses TLS",
-            Some(ConnectionFault::ClosedByBroker) | None => {
+            ConnectionFault::Handshake => "check that this listener uses TLS",
+            _ => {
                 "check that it is a Kafka listener, not one for HTTP or gRPC; a TLS listener needs --tls or --tls-ca, \
                  or a profile: see `thalweg profile create --help`"
             }
         };
-        let cause = without_type_names(cause);
+        let cause = without_type_names(&cause.to_string());
         Failure {
             code: 4,
             error_code: None,
@@ -113,9 +112,7 @@ impl Failure {
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Failure {
         let failure = match &error {
-            ClientError::Unreachable { addresses, cause } => {
-                Failure::unreachable(addresses, cause, error.connection_fault(), "tried once")
-            }
+            ClientError::Unreachable { addresses, cause } => Failure::unreachable(addresses, cause, "tried once"),
             ClientError::UnknownTopic { topic } => Failure::not_found(format!(
                 "topic {topic} does not exist; create it with `thalweg topic create {}`, or see `thalweg topic list`",
                 last_argument(topic)

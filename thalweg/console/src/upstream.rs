@@ -9,8 +9,9 @@ use anyhow::Context;
 use axum::http::StatusCode;
 use thalweg_broker::config::security::{Protocol, authenticates};
 use thalweg_broker::{Advertised, Broker, Groups, Services, TokenGate};
-use thalweg_client::cause::ConnectionFault;
-use thalweg_client::{Client, ClientConfig, ClientError, ErrorCode, SaslMechanism, ScramMechanism, Security};
+use thalweg_client::{
+    Client, ClientConfig, ClientError, ConnectionFault, ErrorCode, SaslMechanism, ScramMechanism, Security,
+};
 use thalweg_coordinator::Coordinator;
 use thalweg_proto::v1::Endpoint;
 use thalweg_world::net::own_address;

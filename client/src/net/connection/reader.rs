@@ -8,7 +8,8 @@ use thalweg_wire::header::read_response_header;
 use thalweg_world::sync::Mutex;
 use tokio::io::AsyncReadExt;
 
-use super::{Pending, Waiting, close, describe_io, disconnected, lock, malformed};
+use super::{Pending, Waiting, close, disconnected, lock, malformed};
+use crate::cause::{ConnectionError, ConnectionFault};
 use crate::error::Result;
 use crate::net::stream::ReadHalf;
 
@@ -37,7 +38,7 @@ pub(super) async fn read_answers(mut read: ReadHalf, pending: Arc<Mutex<Pending>
 
 async fn read_frame(read: &mut ReadHalf, address: &str, bytes_max: usize) -> Result<Bytes> {
     let mut prefix = [0; 4];
-    read.read_exact(&mut prefix).await.map_err(|error| disconnected(address, describe_io(&error)))?;
+    read.read_exact(&mut prefix).await.map_err(|error| disconnected(address, ConnectionError::of_io(&error)))?;
     // With only the size read, what is missing is the frame.
     let length = FrameDecoder::new(bytes_max)
         .missing(&prefix)
@@ -46,9 +47,12 @@ async fn read_frame(read: &mut ReadHalf, address: &str, bytes_max: usize) -> Res
     while frame.len() < length {
         let mut rest = (&mut *read).take((length - frame.len()) as u64);
         match rest.read_buf(&mut frame).await {
-            Ok(0) => return Err(disconnected(address, "closed in the middle of an answer")),
+            Ok(0) => {
+                let cause = ConnectionError::new(ConnectionFault::ClosedByBroker, "closed in the middle of an answer");
+                return Err(disconnected(address, cause));
+            }
             Ok(_) => {}
-            Err(error) => return Err(disconnected(address, describe_io(&error))),
+            Err(error) => return Err(disconnected(address, ConnectionError::of_io(&error))),
         }
     }
     Ok(frame.freeze())

@@ -15,10 +15,10 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    Completion, Outgoing, Pending, Waiting, close, decode, describe_io, disconnected, encode, lock, throttled_until,
+    Completion, Outgoing, Pending, Waiting, close, decode, disconnected, encode, lock, throttled_until,
     timeout_unthrottled,
 };
-use crate::cause::NO_TOKEN;
+use crate::cause::{ConnectionError, ConnectionFault};
 use crate::error::{ClientError, Result};
 use crate::net::stream::WriteHalf;
 use crate::security::SaslCredentials;
@@ -105,7 +105,7 @@ impl Writer {
         let (queued_at, timeout) = (tokio::time::Instant::now(), self.request_timeout);
         let waiting = Waiting { correlation_id, key: R::API, version, reply, queued_at, timeout, _permit: None };
         self.write(Outgoing { frame, completion: Completion::Answered(waiting) }).await?;
-        let body = response.await.map_err(|_| disconnected(&self.address, "closed here"))??;
+        let body = response.await.map_err(|_| disconnected(&self.address, ConnectionError::closed_here()))??;
         decode(&body, version, R::API.name(), &self.address)
     }
 
@@ -125,7 +125,7 @@ impl Writer {
             }
         };
 
-        let broken = |error: std::io::Error| disconnected(&self.address, describe_io(&error));
+        let broken = |error: std::io::Error| disconnected(&self.address, ConnectionError::of_io(&error));
         self.stream.write_all(&frame).await.map_err(broken)?;
         self.stream.flush().await.map_err(broken)?;
         if let Some(reply) = written {
@@ -137,15 +137,15 @@ impl Writer {
 }
 
 async fn access_token(source: TokenSource, address: &str) -> Result<Secret> {
-    match tokio::task::spawn_blocking(move || source.token()).await.map_err(|_| ClientError::Closed)? {
-        Ok(token) => Ok(token),
-        Err(error) if error.is_transient => Err(disconnected(address, format!("{NO_TOKEN} {error}"))),
-        Err(error) => Err(ClientError::Broker {
-            code: ErrorCode::SaslAuthenticationFailed,
-            subject: format!("login at {address}"),
-            detail: Some(format!("{NO_TOKEN} {error}")),
-        }),
-    }
+    let token = tokio::task::spawn_blocking(move || source.token()).await.map_err(|_| ClientError::Closed)?;
+    token.map_err(|error| {
+        let message = format!("no access token from {error}");
+        if error.is_transient {
+            return disconnected(address, ConnectionError::new(ConnectionFault::NoToken, message));
+        }
+        let code = ErrorCode::SaslAuthenticationFailed;
+        ClientError::Broker { code, subject: format!("login at {address}"), detail: Some(message) }
+    })
 }
 
 /// Of both SASL APIs. The first login precedes the negotiation of versions.

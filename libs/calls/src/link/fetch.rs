@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use thalweg_client::raw::{Connection, ConnectionConfig};
-use thalweg_client::{BrokerInfo, Client, ClientError, Metadata, Result};
+use thalweg_client::{BrokerInfo, Client, ClientError, ConnectionError, ConnectionFault, Metadata, Result};
 use thalweg_model::NodeId;
 use thalweg_wire::messages::MetadataRequest;
 use thalweg_wire::messages::metadata::MetadataRequestTopic;
@@ -54,10 +54,7 @@ impl Source {
     /// It does not respond, or belongs to another cluster.
     pub async fn connect(&self, node: NodeId) -> Result<Connection> {
         let address = self.brokers().iter().find(|broker| broker.node == node).map(BrokerInfo::address);
-        let address = address.ok_or_else(|| ClientError::Disconnected {
-            address: format!("broker {node}"),
-            cause: "it is not in the cluster's list of live brokers".to_owned(),
-        })?;
+        let address = address.ok_or_else(|| ClientError::unlisted(node))?;
         Ok(self.open(&address, &[]).await?.0)
     }
 
@@ -69,7 +66,8 @@ impl Source {
         let response = connection.call(&request, Duration::ZERO).await?;
         ClientError::check(response.error_code, || format!("Metadata at {address}"), None)?;
         if response.cluster_id.as_ref() != Some(&self.cluster_id) {
-            let cause = format!("that broker does not belong to the cluster {}", self.cluster_id);
+            let message = format!("that broker does not belong to the cluster {}", self.cluster_id);
+            let cause = ConnectionError::new(ConnectionFault::Other, message);
             return Err(ClientError::Disconnected { address: address.to_owned(), cause });
         }
         Ok((connection, Metadata::from_answer(&response)))

@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use serde::Serialize;
 use thalweg_client::admin::report::{ArrivalReport, EndpointReport, NodeReport};
-use thalweg_client::cause::ConnectionFault;
-use thalweg_client::{Client, ClientConfig, ClientError, Security};
+use thalweg_client::{Client, ClientConfig, ClientError, ConnectionFault, Security};
 use thalweg_model::NodeId;
 use thalweg_model::collect::CollectTree;
 
@@ -60,7 +59,7 @@ async fn try_all(
                      its credentials"
                 ))
             }
-            (Err(ClientError::Unreachable { cause, .. }), _) => Attempt::Fails(cause),
+            (Err(ClientError::Unreachable { cause, .. }), _) => Attempt::Fails(cause.to_string()),
             (Err(error), _) => Attempt::Fails(error.to_string()),
         };
         ((node, address), tried)

@@ -209,7 +209,8 @@ mod tests {
 
     #[test]
     fn a_run_ends_at_a_gap_in_the_body_or_in_the_offsets() {
-        let lost = ClientError::UnknownOutcome { topic: "logs".to_owned(), partition: 0, cause: String::new() };
+        let lost =
+            ClientError::UnknownOutcome { topic: "logs".to_owned(), partition: 0, cause: ClientError::Closed.into() };
         let stored = |offset| Ok(Offset(offset));
         let failures = [lost.clone(), lost, ClientError::Closed].map(|error| Err(error.into()));
         let results = [stored(5), stored(6), bad_line(3), stored(7), stored(20), Ok(Offset::NONE)];

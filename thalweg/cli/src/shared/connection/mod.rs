@@ -11,8 +11,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use thalweg_admin::commands::Commands;
 use thalweg_admin::failure::Failure;
-use thalweg_client::cause::ConnectionFault;
-use thalweg_client::{Client, ClientConfig, ClientError, Identity, Security};
+use thalweg_client::{Client, ClientConfig, ClientError, ConnectionFault, Identity, Security};
 use thalweg_common::text::shell_word;
 use thalweg_common::values;
 use thalweg_model::collect::CollectTree;
@@ -120,12 +119,11 @@ impl Connection {
                     "the node in this container has no broker; run the command in a broker's container, or name one with -b",
                 ))
             }
-            Err(ref error @ ClientError::Unreachable { ref addresses, ref cause }) => {
+            Err(ClientError::Unreachable { addresses, cause }) => {
                 let tried = started.elapsed().as_secs_f64();
                 Err(Failure::unreachable(
-                    addresses,
-                    cause,
-                    error.connection_fault(),
+                    &addresses,
+                    &cause,
                     &format!("tried for {tried:.1} s{}", target.source.said()),
                 ))
             }
