@@ -171,6 +171,11 @@ pub fn authenticates(properties: &Properties, listener: &str) -> bool {
     protocol.has_sasl() || (protocol.has_tls() && client_auth(properties, listener) == "required")
 }
 
+/// Whether a client of a listener can get its principal from a certificate.
+pub(crate) fn takes_certificates(properties: &Properties, listener: &str) -> bool {
+    Protocol::of(properties, listener) == Protocol::Ssl && client_auth(properties, listener) != "none"
+}
+
 /// Whether a listener has logins, and the node has neither an identity nor `node.authentication=off`.
 pub fn lacks_node_choice(properties: &Properties, listeners: &[ListenerConfig]) -> bool {
     properties.read(keys::NODE_AUTHENTICATION).eq_ignore_ascii_case("auto")

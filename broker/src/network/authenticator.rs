@@ -1,6 +1,6 @@
 //! The authentication state that all logins on one secured listener share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use thalweg_security::sasl::SaslMechanism;
@@ -12,7 +12,7 @@ use super::password_cache::PasswordCache;
 use super::users::ConfiguredUsers;
 use crate::api::DenialLimit;
 use crate::config::oauth::OAuthSettings;
-use crate::config::security::{ListenerSecurity, Protocol, authenticates, configured_users};
+use crate::config::security::{ListenerSecurity, Protocol, authenticates, configured_users, takes_certificates};
 use crate::config::{BrokerConfig, authorizer, connections, keys};
 use crate::machine::network::reserved_names::ReservedNames;
 use crate::transport::certificates::Certificates;
@@ -86,19 +86,23 @@ impl Authenticator {
     }
 }
 
-fn reserved_names(config: &BrokerConfig, listener: &str) -> ReservedNames {
+fn reserved_names(config: &BrokerConfig, listener: &str) -> Option<ReservedNames> {
     let properties = &config.properties;
     if properties.of_listener(listener).read(keys::SASL_OAUTHBEARER_ALLOW_RESERVED_NAMES) {
-        return ReservedNames::default();
+        return None;
     }
     let lists = [properties.read(keys::SUPER_USERS), properties.read(keys::HTTP_METRICS_PRINCIPALS)];
     let privileged = lists.into_iter().flat_map(authorizer::super_users).filter_map(|one| one.strip_prefix("User:"));
-    let mut names = ReservedNames { privileged: privileged.map(str::to_owned).collect(), ..ReservedNames::default() };
+    let mut names = ReservedNames {
+        privileged: privileged.map(str::to_owned).collect(),
+        configured: BTreeSet::new(),
+        has_certificate_logins: config.listeners.iter().any(|any| takes_certificates(properties, &any.name)),
+    };
     for mechanism in Mechanism::ALL.map(SaslMechanism::Scram).into_iter().chain([SaslMechanism::Plain]) {
         let users = config.listeners.iter().flat_map(|any| configured_users(properties, &any.name, mechanism));
         names.configured.extend(users.map(|(name, _)| name));
     }
-    names
+    Some(names)
 }
 
 const PENDING_MIN: usize = 8;

@@ -160,15 +160,15 @@ fn only_a_signed_current_token_logs_in_and_only_the_log_has_the_cause() {
     let issuer = Issuer::new();
     let secured = issuer.node();
     for algorithm in ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"] {
-        assert!(is_admitted(&secured.sasl, &issuer.token(algorithm, "a", "orders", 600)), "{algorithm}");
+        assert!(is_admitted(&secured.sasl, &issuer.token(algorithm, "a", "billing", 600)), "{algorithm}");
     }
-    let (valid, unsigned) = (issuer.token("RS256", "a", "orders", 600), issuer.token("none", "a", "orders", 600));
+    let (valid, unsigned) = (issuer.token("RS256", "a", "billing", 600), issuer.token("none", "a", "billing", 600));
     let (refusal, sent) = log_in(&mut Conn::open(&secured.sasl), SaslMechanism::OAuthBearer, "", &unsigned);
     assert_eq!((refusal.error_code, &sent[1][..]), (ErrorCode::SaslAuthenticationFailed.code(), &[1][..]));
     let admin = issuer.token("RS256", "a", "admin", 600);
     for (token, cause) in [
         (format!("{}.{}", admin.rsplit_once('.').unwrap().0, valid.rsplit_once('.').unwrap().1), "signature is wrong"),
-        (issuer.token("RS256", "a", "orders", -1), "has expired"),
+        (issuer.token("RS256", "a", "billing", -1), "has expired"),
         (issuer.token("RS256", "a", "ANONYMOUS", 600), "is reserved"),
         (issuer.sign("RS256", "a", json!({"iss": "https://v1/"})), r#"its iss is "https://v1/""#),
         (issuer.sign("RS256", "a", json!({"iss": "issuer", "aud": "account"})), r#"its aud is "account""#),
@@ -179,7 +179,7 @@ fn only_a_signed_current_token_logs_in_and_only_the_log_has_the_cause() {
         secured.until_logged(cause);
         assert!(token.split('.').all(|part| !secured.node.log().contains(part)));
     }
-    for (identity, is_accepted) in [("orders", true), ("admin", false)] {
+    for (identity, is_accepted) in [("billing", true), ("admin", false)] {
         let mut conn = Conn::open(&secured.sasl);
         handshake(&mut conn, 1, "OAUTHBEARER");
         let message = format!("n,a={identity},\x01auth=Bearer {valid}\x01extension=1\x01\x01");
@@ -198,7 +198,7 @@ fn a_session_ends_with_its_token_unless_the_same_user_renews_it() {
     let secured = issuer.node();
     // A slow machine needs a longer lifetime to log in at all.
     let attempt = |seconds| {
-        let token = issuer.token("RS256", "a", "orders", seconds);
+        let token = issuer.token("RS256", "a", "billing", seconds);
         let mut conns = [(); 2].map(|()| Conn::open(&secured.sasl));
         let lifetimes = conns.each_mut().map(|conn| present(conn, &token).session_lifetime_ms);
         lifetimes.iter().all(|ms| (1..=seconds * 1_000).contains(ms)).then_some((conns, seconds))
@@ -206,7 +206,7 @@ fn a_session_ends_with_its_token_unless_the_same_user_renews_it() {
     let ([mut expired, mut renewed], seconds) = [2, 8, 32].into_iter().find_map(attempt).unwrap();
     thread::sleep(Duration::from_secs(seconds.unsigned_abs()));
     assert!(!is_served(&mut expired));
-    assert_eq!(present(&mut renewed, &issuer.token("RS256", "a", "orders", 600)).error_code, 0);
+    assert_eq!(present(&mut renewed, &issuer.token("RS256", "a", "billing", 600)).error_code, 0);
     assert!(is_served(&mut renewed));
     assert_ne!(present(&mut renewed, &issuer.token("RS256", "a", "admin", 600)).error_code, 0);
 }
@@ -216,7 +216,7 @@ fn unknown_keys_share_a_reload_and_known_ones_outlast_an_outage() {
     let (issuer, mock, began) = (Issuer::new(), Mock::start(), Instant::now());
     let secured = node(&mock.url);
     secured.until_logged("the JWKS cannot be loaded");
-    let (address, [known, unknown]) = (&secured.sasl, ["a", "b"].map(|id| issuer.token("RS256", id, "orders", 600)));
+    let (address, [known, unknown]) = (&secured.sasl, ["a", "b"].map(|id| issuer.token("RS256", id, "billing", 600)));
     assert!(is_disconnected(address, &known), "a broker without keys sends no refusal");
     mock.serve(Some(issuer.jwks("a")));
     assert!(is_admitted(address, &known));
@@ -238,8 +238,8 @@ fn a_key_that_leaves_the_file_is_revoked() {
     let issuer = Issuer::new();
     let secured = issuer.node();
     fs::write(issuer.0.path("jwks.json"), issuer.jwks("b")).unwrap();
-    assert!(is_admitted(&secured.sasl, &issuer.token("RS256", "b", "orders", 600)));
-    assert!(!is_admitted(&secured.sasl, &issuer.token("RS256", "a", "orders", 600)));
+    assert!(is_admitted(&secured.sasl, &issuer.token("RS256", "b", "billing", 600)));
+    assert!(!is_admitted(&secured.sasl, &issuer.token("RS256", "a", "billing", 600)));
 }
 
 #[test]

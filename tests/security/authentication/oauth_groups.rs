@@ -13,7 +13,7 @@ use crate::authentication::oauth::{Issuer, is_admitted, node_with, present};
 use crate::authentication::sasl::{handshake, is_served};
 use crate::secured::fixture::curl;
 
-/// A node where the group `shop` and the user `orders` own the topic `t`, and the group `guests` may not write it.
+/// A node where the group `shop` and the users `billing` and `orders` own the topic `t`, and the group `guests` may not write it.
 struct Company {
     issuer: Issuer,
     secured: Secured,
@@ -29,8 +29,11 @@ impl Company {
         let admin = Cli::at(secured.node.addr());
         admin.ok("topic create t");
         admin.ok("acl add --principal Group:shop --operation all --topic t");
-        admin.ok("acl add --principal orders --operation all --topic t");
-        admin.ok("acl add --principal orders --operation idempotent-write --cluster");
+        // `orders` logs in with a password, and `billing` with tokens.
+        for user in ["billing", "orders"] {
+            admin.ok(&format!("acl add --principal {user} --operation all --topic t"));
+            admin.ok(&format!("acl add --principal {user} --operation idempotent-write --cluster"));
+        }
         admin.ok("acl add --principal Group:guests --deny --operation write --topic t");
         Company { issuer, secured, admin }
     }
@@ -72,9 +75,9 @@ fn a_token_has_the_rights_of_its_groups() {
     let Company { secured, admin, .. } = &company;
     assert!(company.writes("ann", json!({"groups": ["other", "shop"]})));
     assert!(!company.writes("ann", json!({})));
-    assert!(!company.writes("shop", json!({"groups": ["orders"]})));
-    assert!(company.writes("orders", json!({})));
-    assert!(!company.writes("orders", json!({"groups": ["shop", "guests"]})));
+    assert!(!company.writes("shop", json!({"groups": ["billing"]})));
+    assert!(company.writes("billing", json!({})));
+    assert!(!company.writes("billing", json!({"groups": ["shop", "guests"]})));
     assert!(company.writes_with(&secured.login_flags()));
     secured.until_logged(r#"groups="Group:other,Group:shop""#);
 
@@ -82,7 +85,7 @@ fn a_token_has_the_rights_of_its_groups() {
         (json!({"groups": ["shop", 7]}), "the claim groups must list"),
         (json!({"_claim_names": {"groups": "src1"}}), "left the claim groups out"),
     ] {
-        assert!(!is_admitted(&secured.sasl, &company.token("orders", claims)));
+        assert!(!is_admitted(&secured.sasl, &company.token("billing", claims)));
         secured.until_logged(cause);
     }
 
@@ -104,19 +107,19 @@ fn a_denial_finds_its_group_below_a_key_with_a_dot_and_within_a_text() {
     let company = Company::start(Files::new(), &["sasl.oauthbearer.groups.claim.name=access.kafka.shop.roles"]);
     let writes = |user, roles: Value| company.writes(user, json!({"access": {"kafka.shop": {"roles": roles}}}));
     assert!(writes("ann", json!(["shop"])));
-    assert!(!writes("orders", json!(["guests"])));
-    assert!(writes("orders", json!("")));
-    assert!(writes("orders", json!("Shop Readers")));
-    assert!(!writes("orders", json!("staff guests")));
+    assert!(!writes("billing", json!(["guests"])));
+    assert!(writes("billing", json!("")));
+    assert!(writes("billing", json!("Shop Readers")));
+    assert!(!writes("billing", json!("staff guests")));
     assert!(!writes("ann", json!("shop staff")));
 }
 
 #[test]
 fn doctor_warns_of_a_denial_until_a_token_has_had_the_claim() {
     let company = Company::start(Files::new(), &[CLAIM]);
-    assert!(company.writes("orders", json!({"roles": ["guests"]})));
+    assert!(company.writes("billing", json!({"roles": ["guests"]})));
     assert!(company.admin.run("doctor").out.contains("has had the claim groups"));
-    assert!(company.writes("orders", json!({"groups": []})));
+    assert!(company.writes("billing", json!({"groups": []})));
     assert!(!company.admin.run("doctor").out.contains("has had the claim"));
 }
 
@@ -159,13 +162,13 @@ fn a_connection_ends_without_a_refusal_when_its_groups_change() {
 #[test]
 fn a_broker_that_reads_no_groups_applies_their_denials_to_every_token() {
     let company = Company::start(Files::new(), &[]);
-    assert!(!company.writes("orders", json!({"groups": ["shop"]})));
+    assert!(!company.writes("billing", json!({"groups": ["shop"]})));
     company.secured.until_logged("until sasl.oauthbearer.groups.claim.name is set");
     assert!(company.writes_with(&company.secured.login_flags()));
 
     let explain = |who| company.admin.run(&format!("acl explain --operation write --topic t --principal {who}")).out;
-    assert!(explain("orders --member-of shop").starts_with("denied"));
-    assert!(explain("orders").starts_with("allowed"));
+    assert!(explain("billing --member-of shop").starts_with("denied"));
+    assert!(explain("billing").starts_with("allowed"));
 
     company.admin.ok("acl delete --principal Group:guests --deny --yes");
     for who in ["ann --member-of shop", "Group:shop"] {
@@ -173,24 +176,32 @@ fn a_broker_that_reads_no_groups_applies_their_denials_to_every_token() {
     }
     assert!(company.admin.run("doctor").out.contains(UNREAD));
     assert!(company.admin.run("acl add --principal Group:other --operation read --topic t").err.contains(UNREAD));
-    assert!(company.writes("orders", json!({"groups": 7})));
+    assert!(company.writes("billing", json!({"groups": 7})));
     assert!(!company.writes("ann", json!({"groups": ["shop"]})));
 }
 
 #[test]
-fn a_token_takes_the_name_of_a_privileged_login_only_if_the_operator_allows_it() {
+fn a_token_takes_the_name_of_another_login_only_if_the_operator_allows_it() {
     for is_allowed in [false, true] {
         let (company, registry) = Company::with_http(&[
-            "super.users=User:ANONYMOUS;User:admin;User:orders;User:robot",
+            "super.users=User:ANONYMOUS;User:admin;User:robot",
+            "ssl.client.auth=requested",
             "http.metrics.principals=User:CN=metrics",
             &format!("sasl.oauthbearer.allow.reserved.names={is_allowed}"),
         ]);
         let (ca, http) = (company.secured.files.path("ca.pem"), company.secured.node.http_addr());
         let urls = [format!("{http}/metrics"), format!("{http}/api/v1/topic/list"), format!("{registry}/subjects")];
+        for user in ["orders", "CN=orders"] {
+            company.admin.ok(&format!("acl add --principal {user} --operation describe --cluster"));
+        }
         // `orders` has a password, and `robot` has only its tokens.
-        for (user, is_accepted) in
-            [("robot", true), ("admin", is_allowed), ("orders", is_allowed), ("CN=metrics", is_allowed)]
-        {
+        for (user, is_accepted) in [
+            ("robot", true),
+            ("admin", is_allowed),
+            ("orders", is_allowed),
+            ("CN=metrics", is_allowed),
+            ("CN=orders", is_allowed),
+        ] {
             let token = company.token(user, json!({}));
             assert_eq!(is_admitted(&company.secured.sasl, &token), is_accepted, "{user}");
             for url in &urls {
@@ -229,7 +240,7 @@ fn every_http_route_takes_a_token_and_no_header_that_only_names_a_user() {
             assert_eq!(status(&format!("--oauth2-bearer {token}")), expected, "{request}");
             assert_eq!(status(&format!("-H X-Forwarded-Access-Token:{token}")), expected, "{request}");
         }
-        assert_eq!(status("-H X-Forwarded-User:orders -H X-Forwarded-Groups:shop"), 401, "{request}");
+        assert_eq!(status("-H X-Forwarded-User:billing -H X-Forwarded-Groups:shop"), 401, "{request}");
         if !request.ends_with("/metrics") {
             assert_eq!(status(&format!("--oauth2-bearer {member} -H Origin:https://other.example")), 403, "{request}");
         }

@@ -44,7 +44,7 @@ fn stored_keys_outlast_a_restart_during_an_outage_and_health_only_warns() {
     mock.serve(None);
     for _ in 0..2 {
         restart(&mut secured);
-        assert!(is_admitted(&secured.sasl, &issuer.token("RS256", "a", "orders", 600)));
+        assert!(is_admitted(&secured.sasl, &issuer.token("RS256", "a", "billing", 600)));
     }
     cli.run_until("cluster health --strict", |ran| ran.code == 0);
     for command in ["cluster health", "doctor"] {
@@ -64,7 +64,7 @@ fn stored_keys_outlast_a_restart_during_an_outage_and_health_only_warns() {
 #[test]
 fn a_withdrawn_key_does_not_return_from_the_disk() {
     let (issuer, mock) = (Issuer::new(), Mock::start());
-    let [a, b] = ["a", "b"].map(|id| issuer.token("RS256", id, "orders", 600));
+    let [a, b] = ["a", "b"].map(|id| issuer.token("RS256", id, "billing", 600));
     mock.serve(Some(issuer.jwks("a")));
     let files = Files::new();
     variables::store(files.cli.home(), &[("THALWEG_LOG".to_owned(), "info".to_owned())]);
@@ -106,7 +106,7 @@ fn a_listener_with_its_keys_in_a_file_removes_its_earlier_copy() {
 fn a_copy_that_is_too_old_damaged_or_for_another_url_is_not_used_and_other_logins_go_on() {
     let (issuer, mock) = (Issuer::new(), Mock::start());
     let mut secured = node(&mock.url);
-    let (cli, token) = (Cli::at(secured.node.addr()), issuer.token("RS256", "a", "orders", 600));
+    let (cli, token) = (Cli::at(secured.node.addr()), issuer.token("RS256", "a", "billing", 600));
     let copy = |url: &str, age_days: i64| {
         json!({"url": url, "downloaded_ms": now_ms() - age_days * 86_400_000, "jwks": issuer.jwks("a")}).to_string()
     };
@@ -135,7 +135,7 @@ fn a_restart_that_would_lose_the_keys_is_not_safe() {
     mock.serve(Some(issuer.jwks("a")));
     let settings = ["sasl.oauthbearer.jwks.stored.max.age.ms=0", "sasl.oauthbearer.jwks.endpoint.refresh.ms=2000"];
     let secured = node_with(Files::new(), &mock.url, &settings);
-    let token = issuer.token("RS256", "a", "orders", 600);
+    let token = issuer.token("RS256", "a", "billing", 600);
     assert!(is_admitted(&secured.sasl, &token) && !restart_would_lose_keys(&secured));
 
     mock.serve(None);
@@ -153,12 +153,12 @@ fn the_download_sends_the_present_token_of_its_file_and_names_a_dropped_key() {
     let setting = format!("sasl.oauthbearer.jwks.endpoint.token.location={file}");
     let secured = node_with(files, &mock.url, &[&setting]);
 
-    assert!(is_admitted(&secured.sasl, &issuer.token("RS256", "a", "orders", 600)));
+    assert!(is_admitted(&secured.sasl, &issuer.token("RS256", "a", "billing", 600)));
     let request = mock.last_request();
     assert!(request.contains("Bearer first-token\r\n") && request.contains("application/jwk-set+json"), "{request}");
 
     fs::write(&file, "second-token").unwrap();
-    assert!(!is_admitted(&secured.sasl, &issuer.token("RS256", "large", "orders", 600)));
+    assert!(!is_admitted(&secured.sasl, &issuer.token("RS256", "large", "billing", 600)));
     until("the new token", || mock.last_request().contains("Bearer second-token\r\n"));
     secured.until_logged(r#"not in the JWKS: key "large" is dropped: its crv "P-521""#);
     assert_eq!(secured.node.log().matches("a key of the JWKS cannot be used").count(), 1);

@@ -224,7 +224,7 @@ pub const PROPERTIES: &[Property] = &[
     number("replica.socket.timeout.ms", Int, "30000", 1, Broker, "a follower reconnects if its leader does not respond within this time plus replica.fetch.wait.max.ms"),
     other("sasl.enabled.mechanisms", List, "SCRAM-SHA-256,SCRAM-SHA-512", Broker, "the mechanisms of SASL listeners: any of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN and OAUTHBEARER"),
     other("sasl.jaas.config", Text, "", Broker, "a PlainLoginModule whose options user_NAME=PASSWORD are users of this node; never shown"),
-    other("sasl.oauthbearer.allow.reserved.names", Boolean, "false", Broker, "accept access tokens for admin, and for the other users of super.users and http.metrics.principals that have a password or a certificate's name"),
+    other("sasl.oauthbearer.allow.reserved.names", Boolean, "false", Broker, "accept access tokens for the super user admin, and for users that log in by password or certificate"),
     other("sasl.oauthbearer.allow.unverified.audience", Boolean, "false", Broker, "accept access tokens of any audience if sasl.oauthbearer.expected.audience is empty"),
     other("sasl.oauthbearer.allow.unverified.issuer", Boolean, "false", Broker, "accept access tokens of any issuer if sasl.oauthbearer.expected.issuer is empty"),
     number("sasl.oauthbearer.clock.skew.seconds", Int, "30", 0, Broker, "the tolerance for the exp and nbf claims of an access token"),

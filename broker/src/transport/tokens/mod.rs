@@ -32,7 +32,8 @@ use crate::metrics::Metrics;
 pub(crate) struct TokenValidator {
     pub listener: String,
     settings: OAuthSettings,
-    reserved: ReservedNames,
+    /// `None` if the operator allows them.
+    reserved: Option<ReservedNames>,
     stored: Option<StoredKeys>,
     loaded: watch::Sender<Loaded>,
     /// A token has named an unknown key.
@@ -59,7 +60,7 @@ impl TokenValidator {
     /// The keys are in a file that cannot be used.
     pub fn new(
         settings: OAuthSettings,
-        reserved: ReservedNames,
+        reserved: Option<ReservedNames>,
         listener: &str,
     ) -> Result<Arc<TokenValidator>, String> {
         let source = &settings.jwks;
@@ -125,7 +126,7 @@ impl TokenValidator {
         pool: &CryptoPool,
     ) -> io::Result<Result<(Grant, Groups), TokenRefusal>> {
         Ok(self.check(token, clock, pool).await?.and_then(|(grant, claimed)| {
-            if self.reserved.contains(&grant.user, image) {
+            if self.reserved.as_ref().is_some_and(|names| names.contains(&grant.user, image)) {
                 return Err(TokenRefusal::reserved_name(&grant.user));
             }
             let is_absent = claimed == Some(ClaimedGroups::Absent);

@@ -55,8 +55,8 @@ pub enum TokenError {
     #[error("the claim of sasl.oauthbearer.sub.claim.name must be one line of 1 to 255 bytes")]
     NoUser,
     #[error(
-        "the token's user is reserved for a privileged login by password or certificate; if the provider's user may have \
-         those rights, set sasl.oauthbearer.allow.reserved.names=true"
+        "the token's user is reserved for a login by password or certificate; if the provider's user may have \
+         its rights, set sasl.oauthbearer.allow.reserved.names=true"
     )]
     ReservedName,
 }
