@@ -1,4 +1,4 @@
-//! The Inspect documents on cluster links. The JSON only gains fields, and each has a default. The types promise nothing.
+//! The Inspect documents on cluster links. The JSON only gains fields, and each has a default.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -3,8 +3,6 @@
 use std::fmt;
 use std::ops::RangeInclusive;
 
-pub use crate::compat::ApiKey;
-
 macro_rules! apis {
     ($(
         $(#[$meta:meta])*

@@ -80,7 +80,7 @@ pub fn encode_with_records<T>(
     bytes_of: fn(&T) -> u32,
 ) -> Result<Vec<Part<T>>, EncodeError> {
     if !FetchResponseBody::VERSIONS.contains(&version) {
-        return Err(EncodeError::UnsupportedVersion { api: FetchResponseBody::KEY, version });
+        return Err(EncodeError::UnsupportedVersion { api: FetchResponseBody::API, version });
     }
     // All pieces between the holes are cut from one buffer, which rarely has to grow.
     let entries: usize = answer.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();

@@ -6,10 +6,6 @@ use thiserror::Error;
 
 use crate::api::Api;
 use crate::codec::{DecodeError, DecodeErrorKind, EncodeError, Message, Reader, put_uvarint};
-pub use crate::compat::{
-    RequestError, RequestHeader, decode_extended_request_header, decode_request_header, decode_response_header,
-    encode_response_header,
-};
 use crate::frame::{FrameError, finish_frame, start_frame};
 
 /// A request's API and version, and its sender.

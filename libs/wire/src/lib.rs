@@ -7,7 +7,6 @@
 pub mod codec;
 pub mod api;
 pub mod batch;
-mod compat;
 pub mod compression;
 pub mod error;
 pub mod fetch_response;
@@ -20,4 +19,3 @@ pub mod records;
 
 pub use api::Api;
 pub use codec::{DecodeError, DecodeErrorKind, EncodeError, Message, Reader, Request};
-pub use compat::{ApiKey, ExtendedApiKey, extended_api};

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::api::ApiKey;
+use crate::api::Api;
 
 /// Why bytes from a peer are not what the version asks for. Always the peer's fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -48,8 +48,8 @@ pub enum DecodeErrorKind {
 /// Why a value cannot be written. Always our own fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum EncodeError {
-    #[error("{} has no version {version} here", api.name())]
-    UnsupportedVersion { api: ApiKey, version: i16 },
+    #[error("{api} has no version {version} here")]
+    UnsupportedVersion { api: Api, version: i16 },
     #[error("{length} bytes or elements do not fit the field; a string has at most 32767 bytes")]
     TooLong { length: usize },
 }

@@ -210,8 +210,6 @@ macro_rules! message {
 
         impl $crate::codec::Message for $name {
             const API: $crate::Api = $crate::Api::$key;
-            const KEY: $crate::ApiKey = $crate::Api::$key.released_key();
-            const EXTENDED_KEY: Option<$crate::ExtendedApiKey> = $crate::Api::$key.extended_key();
             const VERSIONS: std::ops::RangeInclusive<i16> = $versions;
             const FLEXIBLE_FROM: i16 = $flexible;
         }

@@ -29,16 +29,11 @@ use std::ops::RangeInclusive;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::{Api, ApiKey, ExtendedApiKey};
+use crate::Api;
 
 /// A request or response body: what follows the header in a frame.
 pub trait Message: Structure {
-    /// The message's API. The default serves implementations outside this crate.
-    const API: Api = Api::of_released(Self::KEY, Self::EXTENDED_KEY);
-    /// For a message with an [`Message::EXTENDED_KEY`], that key's carrier.
-    const KEY: ApiKey;
-    /// The message's own key, if [`ApiKey`] does not have it.
-    const EXTENDED_KEY: Option<ExtendedApiKey> = None;
+    const API: Api;
     /// Versions that can be read and written here.
     const VERSIONS: RangeInclusive<i16>;
     /// First version with compact lengths and tagged fields; `i16::MAX` for none.
@@ -70,7 +65,7 @@ pub trait Message: Structure {
     /// Our fault: the version is not known, or a string or array is too long for it.
     fn encode(&self, out: &mut BytesMut, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(&version) {
-            return Err(EncodeError::UnsupportedVersion { api: Self::KEY, version });
+            return Err(EncodeError::UnsupportedVersion { api: Self::API, version });
         }
         self.write_structure(out, Self::context(version))
     }

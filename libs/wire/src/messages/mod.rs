@@ -72,7 +72,6 @@ use bytes::{Bytes, BytesMut};
 
 use crate::api::Api;
 use crate::codec::{DecodeError, EncodeError, FieldSpec, Message, Request, Structure};
-pub use crate::compat::{MessageInfo, all, extended};
 
 /// One message as data: for tests, fuzzers and dumps that go over all of them.
 #[derive(Clone, Copy)]
