@@ -31,6 +31,11 @@ pub const LEVELS: RangeInclusive<u32> = 1..=17;
 /// The highest level of the previous release. A cluster below it serves no client until it has raised itself to it.
 pub const SERVING_LEVEL_MIN: u32 = 16;
 
+/// Ends the message of a node that meets one of another version below that level.
+pub const UPGRADE_WAYS: &str = "and the cluster is below feature level 16, where the two cannot run together. Either stop \
+    all nodes, and then start them all with the newer version. Or, to upgrade without an outage, first bring every node to \
+    release 0.7.0 and run `thalweg cluster upgrade finalize` (docs/operate/upgrading.md)";
+
 /// The level of the defaults of release 0.8.0 that all nodes must agree on.
 pub const LEVEL_OF_SAFE_DEFAULTS: u32 = 17;
 

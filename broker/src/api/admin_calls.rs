@@ -107,7 +107,7 @@ pub async fn operate(services: &Services, request: v1::OperateRequest) -> Result
 /// As [`alter_configs`]; the level is below the current one, or some node does not support it (95); the coordinators'
 /// release lacks the call (35).
 pub async fn raise_level(services: &Services, level: u32, validate_only: bool) -> Result<(), Refusal> {
-    let request = v1::RaiseLevelRequest { level, validate_only };
+    let request = v1::RaiseLevelRequest { level, validate_only, without_brokers: Vec::new() };
     let send = |mut admin: Admin, request| async move { admin.raise_level(request).await };
     let response = call(services, request, send).await?;
     refused(response.error.as_ref())?;

@@ -189,6 +189,7 @@ pub fn access(properties: &Properties, listeners: &[ListenerConfig]) -> BrokerAc
         requires_login: listeners.iter().all(|listener| authenticates(properties, &listener.name)),
         is_private: properties.is_private,
         lacks_node_choice: !properties.is_private && lacks_node_choice(properties, listeners),
+        opens_without_acls: authorizer::is_enabled(properties) && properties.read(keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND),
     }
 }
 

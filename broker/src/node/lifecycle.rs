@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use thalweg_model::{Backoff, BrokerEpoch, NodeId};
 use thalweg_proto::dismissal::Dismissal;
-use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
+use thalweg_proto::{SERVING_LEVEL_MIN, UPGRADE_WAYS, v1};
 use thalweg_storage::Registration;
 use thalweg_world::disk::Disk;
 use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
@@ -315,16 +315,16 @@ pub fn open_dirs(
     Ok(LogDirs::open(disk, &config.log_dirs, identity, new_ids, reserve)?)
 }
 
-/// Checks that this binary supports the cluster's feature level (REPLICATION R4).
+/// Checks that this binary serves at the cluster's feature level (REPLICATION R4). Only an older coordinator admits a broker below it.
 fn check_level(level: u32) -> Result<(), CoordinatorError> {
-    let ours = v1::Levels::ours();
-    if level <= ours.max {
-        return Ok(());
-    }
-    let reason = format!(
-        "the cluster is at level {level} of thalweg.version, this broker knows levels up to {}; start the newer version",
-        ours.max
-    );
+    let max = v1::Levels::ours().max;
+    let reason = match level {
+        1..SERVING_LEVEL_MIN => format!("the leading coordinator runs an older version, {UPGRADE_WAYS}"),
+        _ if level > max => format!(
+            "the cluster is at level {level} of thalweg.version, this broker knows levels up to {max}; start the newer version"
+        ),
+        _ => return Ok(()),
+    };
     Err(CoordinatorError::Foreign { reason })
 }
 

@@ -12,14 +12,12 @@ use thalweg_proto::v1::{
 };
 use thalweg_world::disk::Disk;
 use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
-use tonic::{Code, Response};
 use tracing::warn;
 
 use super::catalog;
 use crate::api::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::rpc::in_time;
-use crate::machine::api::authorizer::Authorizer;
 use crate::partition::disk::log_dirs::FoundLog;
 
 /// Returns once the broker may register, with the logs that it keeps. Without a recovery this costs one small request.
@@ -31,7 +29,7 @@ pub(super) async fn send_if_needed(
 ) -> Vec<FoundLog> {
     let mut broker = registration.clone();
     broker.log_dirs.iter_mut().for_each(|dir| dir.replicas.clear());
-    let is_safe_without_acls = !Authorizer::new(&services.config.properties).opens_without_acls();
+    let is_safe_without_acls = !services.config.access().opens_without_acls;
     let report = |found: &[FoundLog]| {
         Some(LogReport { broker: Some(broker.clone()), topics: describe(found), is_safe_without_acls })
     };
@@ -77,15 +75,7 @@ async fn send(services: &Services, request: &ReportLogsRequest) -> Result<Report
     let timeout = if request.complete { REPORT_TIMEOUT } else { PROBE_TIMEOUT };
     let call = services.coordinators.call(PROBE_TIMEOUT, |channel| {
         let request = with_access(request.clone(), Some(services.config.access()));
-        async move {
-            match in_time(timeout, RecoveryClient::new(channel).report_logs(request)).await {
-                // An earlier version cannot run on recovered registries.
-                Err(status) if status.code() == Code::Unimplemented => {
-                    Ok(Response::new(ReportLogsResponse { done: true, ..ReportLogsResponse::default() }))
-                }
-                response => response,
-            }
-        }
+        async move { in_time(timeout, RecoveryClient::new(channel).report_logs(request)).await }
     });
     call.await
 }

@@ -30,6 +30,11 @@ impl AccessReports {
         self.0.insert(broker, report);
     }
 
+    /// The report that came with the broker's present registration, or after it.
+    pub(super) fn of_registration(&self, broker: &BrokerRecord) -> Option<&AccessReport> {
+        self.report(broker).filter(|last| last.epoch == broker.epoch)
+    }
+
     /// Judges a broker with empty log directories.
     ///
     /// # Errors
@@ -115,8 +120,13 @@ mod tests {
 
     use super::*;
 
-    const OPEN: BrokerAccess =
-        BrokerAccess { has_authorizer: None, requires_login: false, is_private: false, lacks_node_choice: false };
+    const OPEN: BrokerAccess = BrokerAccess {
+        has_authorizer: None,
+        requires_login: false,
+        is_private: false,
+        lacks_node_choice: false,
+        opens_without_acls: false,
+    };
     const ACLS: BrokerAccess = BrokerAccess { has_authorizer: Some(true), ..OPEN };
     const LOGIN: BrokerAccess = BrokerAccess { requires_login: true, ..OPEN };
 

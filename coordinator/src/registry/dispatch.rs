@@ -33,6 +33,7 @@ fn dispatch(state: &State, context: &Context, kind: &Kind, protection: Protectio
     match kind {
         Kind::InitCluster(command) => features::init_cluster(state, command),
         Kind::RaiseLevel(command) => features::raise_level(state, context, command),
+        Kind::ForceLevel(command) => features::force_level(state, context, command),
         Kind::AlterSecurity(request) => state.security.decide(request),
         Kind::CreateToken(command) => tokens::create_token(state, context, command),
         Kind::RevokeToken(command) => tokens::revoke_token(state, command),

@@ -52,6 +52,7 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
         | Kind::DeleteGroup(_)
         | Kind::DeleteOffsets(_)
         | Kind::ExpireOffsets(_)
+        | Kind::ForceLevel(_)
         | Kind::RaiseLevel(_) => 1,
         Kind::AlterReassignments(_)
         | Kind::StartPlan(_)
@@ -147,12 +148,23 @@ pub fn founding_at(random: [u8; 16], level: u32) -> Kind {
 
 /// Raises the level, if every registered broker supports it (REPLICATION R4). The caller has checked the coordinators.
 ///
-/// From level 4 on, a broker's registration lists its levels. Below that, the command carries the levels from the
-/// broker's heartbeats. Both belong to one broker epoch, so a broker that has since restarted with an earlier release
-/// is detected here.
+/// From level 4 on, a broker's registration lists its levels. Below that, and after a recovery, the command carries them. Both
+/// belong to one broker epoch, so a broker that has since restarted with an earlier release is detected here.
 pub(crate) fn raise_level(state: &State, context: &Context, command: &RaiseLevel) -> (Outcome, Vec<Record>) {
+    let mut reasons = state.brokers().filter_map(|(id, broker)| {
+        let heard = command.brokers.iter().find(|one| one.broker_id == id.0 && one.broker_epoch == broker.epoch);
+        let levels = broker.levels.or_else(|| heard.and_then(|heard| heard.levels));
+        incapable(id, broker, levels, command.level)
+    });
+    match reasons.next().filter(|_| command.level > state.feature_level(VERSION)) {
+        Some(reason) => refuse(reason),
+        None => force_level(state, context, command),
+    }
+}
+
+/// Raises the level, whatever the brokers support.
+pub(crate) fn force_level(state: &State, context: &Context, command: &RaiseLevel) -> (Outcome, Vec<Record>) {
     let (level, now) = (command.level, state.feature_level(VERSION));
-    let refuse = |message: String| (Outcome::Refused(error(ErrorCode::InvalidUpdateVersion, message)), Vec::new());
     if level == now {
         return (Outcome::Done, Vec::new());
     }
@@ -160,13 +172,6 @@ pub(crate) fn raise_level(state: &State, context: &Context, command: &RaiseLevel
         return refuse(format!(
             "thalweg.version is at level {now}, and a level is never lowered: what came with it may be stored already"
         ));
-    }
-    for (id, broker) in state.brokers() {
-        let heard = command.brokers.iter().find(|one| one.broker_id == id.0 && one.broker_epoch == broker.epoch);
-        let levels = broker.levels.or_else(|| heard.and_then(|heard| heard.levels));
-        if let Some(reason) = incapable(id, broker, levels, level) {
-            return refuse(reason);
-        }
     }
     let feature = FeatureRecord { name: VERSION.to_owned(), level };
     let mut records = vec![Record { kind: Some(record::Kind::Feature(feature)) }];
@@ -182,6 +187,10 @@ pub(crate) fn raise_level(state: &State, context: &Context, command: &RaiseLevel
         records.extend(super::safe_defaults::records(state, context, command.files.as_ref()));
     }
     (Outcome::Done, records)
+}
+
+fn refuse(message: String) -> (Outcome, Vec<Record>) {
+    (Outcome::Refused(error(ErrorCode::InvalidUpdateVersion, message)), Vec::new())
 }
 
 fn incapable(id: NodeId, broker: &BrokerRecord, levels: Option<Levels>, level: u32) -> Option<String> {

@@ -98,6 +98,7 @@ fn check_sizes(kind: &Kind) -> Checked {
         // These store nothing whose length a caller chooses, or the registry bounds it.
         | Kind::InitCluster(_)
         | Kind::VerifyHash(_)
+        | Kind::ForceLevel(_)
         | Kind::RaiseLevel(_)
         | Kind::FenceBroker(_)
         | Kind::UnfenceBroker(_)

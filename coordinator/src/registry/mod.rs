@@ -27,6 +27,7 @@ pub mod leaders;
 pub(crate) mod limits;
 pub(crate) mod links;
 pub mod marks;
+pub mod migration;
 pub mod min_isr;
 pub mod offline;
 pub mod offsets;

@@ -13,7 +13,7 @@ use std::ops::Range;
 use thalweg_model::{ErrorCode, MonoTime, NodeId};
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
-    BeginShutdown, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRecord, FenceBroker, Levels, MarkSynced,
+    BeginShutdown, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRecord, FenceBroker, MarkSynced,
     RegisterBroker, RegisterBrokerRequest, RegisterBrokerResponse, ReportResources, ReportUnreachableRequest,
     ReportUnreachableResponse, TakeOffline, UnfenceBroker,
 };
@@ -51,8 +51,6 @@ struct BrokerSession {
     /// The time of the last heartbeat, or of the start of the session.
     heard_at: MonoTime,
     hearing: Hearing,
-    /// The feature levels in its heartbeats. `None` before the first one, and for releases that report none.
-    levels: Option<Levels>,
     reach: ReachReport,
 }
 
@@ -77,7 +75,6 @@ impl BrokerSession {
             is_settling: false,
             heard_at,
             hearing: Hearing::Open,
-            levels: None,
             reach: ReachReport::default(),
         }
     }
@@ -103,11 +100,6 @@ impl BrokerSessions {
     /// For each broker, from its last heartbeat to the end of its lease.
     pub fn leases(&self) -> impl Iterator<Item = (NodeId, Range<MonoTime>)> {
         self.0.iter().map(|(id, session)| (*id, session.heard_at..session.deadline))
-    }
-
-    /// The feature levels that the broker's current incarnation supports, if it has reported them.
-    pub fn levels(&self, id: NodeId) -> Option<Levels> {
-        self.0.get(&id)?.levels
     }
 
     pub fn reach(&self, id: NodeId) -> Option<&ReachReport> {
@@ -222,7 +214,6 @@ impl Session {
         session.deadline = now.plus_ms(lease);
         session.heard_at = now;
         session.hearing = Hearing::Open;
-        session.levels = request.levels;
         if request.want_shutdown {
             session.has_uncopied_records = request.has_uncopied_records;
         }
@@ -245,10 +236,11 @@ impl Session {
             let index = request.metadata_index;
             self.propose(Purpose::Unwatched, Kind::MarkSynced(MarkSynced { broker_id, broker_epoch, index }), out);
         }
-        // Coordinators of earlier releases would store another record.
+        // Coordinators of release 0.7.0 would store another record.
         let access = request.access.map(|all| thalweg_proto::v1::BrokerAccess {
             is_private: false,
             lacks_node_choice: false,
+            opens_without_acls: false,
             ..all
         });
         let (resources, stalled_replicas) = (request.resources, request.stalled_replicas.clone());

@@ -150,7 +150,6 @@ impl Session {
             Purpose::PlanMoves => self.plan_moves_settled(outcome),
             Purpose::PlanEnd => self.plan_ended(),
             Purpose::RaiseLevel { ticket, level } => {
-                self.settle_common(machine, out);
                 self.level_raised(machine, ticket, level, outcome, feed_index, out);
             }
             Purpose::Transaction { transactional_id, call } => {

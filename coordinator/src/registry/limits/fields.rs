@@ -75,6 +75,7 @@ pub(super) fn longest(kind: &Kind) -> usize {
         | Kind::ChangeLimit(_)
         | Kind::MarkLimit(_)
         | Kind::UnregisterBroker(_)
+        | Kind::ForceLevel(_)
         | Kind::RaiseLevel(_)
         | Kind::CreateToken(_)
         | Kind::RevokeToken(_)

@@ -106,18 +106,6 @@ pub(super) fn enter_own_range(state: &State, link_id: [u8; 16]) -> Option<record
     Some(record::Kind::SchemaHead(SchemaHead { position: Some(position), last_id }))
 }
 
-/// Leaves out what earlier releases would not store. The answer to an import then shows another GUID.
-pub(crate) fn fit_level(state: &State, change: &mut SchemaChange) {
-    if state.feature_level(features::VERSION) < LEVEL_OF_LINKED_SCHEMAS {
-        change.last_id = None;
-        for entry in &mut change.entries {
-            if let Some(Kind::Schema(schema)) = &mut entry.kind {
-                schema.guid.clear();
-            }
-        }
-    }
-}
-
 pub(super) fn recovered_head(source: &State, recovery: &RecoveryRecord) -> Option<record::Kind> {
     let skipped = skipped_ids(source.recovery().map_or(0, |last| last.epoch_floor), recovery);
     let position = Some(SchemaPosition { revision: recovery.index, nonce: 0 });

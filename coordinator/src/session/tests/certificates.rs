@@ -92,7 +92,12 @@ fn security_settings_are_stored_from_level_14_and_proposed_once() {
     for (level, expected) in [(13, (None, 0)), (14, (access, 1))] {
         let mut leader = cluster(level);
         let (broker_epoch, before) = (leader.machine.state().broker(NodeId(1)).unwrap().epoch, leader.proposals);
-        let access = access.map(|stored| BrokerAccess { is_private: true, lacks_node_choice: true, ..stored });
+        let access = access.map(|stored| BrokerAccess {
+            is_private: true,
+            lacks_node_choice: true,
+            opens_without_acls: true,
+            ..stored
+        });
         let heartbeat = BrokerHeartbeatRequest { broker_id: 1, broker_epoch, access, ..Default::default() };
         leader.call(Call::BrokerHeartbeat(heartbeat.clone()));
         leader.call(Call::BrokerHeartbeat(heartbeat));

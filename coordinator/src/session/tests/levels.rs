@@ -2,7 +2,7 @@
 
 use super::*;
 
-const EARLIER: Levels = Levels { min: 1, max: 3 };
+const EARLIER: Levels = Levels { min: 1, max: 16 };
 
 impl Leader {
     /// A cluster at an earlier level, as one that was founded by an earlier version.
@@ -57,68 +57,39 @@ impl Leader {
 
 #[test]
 fn a_level_waits_for_every_registered_broker_and_says_for_which() {
-    let mut leader = Leader::at_level(3);
-    leader.broker(1, 1, Some(Levels::ours()));
-    leader.broker(2, 1, None);
-    let (code, message) = leader.raise(4, false);
-    assert!(code == 95 && message.contains("broker 2 (version 0) has not said"), "{message}");
+    let mut leader = Leader::at_level(16);
+    leader.broker_with_file(1, 1, &[]);
+    leader.broker(2, 1, Some(EARLIER));
+    let (code, message) = leader.raise(17, false);
+    assert!(code == 95 && message.contains("broker 2 (version 0) can do levels 1 to 16"), "{message}");
     assert!(message.contains("broker remove 2"), "{message}");
-    leader.broker(2, 2, Some(EARLIER));
-    assert!(leader.raise(4, false).1.contains("broker 2 (version 0) can do levels 1 to 3"));
-    leader.broker(2, 3, Some(Levels::ours()));
-    assert_eq!((leader.raise(4, true).0, leader.level()), (0, 3), "only looked at");
-    assert!(
-        leader.machine.state().brokers().all(|(_, broker)| broker.levels.is_none()),
-        "records of level 3 are as ever"
-    );
-    assert_eq!((leader.raise(4, false).0, leader.level()), (0, 4));
-    assert_eq!(leader.raise(4, false).0, 0, "again");
-    assert!(leader.raise(3, false).1.contains("never lowered"));
+    leader.broker_with_file(2, 2, &[]);
+    assert_eq!((leader.raise(17, true).0, leader.level()), (0, 16), "only looked at");
+    assert_eq!((leader.raise(17, false).0, leader.level()), (0, 17));
+    assert_eq!(leader.raise(17, false).0, 0, "again");
+    assert!(leader.raise(16, false).1.contains("never lowered"));
 }
 
-/// Goal: what brokers used to read from their own files goes on, once the level makes it the cluster's. Method: raise it.
+/// Method: the old version comes back between the leader's check and the command.
 #[test]
-fn a_level_brings_the_common_values_that_came_with_it() {
-    let mut leader = Leader::at_level(thalweg_proto::LEVEL_OF_ONE_DURABILITY - 1);
-    let set = |leader: &Leader| {
-        let set = leader.machine.state().config(config_record::Resource::Broker, "");
-        set.and_then(|set| set.get("log.durability")).cloned()
-    };
-    leader.broker(1, 1, Some(Levels::ours()));
-    assert_eq!(
-        (leader.raise(thalweg_proto::LEVEL_OF_ONE_DURABILITY, false).0, set(&leader)),
-        (0, Some("flushed".into()))
-    );
-}
-
-/// Goal: the levels that a broker reported count only for that broker epoch. Method: the old version comes back between
-/// the leader's check and the command; and a new leader has heard from no broker.
-#[test]
-fn levels_reported_in_another_broker_epoch_do_not_count() {
-    let mut leader = Leader::at_level(3);
-    leader.broker(1, 1, Some(Levels::ours()));
+fn the_levels_of_another_broker_epoch_do_not_count() {
+    let mut leader = Leader::at_level(16);
+    leader.broker_with_file(1, 1, &[]);
     leader.hold = true;
-    let ticket = leader.call(Call::RaiseLevel { level: 4, validate_only: false, has_coordinator_min_isr_1: false });
+    let ticket = leader.call(Call::RaiseLevel { level: 17, validate_only: false, has_coordinator_min_isr_1: false });
     let raise = std::mem::take(&mut leader.held);
     leader.hold = false;
-    leader.broker(1, 2, None);
+    leader.broker(1, 2, Some(EARLIER));
     leader.held = raise;
     leader.release();
     let Reply::RaiseLevel(answer) = leader.reply(ticket) else { panic!() };
-    assert_eq!((answer.error.unwrap().code, leader.level()), (95, 3));
-
-    let beat = leader.broker(1, 3, Some(Levels::ours()));
-    leader.fail_over();
-    assert_eq!(leader.raise(4, false).0, 95);
-    let ticket = leader.call(Call::BrokerHeartbeat(beat));
-    leader.reply(ticket);
-    assert_eq!((leader.raise(4, false).0, leader.level()), (0, 4));
+    assert_eq!((answer.error.unwrap().code, leader.level()), (95, 16));
 }
 
 #[test]
 fn a_broker_that_lacks_the_level_is_refused_with_advice_to_upgrade() {
-    let mut leader = Leader::at_level(4);
-    for (incarnation, levels) in [(1, None), (2, Some(EARLIER)), (3, Some(Levels { min: 5, max: 6 }))] {
+    let mut leader = Leader::at_level(17);
+    for (incarnation, levels) in [(1, None), (2, Some(EARLIER)), (3, Some(Levels { min: 18, max: 19 }))] {
         let request = RegisterBrokerRequest {
             broker_id: 1,
             incarnation,
@@ -131,7 +102,7 @@ fn a_broker_that_lacks_the_level_is_refused_with_advice_to_upgrade() {
         let Reply::RegisterBroker(answer) = leader.reply(ticket) else { panic!() };
         let error = answer.error.unwrap();
         let way_out =
-            if levels.is_some_and(|levels| levels.min > 4) { "a version in between" } else { "newer version" };
+            if levels.is_some_and(|levels| levels.min > 17) { "a version in between" } else { "newer version" };
         assert!(error.code == 119 && error.message.contains(way_out), "{}", error.message);
     }
     assert_eq!(leader.machine.state().brokers().count(), 0);

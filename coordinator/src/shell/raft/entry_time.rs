@@ -57,6 +57,7 @@ impl EntryTime {
             | Kind::MarkBroker(_)
             | Kind::MarkSlow(_)
             | Kind::UnregisterBroker(_)
+            | Kind::ForceLevel(_)
             | Kind::RaiseLevel(_)
             | Kind::RevokeToken(_)
             | Kind::OfferCoordinator(_)

@@ -73,7 +73,7 @@ pub fn problems(status: &LinkStatus, commands: &Commands) -> Vec<Problem> {
     let open = open_items(status);
     if let Some(first) = open.first() {
         let remedy = format!("{} lists them; remove the causes, or a promotion needs --force", line("status", ""));
-        // An upgrade must not fail a link that was healthy: nothing is stored before `finalize`, and unread items need new access.
+        // Unread items only warn: they need access that older links were set up without.
         let serious = status.stored_missing.iter().find(|one| is_open(status, &one.topic) && !one.warning.is_unread());
         let example = warning_line(serious.map_or(*first, |one| &one.warning));
         add(serious.is_some(), format!("lacks {} item(s), such as {example}", open.len()), remedy);
@@ -122,19 +122,6 @@ pub fn problems(status: &LinkStatus, commands: &Commands) -> Vec<Problem> {
     found
 }
 
-/// Lines that name the items which only warn below level 13, and fail the health check from then on.
-pub fn finalize_notice(status: &LinkStatus) -> Vec<String> {
-    let mut items = open_items(status);
-    items.retain(|item| !item.is_unread());
-    let (name, count) = (&status.link.name, items.len());
-    let head = format!(
-        "link {name} lacks {count} item(s), and any that remain after finalizing fail the health check; \
-         `thalweg link status {name}` lists all"
-    );
-    let listed = items.into_iter().take(NOTICED_MAX).map(|item| format!("  {}", warning_line(item)));
-    (count > 0).then_some(head).into_iter().chain(listed).collect()
-}
-
 /// What the topics lack that are not promoted. An item that names its subject says most, so those come first.
 fn open_items(status: &LinkStatus) -> Vec<&LinkWarning> {
     let mut items = if status.is_finished() { Vec::new() } else { status.missing(&|topic| is_open(status, topic)) };
@@ -146,5 +133,4 @@ fn is_open(status: &LinkStatus, topic: &str) -> bool {
     status.topic(topic).is_none_or(TopicStatus::is_copied)
 }
 
-const NOTICED_MAX: usize = 10;
 const BEHIND_MS: i64 = 60_000;

@@ -18,7 +18,7 @@ use thalweg_node::config::{self, NodeConfig, Overrides, Role};
 use thalweg_node::data_dir::coordinator::CoordinatorDir;
 use thalweg_node::recovery::rebuild;
 use thalweg_node::{data_dir, identity};
-use thalweg_proto::LEVEL_OF_RECOVERY;
+use thalweg_proto::SERVING_LEVEL_MIN;
 use thalweg_world::disk::RealDisk;
 
 use super::confirm::Confirm;
@@ -123,7 +123,7 @@ impl Target {
         note(&format!("Coordinator {id} in {dir} becomes the only voter, with {}.", summary(registries)));
         note("The other coordinators set their stores aside and are rebuilt from this one.\n\nWhat may be lost\n");
         registries.consequences().iter().for_each(|line| note(line));
-        let raises_level = state.feature_level(VERSION) < LEVEL_OF_RECOVERY;
+        let raises_level = (1..SERVING_LEVEL_MIN).contains(&state.feature_level(VERSION));
         if raises_level || !self.without_brokers.is_empty() {
             note("Also lost:");
         }
@@ -147,7 +147,9 @@ impl Target {
             }
         }
         if raises_level {
-            note(&format!("  - the way back to an earlier release: thalweg.version is raised to {LEVEL_OF_RECOVERY}"));
+            note(&format!(
+                "  - the way back to a release before 0.7.0: thalweg.version is raised to {SERVING_LEVEL_MIN}"
+            ));
         }
         let awaited = state.brokers().map(|(id, _)| id.0).filter(|id| !self.without_brokers.contains(id));
         note(&format!(

@@ -102,7 +102,7 @@ impl Surveyed {
 }
 
 /// This node's cluster, according to the files outside the coordinator's store.
-fn known_cluster(config: &NodeConfig) -> Option<String> {
+pub(crate) fn known_cluster(config: &NodeConfig) -> Option<String> {
     let of_broker = || thalweg_broker::stored_identity(&RealDisk, &crate::node::config::log_dirs(config)).ok()?;
     config.joined.clone().or_else(|| Some(of_broker()?.cluster_id))
 }

@@ -5,6 +5,7 @@ mod broker_id;
 mod first_topics;
 pub mod first_user;
 mod node_choice;
+mod older_peers;
 mod rejoin;
 mod removal;
 mod roles;
@@ -172,6 +173,7 @@ async fn prepare(
         rejoin::resume(config).await?;
         joining::join(config, &arguments).await?;
         shortage::load_identity(config).await?;
+        older_peers::check(config).await?;
         node_choice::check_new_cluster(config).await?;
         if config.has_role(Role::Coordinator) {
             let store = shortage::open_store(config, shutdown.token()).await?;

@@ -314,7 +314,11 @@ impl Admin for Services {
         &self,
         mut request: Request<RaiseLevelRequest>,
     ) -> Result<Response<RaiseLevelResponse>, Status> {
-        let RaiseLevelRequest { level, validate_only } = *request.get_ref();
+        let RaiseLevelRequest { level, validate_only, .. } = *request.get_ref();
+        if self.must_migrate().await? {
+            let audit = self.audit(&request, "RaiseLevel");
+            return audit.with_result(self.migrate_on_request(request.into_inner())).await;
+        }
         let described = self.describe_levels(Request::new(DescribeLevelsRequest {})).await?.into_inner();
         let level = if level == 0 { highest(&described) } else { level };
         request.get_mut().level = level;

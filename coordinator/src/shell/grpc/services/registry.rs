@@ -11,9 +11,9 @@ use thalweg_proto::stamp::write_fencing_index;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::registry_server::Registry;
 use thalweg_proto::v1::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterIsrRequest, AlterIsrResponse, BrokerHeartbeatRequest,
-    BrokerHeartbeatResponse, FeedItem, FeedRequest, RegisterBrokerRequest, RegisterBrokerResponse,
-    ReportUnreachableRequest, ReportUnreachableResponse,
+    AllocateProducerIds, AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterIsrRequest, AlterIsrResponse,
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, FeedItem, FeedRequest, RegisterBrokerRequest,
+    RegisterBrokerResponse, ReportUnreachableRequest, ReportUnreachableResponse,
 };
 use tonic::{Request, Response, Status};
 
@@ -46,9 +46,12 @@ impl Registry for Services {
             Some(access) => self.node_choice_error(access),
             None => None,
         };
-        if error.is_some() {
-            let answer = RegisterBrokerResponse { error, broker_id: -1, broker_epoch: -1, ..Default::default() };
-            return Ok(Response::new(answer));
+        let refuse = |error| {
+            let error = Some(error);
+            Response::new(RegisterBrokerResponse { error, broker_id: -1, broker_epoch: -1, ..Default::default() })
+        };
+        if let Some(error) = self.older_broker_error(request.get_ref()).await?.or(error) {
+            return Ok(refuse(error));
         }
 
         let connection = request.extensions().get::<Connection>().cloned();
@@ -58,6 +61,10 @@ impl Registry for Services {
                 self.connections.heard(registered, connection.as_ref().filter(|_| answer.broker_id >= 0));
                 if answer.broker_id >= 0 {
                     self.access_reports().record(registered.id, AccessReport { epoch: registered.epoch, access });
+                    // The registration stays, and the broker repeats it until it may serve.
+                    if let Some(error) = self.migrate(&[]).await? {
+                        return Ok(refuse(error));
+                    }
                 }
                 Ok(Response::new(answer))
             }
@@ -70,6 +77,7 @@ impl Registry for Services {
         request: Request<BrokerHeartbeatRequest>,
     ) -> Result<Response<BrokerHeartbeatResponse>, Status> {
         require_broker(&request, request.get_ref().broker_id)?;
+        self.fail_beside_older_broker(request.get_ref()).await?;
         let connection = request.extensions().get::<Connection>().cloned();
         let registered = Life { id: NodeId(request.get_ref().broker_id), epoch: request.get_ref().broker_epoch };
         let access = request.get_ref().access;
@@ -135,7 +143,12 @@ impl Registry for Services {
         request: Request<AllocateProducerIdsRequest>,
     ) -> Result<Response<AllocateProducerIdsResponse>, Status> {
         require_broker(&request, request.get_ref().broker_id)?;
-        self.producer_id_block(request.into_inner()).await.map(Response::new)
+        let AllocateProducerIdsRequest { broker_id, broker_epoch } = request.into_inner();
+        let command = AllocateProducerIds { broker_id, broker_epoch, count: self.settings.producer_id_block };
+        Ok(Response::new(match self.propose(Kind::AllocateProducerIds(command)).await?.outcome {
+            Outcome::ProducerIds(answer) => answer,
+            other => AllocateProducerIdsResponse { error: Some(refusal(other)), first: -1, count: 0 },
+        }))
     }
 
     async fn report_unreachable(

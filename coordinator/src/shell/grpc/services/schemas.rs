@@ -37,10 +37,13 @@ impl Schemas for Services {
     }
 
     async fn change(&self, request: Request<SchemaChange>) -> Result<Response<SchemaChangeResult>, Status> {
-        let mut change = request.into_inner();
+        let change = request.into_inner();
         let (after, is_large) = (schemas::position_after(&change), change.entries.len() > QUICK_ENTRIES_MAX);
         self.barrier().await?;
-        schemas::fit_level(self.shared.machine().state(), &mut change);
+        // A node without a broker serves the registry too.
+        if self.must_migrate().await? {
+            return Err(Status::unavailable("the cluster has older data, and waits for its brokers"));
+        }
         let checked = blocking_if(is_large, || {
             limits::schemas::check(&change)?;
             limits::schemas::check_room(self.shared.view().state(), &change)

@@ -1,7 +1,6 @@
 //! `thalweg cluster upgrade`: the cluster's feature level.
 
 mod finalize;
-mod links;
 mod status;
 
 use clap::Subcommand;

@@ -3,9 +3,10 @@
 use clap::Args;
 use serde_json::json;
 use thalweg_admin::failure::Failure;
+use thalweg_proto::SERVING_LEVEL_MIN;
 use thalweg_proto::v1::{DescribeLevelsResponse, NodeLevels};
 
-use super::{describe, leader_max, links};
+use super::{describe, leader_max};
 use crate::shared::connection::coordinators::Connect;
 use crate::shared::output::{Output, Table, print_line, print_value};
 use crate::shared::suggest;
@@ -32,9 +33,7 @@ impl Status {
         }
         table.print()?;
         print_line("")?;
-        print_line(&suggest::complete(&summary(&known)))?;
-        links::warn(&self.connect, known.level..=leader_max(&known)).await;
-        Ok(())
+        print_line(&suggest::complete(&summary(&known)))
     }
 }
 
@@ -45,6 +44,12 @@ fn summary(known: &DescribeLevelsResponse) -> String {
         known.nodes.iter().filter(|node| !node.levels.is_some_and(|levels| levels.contains(most))).map(name).collect();
     if most <= level {
         return format!("The cluster is at level {level}, the highest that its leading coordinator supports.");
+    }
+    if level < SERVING_LEVEL_MIN && most > SERVING_LEVEL_MIN {
+        return format!(
+            "The cluster is at level {level}, and serves no client yet; `thalweg cluster upgrade finalize --dry-run` says \
+             what it waits for."
+        );
     }
     if behind.is_empty() {
         return format!(
