@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use thalweg_model::MonoTime;
-use thalweg_proto::LEVEL_OF_ASSIGNMENT;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{ExpireOffsets, ExpireUnsubscribed, GroupRecord};
 
@@ -11,7 +10,6 @@ use super::events::Effect;
 use super::walk::{PAUSE_MS, Walk};
 use super::{Purpose, Session};
 use crate::registry::consumers::PROTOCOL_TYPE;
-use crate::registry::features;
 use crate::registry::state::State;
 use crate::settings::CoordinatorSettings;
 
@@ -50,13 +48,11 @@ impl Session {
             GROUP_ROWS + stored.members.len() + offset_count
         };
         let groups = self.expiry.groups.slice(|from| state.groups_from(from), row_count);
-        if state.feature_level(features::VERSION) >= LEVEL_OF_ASSIGNMENT {
-            for (id, _) in &groups {
-                self.refresh_consumers(now, state, id);
-                self.streams.refresh(now, state, id);
-                if let Some(command) = self.unsubscribed(state, id) {
-                    self.propose(Purpose::Unwatched, Kind::ExpireUnsubscribed(command), out);
-                }
+        for (id, _) in &groups {
+            self.refresh_consumers(now, state, id);
+            self.streams.refresh(now, state, id);
+            if let Some(command) = self.unsubscribed(state, id) {
+                self.propose(Purpose::Unwatched, Kind::ExpireUnsubscribed(command), out);
             }
         }
         let empty = groups.iter().filter(|(id, stored)| stored.members.is_empty() && self.groups.get(id).is_none());

@@ -13,7 +13,7 @@ use super::{Purpose, Session};
 use crate::planner::inventory::Inventory;
 use crate::planner::{self, Goals};
 use crate::registry::state::State;
-use crate::registry::{Machine, configs, features};
+use crate::registry::{Machine, configs};
 use crate::settings::CoordinatorSettings;
 
 /// The time of this leader's next check, and the growth that it has started.
@@ -62,11 +62,9 @@ impl Session {
 
     /// The number of replicas that topics can grow to now, if a partition has fewer.
     fn missing_factor(&self, state: &State) -> Option<usize> {
-        let is_known = state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_CLUSTER_KEYS;
         let open = state.brokers().filter(|(id, _)| state.takes_replicas(*id)).count();
         let factor = usize::try_from(self.settings.default_replication_factor).unwrap_or(1).min(open);
-        (is_known && state.plan().is_none() && configs::grows_replicas(state) && state.can_grow_to(factor))
-            .then_some(factor)
+        (state.plan().is_none() && configs::grows_replicas(state) && state.can_grow_to(factor)).then_some(factor)
     }
 }
 

@@ -2,8 +2,7 @@
 //!
 //! The registries store the pause. `consumer::target` and `shares` leave its partitions out of the assignment.
 
-use thalweg_model::{ErrorCode, MonoTime};
-use thalweg_proto::LEVEL_OF_PAUSES;
+use thalweg_model::MonoTime;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     ChangePause, ChangePauseRequest, ChangePauseResponse, ConsumerSettings, DescribePausesRequest,
@@ -17,7 +16,7 @@ use super::{Purpose, Session, Ticket};
 use crate::registry::outcome::Outcome;
 use crate::registry::pauses::table::listed;
 use crate::registry::state::State;
-use crate::registry::{Machine, error, features, limits, ok, pauses};
+use crate::registry::{Machine, limits, ok, pauses};
 
 /// A change of a pause that is being stored.
 #[derive(Clone, Debug, PartialEq)]
@@ -62,10 +61,6 @@ impl Session {
 
     /// Returns the partitions that would be paused or resumed without an offset.
     fn check_pause(&self, state: &State, change: &ChangePause) -> Result<Vec<SelectedTopic>, KafkaError> {
-        if state.feature_level(features::VERSION) < LEVEL_OF_PAUSES {
-            let message = "pauses need a newer thalweg.version; run: thalweg cluster upgrade finalize";
-            return Err(error(ErrorCode::UnsupportedVersion, message));
-        }
         limits::check(&Kind::ChangePause(change.clone()))?;
         pauses::check(state, change)?;
         let id = &change.group_id;

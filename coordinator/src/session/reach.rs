@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{NodeId, TopicId, mutant};
-use thalweg_proto::LEVEL_OF_REPAIR;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     AlterIsrRequest, BrokerHeartbeatRequest, ElectLeadersRequest, IsrMember, PartitionIsr, TopicPartitions,
@@ -22,7 +21,7 @@ use super::{Life, Purpose, Session};
 use crate::registry::brokers::rules;
 use crate::registry::election::Partition;
 use crate::registry::state::{State, id_bytes};
-use crate::registry::{Machine, features, leaders, resources};
+use crate::registry::{Machine, leaders, resources};
 
 /// The results of a broker's probes, as of its last heartbeat (B9).
 #[derive(Default)]
@@ -49,7 +48,7 @@ type Hosted<'a> = (TopicId, i32, &'a Partition);
 impl Session {
     /// Replaces the leaders that `reporter` cannot reach, wherever that lets a partition take writes again.
     pub(super) fn replace_unreached(&mut self, machine: &Machine, reporter: NodeId, out: &mut Vec<Effect>) {
-        if machine.state().feature_level(features::VERSION) < LEVEL_OF_REPAIR || mutant!("cut-off-leader") {
+        if mutant!("cut-off-leader") {
             return;
         }
         let Some(report) = self.brokers.reach(reporter).filter(|report| !report.unreached.is_empty()) else { return };

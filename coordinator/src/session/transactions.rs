@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{ErrorCode, MonoTime, mutant};
-use thalweg_proto::LEVEL_OF_TRANSACTIONS;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::{
@@ -18,7 +17,7 @@ use super::{Purpose, Session, Ticket};
 use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
 use crate::registry::transactions::{self, is_ending, is_open, key_of, must_wait};
-use crate::registry::{Machine, error, features, limits};
+use crate::registry::{Machine, error, limits};
 
 #[derive(Default)]
 pub(super) struct TransactionSessions {
@@ -122,18 +121,16 @@ impl Session {
         out: &mut Vec<Effect>,
     ) {
         let state = machine.state();
-        let checked = check_level(state).and_then(|()| match &mut action {
+        let checked = match &mut action {
             Action::Stage(StageOffsetsRequest { producer: Some(producer), commit: Some(commit), .. }) => {
                 self.restore_committer(commit);
                 // The registry reports a fenced producer before a fenced member.
-                if transactions::current(state, producer).is_ok() {
-                    self.check_staging_member(state, commit)?;
-                }
-                limits::check_commit(state, commit)?;
-                Ok(self.remove_refused(state, commit))
+                let is_current = transactions::current(state, producer).is_ok();
+                let member = if is_current { self.check_staging_member(state, commit) } else { Ok(()) };
+                member.and_then(|()| limits::check_commit(state, commit)).map(|()| self.remove_refused(state, commit))
             }
             _ => Ok(Vec::new()),
-        });
+        };
         let offset_errors = match checked {
             Ok(offset_errors) => offset_errors,
             Err(refused) => return out.push(Effect::Reply(ticket, Reply::Transaction(Outcome::Refused(refused)))),
@@ -316,18 +313,6 @@ impl Session {
             self.note_commit(now, state, &commit);
         }
     }
-}
-
-fn check_level(state: &State) -> Result<(), KafkaError> {
-    let level = state.feature_level(features::VERSION);
-    if level >= LEVEL_OF_TRANSACTIONS {
-        return Ok(());
-    }
-    let message = format!(
-        "transactions need level {LEVEL_OF_TRANSACTIONS} of thalweg.version, and the cluster is at {level}; upgrade every node, \
-         then run: thalweg cluster upgrade finalize"
-    );
-    Err(error(ErrorCode::UnsupportedVersion, message))
 }
 
 fn kind(action: Action) -> Kind {

@@ -309,12 +309,7 @@ impl LeaderRunner {
     /// error when it returns.
     async fn founding_level(&self) -> u32 {
         let founders = self.members.describe_levels().await;
-        let levels = founders.iter().filter_map(|node| match node.levels {
-            Some(levels) => Some(levels.max),
-            None if node.answers => Some(thalweg_proto::LEVEL_OF_LEVELS - 1),
-            None => None,
-        });
-        levels.min().unwrap_or(self.members.levels.max)
+        founders.iter().filter_map(|node| Some(node.levels?.max)).min().unwrap_or(self.members.levels.max)
     }
 
     async fn lead(

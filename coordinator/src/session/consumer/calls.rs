@@ -1,7 +1,6 @@
 //! Routes requests to consumer groups, and creates a group for its first member.
 
 use thalweg_model::{ErrorCode, MonoTime};
-use thalweg_proto::LEVEL_OF_ASSIGNMENT;
 use thalweg_proto::v1::{
     ConsumerHeartbeat, ConsumerHeartbeatResult, DescribedConsumerGroup, KafkaError, LeaveResponse, LoadReport,
     MemberHeartbeat, RebalanceConsumersRequest, RebalanceConsumersResponse,
@@ -12,7 +11,7 @@ use super::{Held, Refusal};
 use crate::registry::consumers::{PROTOCOL_TYPE, check_not_share, unknown_member};
 use crate::registry::state::State;
 use crate::registry::streams::check_not_streams;
-use crate::registry::{Machine, error, features, limits};
+use crate::registry::{Machine, error, limits};
 use crate::session::events::{Effect, Reply};
 use crate::session::group::{GroupCall, refused_join, refused_sync};
 use crate::session::working_copies::WorkingCopy;
@@ -61,10 +60,6 @@ impl Session {
         out: &mut Vec<Effect>,
     ) -> Result<ConsumerHeartbeatResult, KafkaError> {
         let state = machine.state();
-        if state.feature_level(features::VERSION) < LEVEL_OF_ASSIGNMENT {
-            let message = "consumer groups need a newer thalweg.version; run: thalweg cluster upgrade finalize";
-            return Err(error(ErrorCode::UnsupportedVersion, message));
-        }
         check_not_share(state, id)?;
         check_not_streams(state, id)?;
         if request.member_epoch != 0 {

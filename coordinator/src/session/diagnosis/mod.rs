@@ -13,7 +13,6 @@ mod rules;
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{MonoTime, NodeId, Offset, Timestamp};
-use thalweg_proto::LEVEL_OF_PAUSES;
 use thalweg_proto::v1::{DiagnoseGroupsRequest, DiagnoseGroupsResponse, GroupDiagnosis, GroupEvent, GroupRecord};
 
 use self::cycle::Cycle;
@@ -24,9 +23,9 @@ use super::progress::ms_between;
 use super::timeline::{DELETED, RESUMED};
 use super::walk::Walk;
 use crate::registry::retention_groups::keeps_offsets;
+use crate::registry::shares;
 use crate::registry::state::{GroupOffsets, State};
 use crate::registry::topics::readers::are_first_offsets;
-use crate::registry::{features, shares};
 
 /// A response that is filled in between the session's steps.
 pub(crate) struct Diagnoses {
@@ -161,8 +160,7 @@ impl Session {
             return found;
         }
 
-        let has_pauses = state.feature_level(features::VERSION) >= LEVEL_OF_PAUSES;
-        found.can_pause = has_pauses && self.obstacle(state, id).is_none();
+        found.can_pause = self.obstacle(state, id).is_none();
         found.can_assign = found.can_pause && !membership.members.is_empty() && self.consumers.assignor(id).is_none();
         if let Some((assignor, percent)) = self.load_relief(now, state, &membership, &found) {
             (found.assignor, found.load_relief_percent) = (assignor.to_owned(), percent);

@@ -1,22 +1,15 @@
 //! Proposes the expiry of empty share groups; [`crate::registry::shares::expiry`] decides.
 
-use thalweg_proto::LEVEL_OF_SHARE_EXPIRY;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{ShareExpiry, ShareGroupUpdate};
 
-use crate::registry::features;
 use crate::registry::state::State;
 use crate::session::events::Effect;
 use crate::session::expiry::GROUP_ROWS;
-use crate::session::walk::Walk;
 use crate::session::{Purpose, Session};
 
 impl Session {
     pub(in crate::session) fn expire_share_groups(&mut self, state: &State, out: &mut Vec<Effect>) {
-        if state.feature_level(features::VERSION) < LEVEL_OF_SHARE_EXPIRY {
-            self.expiry.share_groups = Walk::Done;
-            return;
-        }
         let groups = self
             .expiry
             .share_groups

@@ -24,7 +24,7 @@ use self::evidence::Evidence;
 use super::events::Effect;
 use super::{Purpose, Session};
 use crate::registry::state::State;
-use crate::registry::{features, resources, slow};
+use crate::registry::{resources, slow};
 
 #[derive(Default)]
 pub(super) struct SlowWatch {
@@ -109,10 +109,6 @@ impl SlowWatch {
         }
         self.next_round = now.plus(ROUND_INTERVAL);
         self.drop_outdated(now, state);
-        if state.feature_level(features::VERSION) < thalweg_proto::LEVEL_OF_SLOW_BROKERS {
-            return None;
-        }
-
         let reviews = Vec::from_iter(slow::marks(state).map(|(id, mark)| (id, mark, self.verdict(now, state, id))));
         let changed = reviews.into_iter().find_map(|(id, mark, verdict)| {
             Some((id, Some(self.reviewed(now, state, id, mark, verdict)).filter(|next| *next != Some(mark))?))

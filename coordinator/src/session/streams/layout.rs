@@ -8,10 +8,10 @@ use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::streams_status::Code;
 use thalweg_proto::v1::{KafkaError, StreamsStatus, StreamsSubtopology, StreamsTopic, StreamsTopology};
 
+use crate::registry::error;
 use crate::registry::hash::StateHash;
 use crate::registry::state::State;
 use crate::registry::streams::inputs_of;
-use crate::registry::{error, features};
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Layout {
@@ -31,9 +31,8 @@ type Sizing = for<'a> fn(&'a StreamsTopology, &Counts<'a>) -> Counts<'a>;
 
 impl Layout {
     pub fn of(state: &State, topology: &StreamsTopology) -> Layout {
-        // Until then an earlier release may lead, which accepts only its own counts.
-        let is_final = state.feature_level(features::VERSION) >= LEVEL_OF_SIZING_IN_PASSES;
-        let sizings: [Sizing; 2] = if is_final { [in_passes, highest_first] } else { [highest_first, in_passes] };
+        // Topics that release 0.3.0 created have the counts of the second.
+        let sizings: [Sizing; 2] = [in_passes, highest_first];
         Layout::derive(topology, sizings, |name| i32::try_from(state.partition_count_of(state.topic(name)?.id)).ok())
     }
 
@@ -276,7 +275,6 @@ const ID_BYTES_MAX: usize = 40;
 const BATCH_TOPICS_MAX: usize = 500;
 const BATCH_PARTITIONS_MAX: i32 = 10_000;
 const NAMES_SHOWN: usize = 10;
-const LEVEL_OF_SIZING_IN_PASSES: u32 = 13;
 
 #[cfg(test)]
 mod tests {

@@ -15,7 +15,6 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use thalweg_model::{ErrorCode, MonoTime};
-use thalweg_proto::LEVEL_OF_STREAMS_GROUPS;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     DescribedStreamsGroup, KafkaError, LeaveResponse, StreamsCreationFailure, StreamsHeartbeat, StreamsHeartbeatResult,
@@ -33,7 +32,7 @@ use crate::registry::consumers::unknown_member;
 use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
 use crate::registry::streams::{check_convertible, inputs_of};
-use crate::registry::{Machine, error, features, limits};
+use crate::registry::{Machine, error, limits};
 
 /// The streams groups that have members or unstored changes.
 pub(super) struct Streams {
@@ -152,10 +151,6 @@ impl Session {
         out: &mut Vec<Effect>,
     ) -> Result<StreamsHeartbeatResult, KafkaError> {
         let state = machine.state();
-        if state.feature_level(features::VERSION) < LEVEL_OF_STREAMS_GROUPS {
-            let message = "streams groups need a newer thalweg.version; run: thalweg cluster upgrade finalize";
-            return Err(error(ErrorCode::UnsupportedVersion, message));
-        }
         if request.member_epoch != 0 {
             // Restored registries may predate the group. Clients join again after error 25, and stop after 69.
             let may_have_joined = state.streams.get(id).is_some() || state.recovery().is_some();

@@ -125,8 +125,7 @@ fn a_pause_is_refused_with_the_reason() {
     }
     assert_eq!((leader.paused(), leader.offset_of("t", 0)), (None, None));
 
-    let early = &mut Leader::at_level(15);
-    assert!(early.change_pause(change(&[])).error.unwrap().message.contains("finalize"));
+    let early = Leader::at_level(15);
     let changes =
         vec![ConfigChange { key: "group.classic.assignment".into(), op: 0, value: Some("coordinator".into()) }];
     let resources = vec![ConfigResource { kind: 4, changes, ..ConfigResource::default() }];

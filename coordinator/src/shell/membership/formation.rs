@@ -30,15 +30,12 @@ use thalweg_proto::v1::nodes_client::NodesClient;
 use thalweg_proto::v1::{AddCoordinatorRequest, IdentifyResponse, KafkaError, OfferRequest};
 use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio_util::sync::CancellationToken;
-use tonic::Code;
 use tracing::{info, warn};
 
-use crate::registry::refusals::coordinator_removed;
 use crate::shell::raft::identity::{Identity, Referral};
 use crate::shell::raft::network::Network;
 use crate::shell::raft::proposer::Raft;
 use crate::shell::raft::types::CoordinatorNode;
-use thalweg_proto::dismissal::Dismissal;
 use view::{Answers, Known, Step, View, addresses_to_ask, drop_strangers, known};
 
 pub use peer::{CoordinatorPeer, peer_list};
@@ -173,7 +170,7 @@ impl Formation {
                         Known::Nothing => self.stands_by || self.has_voted(),
                     };
                     let asked = match stands_by {
-                        true => self.offer_or_join(&addresses).await,
+                        true => self.offer(&addresses).await,
                         false => self.join(&addresses).await.map(|()| false),
                     };
                     match asked {
@@ -278,47 +275,19 @@ impl Formation {
         self.raft.server_metrics().borrow_watched().membership_config.membership().nodes().next().is_some()
     }
 
-    /// Offers this node as a spare; `Err` if the cluster refuses it. A cluster without spares has removed it.
-    async fn offer(&self, addresses: &[String]) -> Result<(), String> {
-        match self.ask_to_stand_by(addresses).await {
-            Ok(Some(offered)) => offered,
-            Ok(None) => Ok(()),
-            Err(TooOld) => {
-                self.me.dismissal.get_or_init(|| Dismissal::CoordinatorRemoved(self.me.node_id));
-                Err(removed(self.me.node_id))
-            }
-        }
-    }
-
-    /// Whether it is offered now.
-    async fn offer_or_join(&self, addresses: &[String]) -> Result<bool, String> {
-        match self.ask_to_stand_by(addresses).await {
-            Ok(Some(offered)) => offered.map(|()| true),
-            Ok(None) => Ok(false),
-            Err(TooOld) => self.join(addresses).await.map(|()| false),
-        }
-    }
-
-    /// `None` if no leader answers.
-    async fn ask_to_stand_by(&self, addresses: &[String]) -> Result<Option<Result<(), String>>, TooOld> {
+    /// Offers this node as a spare. `false` if no leader answers, and `Err` if the cluster refuses it.
+    async fn offer(&self, addresses: &[String]) -> Result<bool, String> {
         for address in addresses {
             let Ok(channel) = self.network.connection(address) else { continue };
             let mut request = self.request(OfferRequest { id: self.me.node_id, address: self.own_address() });
             request.set_timeout(OFFER_TIMEOUT);
             match NodesClient::new(channel).offer(request).await {
-                Ok(answer) => {
-                    let refused = answer.into_inner().error.unwrap_or_default();
-                    if refused.code == i32::from(ErrorCode::UnsupportedVersion.code()) {
-                        return Err(TooOld);
-                    }
-                    return Ok(Some(self.judged(refused)));
-                }
-                Err(status) if status.code() == Code::Unimplemented => return Err(TooOld),
+                Ok(answer) => return self.judged(answer.into_inner().error.unwrap_or_default()).map(|()| true),
                 // That node is down or does not lead, so try the next one.
                 Err(status) => tracing::debug!(address, %status, "offered in vain"),
             }
         }
-        Ok(None)
+        Ok(false)
     }
 
     /// A request to join. That of a new node names a broker that the leader may refuse.
@@ -382,17 +351,6 @@ impl Formation {
         }
         Ok(())
     }
-}
-
-/// The cluster knows no spare coordinators.
-struct TooOld;
-
-fn removed(id: u64) -> String {
-    format!(
-        "{} from the cluster, and ids are never used again; to bring this machine back, move its data \
-         directory aside and start it as a new node",
-        coordinator_removed(id)
-    )
 }
 
 const ASK_INTERVAL: Duration = Duration::from_millis(300);

@@ -202,7 +202,7 @@ impl Members {
             return Err(refused(ErrorCode::InconsistentClusterId, message));
         }
         let level = self.level();
-        if !who.levels.is_some_and(|levels| levels.contains(level)) && level >= thalweg_proto::LEVEL_OF_LEVELS {
+        if !who.levels.is_some_and(|levels| levels.contains(level)) && level > 0 {
             let message = format!(
                 "the cluster is at level {level} of thalweg.version, and coordinator {id} at {address} (version {}) cannot work \
                  at it; start the same version there as elsewhere",
@@ -216,34 +216,27 @@ impl Members {
     /// Records the address of a spare coordinator. This node leads.
     ///
     /// # Errors
-    /// As for [`Members::add`], or the cluster's level does not support spares.
+    /// As for [`Members::add`].
     pub async fn take_offer(&self, id: u64, address: String) -> Result<(), MembersError> {
         let node = self.identified(id, address).await?;
+        self.admit(id, &node).await?;
         let recorded = self.shared.machine().state().coordinator(id).cloned();
-        if self.level() >= thalweg_proto::LEVEL_OF_RECOVERY {
-            self.admit(id, &node).await?;
-        } else if let Some(old) = recorded.filter(|old| !old.removed && old.identity != node.identity) {
-            // At this level the record cannot be bound to new data, so the node can be a voter but not a spare.
-            if self.membership().get_node(&id).is_some() {
-                return self.add(id, node.address).await;
+        match recorded.filter(|known| !known.removed) {
+            // Data of release 0.1.0 cannot bind the record to a new identity.
+            Some(known) if known.identity != node.identity => {
+                let message = format!("coordinator {id} was rebuilt, and can be a spare once the cluster serves");
+                Err(refused(ErrorCode::RequestTimedOut, message))
             }
-            self.check_is_gone(id, &old.address, &old.identity).await?;
-            let message = format!(
-                "coordinator {id} was rebuilt and cannot be a spare below level {} of thalweg.version; finalize the upgrade, \
-                 or make it a voter with `thalweg coordinator add`",
-                thalweg_proto::LEVEL_OF_RECOVERY
-            );
-            return Err(refused(ErrorCode::RequestTimedOut, message));
+            Some(known) if known.address == node.address => Ok(()),
+            Some(_) | None => {
+                self.decide(Kind::OfferCoordinator(OfferCoordinator {
+                    id,
+                    identity: node.identity,
+                    address: node.address,
+                }))
+                .await
+            }
         }
-        let offer = OfferCoordinator { id, identity: node.identity, address: node.address };
-        let is_known = {
-            let machine = self.shared.machine();
-            let known = machine.state().coordinator(id);
-            known.is_some_and(|known| {
-                !known.removed && known.identity == offer.identity && known.address == offer.address
-            })
-        };
-        if is_known { Ok(()) } else { self.decide(Kind::OfferCoordinator(offer)).await }
     }
 
     /// Takes a node out of the cluster; its id is not used again. This node leads.
@@ -338,10 +331,6 @@ impl Members {
             }
             match self.network.identify(&node.address).await {
                 Ok(who) if who.id == *id => {
-                    levels.unknown = match who.levels {
-                        Some(_) => String::new(),
-                        None => "it has not said so, as earlier versions do not".to_owned(),
-                    };
                     (levels.levels, levels.version, levels.answers) = (who.levels, who.version, true);
                     levels.file_min_isr = who.file_min_isr;
                 }

@@ -20,7 +20,7 @@ pub async fn run(members: &Members) {
     let (coordinators, brokers) = (Lasting::new(), Lasting::new());
     loop {
         sleep(if last.1.elapsed() < LOOK_INTERVAL { BUSY_INTERVAL } else { LOOK_INTERVAL }).await;
-        if members.level() < thalweg_proto::LEVEL_OF_RECOVERY {
+        if members.level() < thalweg_proto::SERVING_LEVEL_MIN {
             continue;
         }
         if let Err(cause) = retire_coordinators(members).await {

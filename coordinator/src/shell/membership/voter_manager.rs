@@ -55,9 +55,6 @@ impl Staffing {
                 continue;
             }
             joint = None;
-            if self.members.level() < thalweg_proto::LEVEL_OF_CLUSTER_KEYS {
-                continue;
-            }
             let _turn = self.members.shared.turns.voters.lock().await;
             let mut situation = self.situation(&mut silent);
             self.note_replaced(&mut situation.voters).await;

@@ -128,7 +128,6 @@ impl Network {
 
         let is_ours = self.me.cluster().as_ref() == Some(&node.cluster_id);
         if is_ours && node.id != self.me.node_id {
-            self.me.stops.answered(&node);
             self.me.addresses.answered(address, &node, &headers).await;
         }
         if is_ours && self.is_failing(node.id) {

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_proto::v1::IdentifyResponse;
 use thalweg_world::sync::Mutex;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 pub(crate) struct Stops {
     /// Names this process in its calls of Identify.
     process: u64,
-    /// By coordinator id, the process that stops. `None` if that node cannot announce a stop, as in earlier releases.
+    /// By coordinator id, the process that stops. `None` for a node that is being removed.
     planned: Mutex<BTreeMap<u64, Option<u64>>>,
 }
 
@@ -41,25 +40,16 @@ impl Stops {
     pub fn called(&self, id: u64, headers: &MetadataMap) {
         let process: Option<u64> = headers.get(PROCESS).and_then(|value| value.to_str().ok()?.parse().ok());
         let mut planned = self.planned.lock();
-        if headers.contains_key(STOPPING) || process.is_none() {
+        if headers.contains_key(STOPPING) {
             planned.insert(id, process);
         } else if planned.get(&id) != Some(&process) {
             planned.remove(&id);
-        }
-    }
-
-    /// A coordinator of this cluster has answered Identify.
-    pub fn answered(&self, node: &IdentifyResponse) {
-        if node.levels.is_none_or(|levels| levels.max < LEVEL_OF_ANNOUNCED_STOPS) {
-            self.planned.lock().insert(node.id, None);
         }
     }
 }
 
 const PROCESS: &str = "thalweg-process";
 const STOPPING: &str = "thalweg-stopping";
-/// Programs that support this level announce their stops, whatever the cluster's level is.
-const LEVEL_OF_ANNOUNCED_STOPS: u32 = 16;
 
 #[cfg(test)]
 mod tests {
@@ -68,19 +58,18 @@ mod tests {
     #[test]
     fn an_announcement_holds_until_another_process_calls() {
         let (own, first, second) = (Stops::new(), Stops::new(), Stops::new());
-        let is_planned_after = |caller: Option<&Stops>, is_stopping: bool| {
+        let is_planned_after = |caller: &Stops, is_stopping: bool| {
             let mut headers = MetadataMap::new();
-            caller.inspect(|caller| caller.introduce(&mut headers));
+            caller.introduce(&mut headers);
             if is_stopping {
                 Stops::announce(&mut headers);
             }
             own.called(2, &headers);
             own.is_planned(2)
         };
-        assert!(is_planned_after(None, false), "an earlier release");
-        assert!(!is_planned_after(Some(&first), false));
-        assert!(is_planned_after(Some(&first), true));
-        assert!(is_planned_after(Some(&first), false), "a late call");
-        assert!(!is_planned_after(Some(&second), false));
+        assert!(!is_planned_after(&first, false));
+        assert!(is_planned_after(&first, true));
+        assert!(is_planned_after(&first, false), "a late call");
+        assert!(!is_planned_after(&second, false));
     }
 }

@@ -131,7 +131,7 @@ async fn a_rebuilt_spare_gets_a_retriable_error_below_level_8() {
         }
     })
     .await;
-    assert!(refused.code == 7 && refused.message.contains("finalize"), "{refused:?}");
+    assert!(refused.code == 7 && refused.message.contains("once the cluster serves"), "{refused:?}");
 }
 
 /// Goal: a leader that dies in the middle of a change leaves no cluster that hangs on one node. Method: the first step of growing

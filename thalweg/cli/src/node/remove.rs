@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use futures_util::future::join_all;
 use thalweg_admin::broker::removal::names::{Coordinator, Inventory, NodeName, Selection};
-use thalweg_admin::broker::removal::{begin_drain, brokers, continue_drain, preview};
+use thalweg_admin::broker::removal::{brokers, continue_drain, preview};
 use thalweg_admin::failure::{Failure, is_denial};
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::PlanStep;
@@ -88,7 +88,6 @@ impl Remove {
 
 async fn carry_out(admin: &Admin, coordinators: &Coordinators, request: &RemoveNodesRequest) -> Result<(), Failure> {
     let ids = &request.broker_ids;
-    retrying(STALL_PATIENCE, async || begin_drain(admin, ids).await).await?;
     let mut told_at = None::<Instant>;
     loop {
         let started = Instant::now();

@@ -140,12 +140,6 @@ async fn ask_once(address: &str, application: &Application) -> Result<Result<Enr
                 status_text(&status)
             );
         }
-        if status.code() == Code::Unimplemented {
-            bail!(
-                "the coordinator at {address} is of a version before there were tokens; start the newer version there, and \
-                 raise the cluster's level: thalweg cluster upgrade status"
-            );
-        }
         left.extend(named_leader(status.metadata()));
         cause = format!("{address}: {}", status_text(&status));
     }

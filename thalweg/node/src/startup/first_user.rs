@@ -1,6 +1,5 @@
 //! Creates the user `admin` from `security.bootstrap.password.file`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
@@ -8,15 +7,13 @@ use thalweg_broker::Broker;
 use thalweg_broker::config::key::{Key, Text};
 use thalweg_broker::config::keys;
 use thalweg_common::password_file::{outer_spaces_warning, password_in};
-use thalweg_proto::LEVEL_OF_SECURITY;
 use thalweg_security::Secret;
 use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tracing::warn;
 
 use crate::node::process::stdio;
 
-/// Does nothing once the cluster has had a user, so a restart undoes neither a new password nor a deletion. Below the feature level
-/// of users it returns at once, and creates the user when the level is raised.
+/// Does nothing once the cluster has had a user, so a restart undoes neither a new password nor a deletion.
 ///
 /// # Errors
 /// The file is needed and cannot be read.
@@ -29,33 +26,13 @@ pub async fn create(broker: Option<&Broker>) -> Result<()> {
     let password = password_in(path.as_ref()).map_err(|error| anyhow!("{PROPERTY}: {error}"))?;
     outer_spaces_warning(&password).into_iter().for_each(stdio::pass_on);
     let password = Secret::new(password);
-    let is_supported = services.image().level() >= LEVEL_OF_SECURITY;
-    let services = Arc::clone(services);
-    let creation = async move {
-        let failures = Lasting::new();
-        while !services.has_had_users() {
-            if services.image().level() >= LEVEL_OF_SECURITY {
-                match services.create_first_user(ADMIN, &password).await {
-                    Ok(()) => break,
-                    Err((_, cause)) => {
-                        if let Some(lasted_seconds) = failures.failed_for(LEADER_CHANGE) {
-                            warn!(cause, lasted_seconds, "the user {ADMIN} cannot be created yet; retrying");
-                        }
-                    }
-                }
-            }
-            tokio::time::sleep(thalweg_model::jittered(RETRY_INTERVAL, rand::random())).await;
+    let failures = Lasting::new();
+    while !services.has_had_users() {
+        let Err((_, cause)) = services.create_first_user(ADMIN, &password).await else { break };
+        if let Some(lasted_seconds) = failures.failed_for(LEADER_CHANGE) {
+            warn!(cause, lasted_seconds, "the user {ADMIN} cannot be created yet; retrying");
         }
-    };
-    if is_supported {
-        creation.await;
-    } else {
-        warn!(
-            "the user {ADMIN} is created at feature level {LEVEL_OF_SECURITY}; run `thalweg cluster upgrade finalize \
-             --coordinators HOST:PORT`, which needs no login"
-        );
-        // Ends with the runtime.
-        tokio::spawn(creation);
+        tokio::time::sleep(thalweg_model::jittered(RETRY_INTERVAL, rand::random())).await;
     }
     Ok(())
 }

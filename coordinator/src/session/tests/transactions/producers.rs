@@ -32,17 +32,6 @@ fn bad_ids_and_timeouts_are_refused() {
 }
 
 #[test]
-fn below_the_level_nothing_is_proposed_and_the_error_names_the_command() {
-    let mut leader = Leader::new();
-    leader.plant([record::Kind::Feature(FeatureRecord { name: features::VERSION.into(), level: 8 })]);
-    let ticket = leader.call(Call::Transaction(init(NEW)));
-    let Reply::Transaction(Outcome::Refused(refused)) = leader.reply(ticket) else { panic!() };
-    assert!(refused.message.ends_with("thalweg cluster upgrade finalize"));
-    leader.pass_ms(120_000);
-    assert_eq!((refused.code, leader.proposals), (35, 0));
-}
-
-#[test]
 fn a_new_producer_waits_for_the_abort_and_the_old_one_cannot_return() {
     let mut leader = opened();
     let ticket = leader.call(Call::Transaction(init(NEW)));

@@ -90,14 +90,6 @@ pub(super) async fn check_room(admin: &Admin, situation: &Situation, steps: &[Pl
     Ok(())
 }
 
-/// Marks the brokers in place of a coordinator of an earlier version, which only validates a removal.
-pub async fn begin_drain(admin: &Admin, ids: &[i32]) -> Result<(), Failure> {
-    for broker in admin.placement().await?.brokers.iter().filter(|one| ids.contains(&one.id) && !one.is_draining) {
-        admin.order(&Order::Mark { broker: broker.id, cordoned: None, draining: Some(true) }).await?;
-    }
-    Ok(())
-}
-
 /// Starts the moves unless a plan is running. Returns the progress of that plan, and `None` once the brokers are empty.
 ///
 /// # Errors
