@@ -11,6 +11,7 @@ use thalweg_world::disk::{self, DiskFile};
 
 use super::{LogSlice, ReadView};
 use crate::epochs::LeaderEpochs;
+use crate::error::ReadError;
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::{Segment, SegmentEnd};
 
@@ -73,6 +74,23 @@ impl ReadView {
         let mut progress = Progress { position, next_offset };
         self.advance(&mut progress, &**segment.log()?, u64::from(end.size), end)?;
         Ok(progress.position == u64::from(end.size))
+    }
+
+    /// Verifies the batches from the one that holds `from` up to position `stop`, for a search that has read only their headers.
+    pub(super) fn verify_passed(
+        &self,
+        segment: &Segment,
+        end: SegmentEnd,
+        from: Offset,
+        stop: u64,
+    ) -> Result<(), ReadError> {
+        let (position, next_offset) = segment.boundary_before(from, end)?;
+        let mut progress = Progress { position, next_offset };
+        self.advance(&mut progress, &**segment.log()?, stop, end)?;
+        if progress.position < stop {
+            return Err(ReadError::Corrupt { offset: progress.next_offset.max(self.log_start_offset()) });
+        }
+        Ok(())
     }
 
     /// Moves `progress` over intact batches, up to position `stop`.

@@ -1,19 +1,19 @@
 //! Reads a log without locks while its writer appends.
 
+mod by_time;
 pub(crate) mod empty_batches;
 pub(crate) mod extent;
 mod intact;
 mod late;
 pub(crate) mod scrub;
 
-use std::cmp::Reverse;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
 use rpds::VectorSync;
-use thalweg_model::{LeaderEpoch, Offset, Timestamp};
+use thalweg_model::{LeaderEpoch, Offset};
 use thalweg_world::disk::DiskFile;
 
 use self::late::LateRanges;
@@ -22,7 +22,6 @@ use crate::error::ReadError;
 use crate::index::txn_index::AbortedTxn;
 use crate::segment::batch_walk::{BatchWalk, FoundBatch, Step};
 use crate::segment::gaps::Gaps;
-use crate::segment::record_time::{self, TimestampOffset};
 use crate::segment::{Segment, SegmentEnd};
 
 /// The readers' view of a log. Cheap to share; never blocks the writer.
@@ -227,86 +226,6 @@ impl ReadView {
             Step::End if !may_end() => Step::Invalid,
             step => step,
         })
-    }
-
-    /// The first record below `bound` whose timestamp is at least `timestamp`, with its own time and epoch.
-    ///
-    /// # Errors
-    /// [`ReadError::Corrupt`]: a batch there does not decode.
-    pub fn offset_for_timestamp(
-        &self,
-        timestamp: Timestamp,
-        bound: Offset,
-    ) -> Result<Option<TimestampOffset>, ReadError> {
-        self.across_swaps(|| self.try_offset_for_timestamp(timestamp, bound))
-    }
-
-    fn try_offset_for_timestamp(
-        &self,
-        timestamp: Timestamp,
-        bound: Offset,
-    ) -> Result<Option<TimestampOffset>, ReadError> {
-        let log_start_offset = self.log_start_offset();
-        let segments = self.segments.load();
-        for segment in starting_at(&segments, log_start_offset) {
-            let end = segment.end();
-            // The time index of a sealed segment ends with its largest timestamp.
-            let sealed = segment.base_offset != active(&segments).base_offset;
-            if sealed && segment.time_index.last()?.is_some_and(|last| last.timestamp < timestamp) {
-                continue;
-            }
-            let older_to = segment.time_index.lookup_below(timestamp)?.map_or(0, |entry| entry.relative_offset);
-            let from = segment.base_offset.plus(i64::from(older_to)).max(log_start_offset);
-            let Some(first) = self.search(segment, from, end)?.intact(from)? else { continue };
-            let file = &**segment.log()?;
-            let mut walk = BatchWalk::new(file, first.position, u64::from(end.size));
-            while let Some(found) = walk.next()?.intact(from)? {
-                if found.header.base_offset >= bound {
-                    return Ok(None);
-                }
-                if found.header.max_timestamp < timestamp || found.header.is_control() {
-                    continue;
-                }
-                let hit = record_time::first_at_least(file, &found, timestamp, log_start_offset)?;
-                if let Some(hit) = hit {
-                    return Ok((hit.offset < bound).then_some(hit));
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    /// The first record below `bound` that has the largest timestamp (ListOffsets -3).
-    ///
-    /// # Errors
-    /// As [`ReadView::offset_for_timestamp`].
-    pub fn max_timestamp(&self, bound: Offset) -> Result<Option<TimestampOffset>, ReadError> {
-        self.across_swaps(|| self.try_max_timestamp(bound))
-    }
-
-    fn try_max_timestamp(&self, bound: Offset) -> Result<Option<TimestampOffset>, ReadError> {
-        let segments = self.segments.load();
-        let offsets = self.log_start_offset()..bound;
-        let mut candidates = Vec::new();
-        for segment in segments.iter().take_while(|segment| segment.base_offset < bound) {
-            candidates.push((segment.max_timestamp(segment.end())?, segment));
-        }
-        candidates.sort_by_key(|(indexed, _)| Reverse(*indexed));
-        let record_at = |largest| match largest {
-            Some(timestamp) if timestamp >= Timestamp(0) => self.try_offset_for_timestamp(timestamp, bound),
-            _ => Ok(None),
-        };
-        if let Some(found) = record_at(candidates.first().and_then(|(indexed, _)| *indexed))? {
-            return Ok(Some(found));
-        }
-        // The largest timestamp belongs to a marker, to a batch that compaction emptied, or to a batch outside `offsets`.
-        let mut largest = None;
-        for (indexed, segment) in candidates {
-            if indexed > largest.max(Some(Timestamp::NONE)) {
-                largest = largest.max(segment.max_timestamp_within(&offsets, segment.end())?);
-            }
-        }
-        record_at(largest)
     }
 
     /// The largest epoch not above `epoch`, and its exclusive end (REPLICATION L3).

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_storage::{LogConfig, LogDir, LogDirConfig, PartitionLog, ReadError, ScrubError};
-use thalweg_wire::batch::Batches;
+use thalweg_wire::batch::{BATCH_HEADER_BYTES, Batches};
 use thalweg_world::disk::{self, Disk, OpenMode, RealDisk, WatchedDisk};
 
 use crate::support::*;
@@ -85,6 +85,39 @@ fn a_search_by_time_does_not_trust_a_damaged_batch() {
     // The last byte of the base timestamp.
     disk.corrupt(&partition_path(FIRST_SEGMENT), |bytes| bytes[34] ^= 1).unwrap();
     assert_confirmed(&log, &log.view().offset_for_timestamp(Timestamp(0), Offset::MAX).unwrap_err());
+}
+
+/// Method: flips each bit of each header in a log of two segments.
+#[test]
+fn no_flipped_bit_makes_a_search_by_time_find_another_record() {
+    let (disk, _dir, mut log) = new_log(small_config());
+    for tag in 0..15 {
+        append(&mut log, batch(tag, 3)).unwrap();
+    }
+    let (view, path) = (log.view(), partition_path(FIRST_SEGMENT));
+    let written = disk.contents(&path).unwrap();
+    let bound = Offset(3 * Batches::new(&written).count() as i64);
+    let searches = || {
+        let by_time = (1_000..1_016).map(|time| view.offset_for_timestamp(Timestamp(time), Offset(45)));
+        Vec::from_iter(by_time.chain([view.max_timestamp(bound)]))
+    };
+    let expected = Vec::from_iter(searches().into_iter().map(Result::unwrap));
+
+    let mut start = 0;
+    for batch in Batches::new(&written) {
+        for (byte, bit) in (0..BATCH_HEADER_BYTES).flat_map(|byte| (0..8).map(move |bit| (byte, bit))) {
+            let flip = || disk.corrupt(&path, |bytes| bytes[start + byte] ^= 1 << bit).unwrap();
+            flip();
+            for (found, expected) in searches().into_iter().zip(&expected) {
+                match found {
+                    Ok(found) => assert_eq!(found, *expected, "bit {bit} of byte {byte} of the batch at {start}"),
+                    Err(error) => assert_confirmed(&log, &error),
+                }
+            }
+            flip();
+        }
+        start += batch.unwrap().1.len();
+    }
 }
 
 #[test]
