@@ -5,7 +5,8 @@
 //!
 //! So the metadata has one value, which ranks below those of `cluster config set`. It changes when a broker registers
 //! or is removed:
-//! - A missing key changes nothing.
+//! - A missing key changes nothing, once the cluster has a topic. Until then a new broker without the key takes a shorter
+//!   value back, so that the order in which the founders register does not matter.
 //! - A value that deletes nothing more takes effect at once.
 //! - Any other value needs all live brokers, and `deletion.protection` can refuse it.
 
@@ -56,6 +57,7 @@ pub(super) fn add_consequences(state: &State, registering: Option<NodeId>, recor
         };
     }
 
+    let is_founding = registering.is_some_and(|id| state.broker(id).is_none()) && state.topics().next().is_none();
     let mut changes = Vec::new();
     for (key, _) in keys() {
         let stored = before.get(key).map(String::as_str);
@@ -68,7 +70,8 @@ pub(super) fn add_consequences(state: &State, registering: Option<NodeId>, recor
             after.insert(key.to_owned(), agreed.to_owned());
             Review::new(state, Protection::Binds, before).admits_files(&after).then_some(agreed)
         });
-        if next.is_some() && next != stored {
+        let is_taken_back = is_founding && own.is_none() && next.is_none() && keeps_more(key, built_in(key), current);
+        if is_taken_back || (next.is_some() && next != stored) {
             changes.push(configs::broker_setting(RESOURCE, key, next));
         }
     }
@@ -92,6 +95,10 @@ pub(super) fn keeping_most<'a>(key: &str, values: &[&'a str]) -> Option<&'a str>
     let most =
         values.iter().copied().reduce(|most, other| if deletes_more(key, other, most) { other } else { most })?;
     values.iter().all(|other| !deletes_more(key, other, most)).then_some(most)
+}
+
+fn keeps_more(key: &str, one: &str, other: &str) -> bool {
+    deletes_more(key, one, other) && !deletes_more(key, other, one)
 }
 
 fn value_of<'a>(broker: &'a BrokerRecord, key: &str) -> Option<&'a str> {

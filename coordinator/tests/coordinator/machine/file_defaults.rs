@@ -41,9 +41,19 @@ fn a_missing_key_changes_nothing_and_a_value_that_deletes_more_needs_every_broke
         ("min.compaction.lag.ms=10", "min.compaction.lag.ms=0"),
         ("offsets.retention.minutes=99999", "offsets.retention.minutes=1"),
     ] {
-        let steps = [(1, first, first), (2, "", first), (1, "", first), (2, other, first), (1, other, other)];
-        assert_steps(&mut Cluster::new(0), &steps);
+        let mut cluster = Cluster::new(0);
+        start(&mut cluster, 1, first);
+        cluster.create_one(topic("t", 1, 1));
+        assert_steps(&mut cluster, &[(2, "", first), (1, "", first), (2, other, first), (1, other, other)]);
     }
+}
+
+#[test]
+fn a_shorter_value_of_one_founder_has_no_effect_in_any_order() {
+    let (file, longer) = ("retention.ms=5 retention.bytes=5 min.compaction.lag.ms=9", "min.compaction.lag.ms=9");
+    assert_steps(&mut Cluster::new(0), &[(1, file, file), (2, "", longer), (3, "", longer), (1, file, longer)]);
+    assert_steps(&mut Cluster::new(0), &[(2, "", ""), (1, file, longer), (3, "", longer)]);
+    assert_steps(&mut Cluster::new(0), &[(1, file, file), (2, file, file), (3, file, file), (3, "", file)]);
 }
 
 #[test]
