@@ -12,16 +12,19 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_model::NodeId;
-use thalweg_model::file_defaults::{OFFSETS_RETENTION, RESOURCE, built_in, checked, deletes_more, keys};
+use thalweg_model::file_defaults::{
+    OFFSETS_RETENTION, RESOURCE, TOPIC_DELETION, built_in, checked, deletes_more, keys,
+};
+use thalweg_model::topic_config::protection::is_true;
+use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::LEVEL_OF_SAFE_DEFAULTS;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{BrokerRecord, Record};
+use thalweg_proto::v1::{BrokerRecord, KafkaError, Record};
 
 use super::protection::{NO_VALUES, Protection, Review};
 use super::state::State;
-use super::{configs, features};
+use super::{configs, error, features};
 
 type Values = BTreeMap<String, String>;
 
@@ -43,6 +46,17 @@ pub(crate) fn offsets_retention_ms(state: &State, own_ms: i64) -> i64 {
     let stored = in_effect(state).and_then(|values| values.get(OFFSETS_RETENTION)).map(String::as_str);
     let minutes = stored.or_else(|| is_disputed().then(|| built_in(OFFSETS_RETENTION)));
     own_ms.max(minutes.and_then(|minutes| minutes.parse::<i64>().ok()).unwrap_or(0).saturating_mul(60_000))
+}
+
+/// Refuses the deletion of any topic if a broker's file has turned that off.
+pub(super) fn check_deletion(state: &State) -> Result<(), KafkaError> {
+    match in_effect(state).and_then(|values| values.get(TOPIC_DELETION)) {
+        Some(value) if !is_true(value) => {
+            let message = format!("the cluster has {TOPIC_DELETION}=false until every broker's file sets it to true");
+            Err(error(ErrorCode::TopicDeletionDisabled, message))
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Adds the changes that follow from the `records` of a removal, or of the registration of the broker `registering`.

@@ -25,10 +25,11 @@ pub(crate) enum Protection {
 
 impl Protection {
     pub(super) fn check_deletion(self, state: &State, topic: &str) -> Checked {
-        if self.binds(state) && is_protected(state, topic) {
-            return Err(refusal(topic, "its deletion"));
+        if !self.binds(state) {
+            return Ok(());
         }
-        Ok(())
+        super::file_defaults::check_deletion(state)?;
+        if is_protected(state, topic) { Err(refusal(topic, "its deletion")) } else { Ok(()) }
     }
 
     /// A recovery may bring the key to a cluster whose older coordinators ignore it.

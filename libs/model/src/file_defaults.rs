@@ -1,6 +1,6 @@
 //! The defaults in a node's file that decide when data is deleted. From level 17 the cluster has one value of each.
 //!
-//! Maps of them are by topic key, and have [`OFFSETS_RETENTION`] under its own name.
+//! Maps of them are by topic key, and have [`OFFSETS_RETENTION`] and [`TOPIC_DELETION`] under their own names.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,12 @@ use crate::topic_config::{self, protection};
 /// The name of the broker resource under which the metadata stores the values in effect. No request can name it.
 pub const RESOURCE: &str = "files";
 pub const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+pub const TOPIC_DELETION: &str = "delete.topic.enable";
 
 /// Each key, with the property that sets it in a file.
 pub fn keys() -> impl Iterator<Item = (&'static str, &'static str)> {
     let of_topics = protection::RETENTION_KEYS.into_iter().filter_map(|(key, property)| Some((key, property?)));
-    of_topics.chain([(OFFSETS_RETENTION, OFFSETS_RETENTION)])
+    of_topics.chain([(OFFSETS_RETENTION, OFFSETS_RETENTION), (TOPIC_DELETION, TOPIC_DELETION)])
 }
 
 pub fn is_key(key: &str) -> bool {
@@ -28,7 +29,10 @@ pub fn key_of(property: &str) -> Option<&'static str> {
 
 /// The value that holds if no file has had the key.
 pub fn built_in(key: &str) -> &'static str {
-    topic_config::key(key).map_or(OFFSETS_RETENTION_MINUTES, |key| key.default)
+    match key {
+        TOPIC_DELETION => "true",
+        _ => topic_config::key(key).map_or(OFFSETS_RETENTION_MINUTES, |key| key.default),
+    }
 }
 
 /// Whether a change from `before` to `after` can delete what would have stayed. Any change of the cleanup policy can: a
@@ -36,6 +40,7 @@ pub fn built_in(key: &str) -> &'static str {
 pub fn deletes_more(key: &str, before: &str, after: &str) -> bool {
     match key {
         OFFSETS_RETENTION => after.parse::<i64>().ok() < before.parse().ok(),
+        TOPIC_DELETION => protection::is_true(after) && !protection::is_true(before),
         protection::POLICY => protection::keeps_less(key, before, after) || protection::keeps_less(key, after, before),
         _ => protection::keeps_less(key, before, after),
     }
@@ -52,6 +57,7 @@ pub fn checked(reported: &BTreeMap<String, String>) -> BTreeMap<String, String> 
         let entry = (key.to_owned(), value.clone());
         let is_valid = match key {
             OFFSETS_RETENTION => value.parse::<i32>().is_ok_and(|minutes| minutes >= 1),
+            TOPIC_DELETION => ["true", "false"].iter().any(|word| word.eq_ignore_ascii_case(value)),
             _ => TopicConfig::from_overrides(&BTreeMap::from([entry.clone()])).is_ok(),
         };
         is_valid.then_some(entry)

@@ -63,7 +63,7 @@ pub const PROPERTIES: &[Property] = &[
     number("coordinator.store.memory.bytes", Long, "67108864", 1_048_576, Coordinator, "write buffers and cache of the coordinator's store; the default follows node.memory.bytes"),
     number("coordinators", Int, "3", 1, Cluster, "the target number of voting coordinators: 1, 3 or 5; if not set, 3, or 5 once five voters exist"),
     number("default.replication.factor", Int, "3", 1, Coordinator, "the replication factor of topics created without one; capped at the number of brokers, unless it is set and auto.grow.replicas.enable is false"),
-    other("delete.topic.enable", Boolean, "true", Broker, "false refuses to delete topics, if this node receives the request or leads the coordinators; set it on all nodes"),
+    other("delete.topic.enable", Boolean, "true", Broker, "false in one broker's file refuses to delete topics in the whole cluster, until all have true; a node without a broker refuses while it leads the coordinators"),
     other("errors.deadletterqueue.auto.create.topics.enable", Boolean, "false", Broker, "create a share group's dead-letter topic if it is missing"),
     other("errors.deadletterqueue.topic.name.prefix", Text, "dlq.", Running, "the required prefix of dead-letter topic names"),
     number("fetch.max.bytes", Int, "57671680", 1_024, Broker, "the maximum size of the records in a fetch response"),

@@ -1,7 +1,7 @@
 //! The properties of a broker's file of which the cluster has one value.
 
 use thalweg_inspect::obstacles::OverruledSetting;
-use thalweg_model::{MinIsr, NodeId, file_defaults};
+use thalweg_model::{MinIsr, NodeId, file_defaults, topic_config};
 
 use super::{ConfigScope, Image};
 use crate::config::keys;
@@ -19,9 +19,7 @@ impl Image {
     /// By topic key; empty below level 17.
     pub(super) fn topic_defaults_from_files(&self) -> impl Iterator<Item = (String, String)> {
         let stored = self.overrides(&ConfigScope::Files).iter().filter(|_| self.has_safe_defaults());
-        stored
-            .filter(|(key, _)| *key != file_defaults::OFFSETS_RETENTION)
-            .map(|(key, value)| (key.clone(), value.clone()))
+        stored.filter(|(key, _)| topic_config::key(key).is_some()).map(|(key, value)| (key.clone(), value.clone()))
     }
 
     /// The values in the file of broker `node` that differ from those in effect. An edit of them would otherwise go unnoticed.

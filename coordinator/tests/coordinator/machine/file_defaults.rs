@@ -95,6 +95,22 @@ fn protection_refuses_a_shorter_value_and_compares_requests_with_the_clusters() 
 }
 
 #[test]
+fn one_broker_turns_the_deletion_of_topics_off_until_all_turn_it_on() {
+    let (off, on) = ("delete.topic.enable=false", "delete.topic.enable=true");
+    let mut cluster = Cluster::new(2);
+    cluster.create_one(topic("t", 1, 1));
+    for (id, file, expected) in [(2, off, 73), (2, "", 73), (2, on, 73), (1, on, 0)] {
+        start(&mut cluster, id, file);
+        let topics = vec![TopicRef { name: "t".into(), ..TopicRef::default() }];
+        let (Outcome::DeletedTopics(deleted), _) = cluster.apply(Kind::DeleteTopics(DeleteTopics { topics })) else {
+            panic!()
+        };
+        assert_eq!(code_and_message(deleted[0].error.clone()).0, expected, "broker {id} with '{file}'");
+        assert_eq!(cluster.state().topic("t").is_some(), expected != 0);
+    }
+}
+
+#[test]
 fn neither_an_invalid_value_nor_a_request_changes_the_values() {
     let mut cluster = Cluster::new(0);
     assert_steps(

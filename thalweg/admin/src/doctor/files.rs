@@ -11,7 +11,9 @@ pub(super) fn of_setting(broker: NodeId, setting: &OverruledSetting, commands: &
     let what = format!("{property}={in_file} in its file is not in effect: the cluster has {in_effect}");
     let set = commands.line(&format!("cluster config set {property}={in_file}"));
     let remedy = match file_defaults::key_of(property) {
-        Some(file_defaults::OFFSETS_RETENTION) => "correct the file, or give every node this value".to_owned(),
+        Some(file_defaults::OFFSETS_RETENTION | file_defaults::TOPIC_DELETION) => {
+            "correct the file, or give every node this value".to_owned()
+        }
         Some(_) => format!(
             "correct the file; the value takes effect once every broker has it, unless a protected topic would lose \
              records or the cluster sets another; see also {}",
