@@ -104,7 +104,7 @@ impl Properties {
     }
 
     /// The value with exactly this prefix after `listener.name.`, or without a prefix.
-    pub(super) fn secret(&self, prefix: Option<&str>, key: Key<Text>) -> Option<&Secret> {
+    pub fn secret(&self, prefix: Option<&str>, key: Key<Text>) -> Option<&Secret> {
         self.secrets.get(&(prefix.map(str::to_ascii_lowercase), key.name()))
     }
 

@@ -156,7 +156,13 @@ pub(crate) fn has_configured_user(config: &BrokerConfig, user: &str) -> bool {
 
 /// Whether the value of a property may have a password.
 pub(crate) fn is_secret(key: &str) -> bool {
-    let passwords = [keys::SSL_KEY_PASSWORD, keys::SSL_KEYSTORE_PASSWORD, keys::SSL_TRUSTSTORE_PASSWORD];
+    let passwords = [
+        keys::SSL_KEY_PASSWORD,
+        keys::SSL_KEYSTORE_PASSWORD,
+        keys::SSL_TRUSTSTORE_PASSWORD,
+        // A node that has users does not open this file, so it runs with a password in the place of the path.
+        keys::SECURITY_BOOTSTRAP_PASSWORD_FILE,
+    ];
     key == JAAS || passwords.iter().any(|password| password.name() == key)
 }
 

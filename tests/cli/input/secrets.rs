@@ -1,3 +1,4 @@
+use thalweg_tests::node::free_addr;
 use thalweg_tests::{Cli, Node};
 
 use crate::input::shell;
@@ -95,6 +96,35 @@ fn a_brokers_error_does_not_quote_a_password() {
         let ran = cli.run(line);
         assert!(ran.code != 0 && ran.err.contains("password=(hidden)") && !ran.err.contains("hunter2"), "{ran:?}");
     }
+}
+
+#[test]
+fn a_broker_does_not_describe_a_password_in_the_place_of_its_file() {
+    let Some(mut node) = Node::own(&[]) else { return };
+    let cli = Cli::at(node.addr());
+    cli.ok_with("user create ann --password-stdin", b"secret");
+    node.stop();
+    let dir = node.data_dir().to_owned();
+    let restarted = Node::try_start_in(&dir, &["security.bootstrap.password.file=hunter2"]).unwrap();
+    let shown = Cli::at(restarted.addr()).ok("broker describe 1").out;
+    assert!(shown.contains("security.bootstrap.password.file") && !shown.contains("hunter2"), "{shown}");
+}
+
+/// Method: each node waits for its token, or refuses it, before it calls the other.
+#[test]
+fn a_joining_node_does_not_quote_a_secret_in_the_place_of_its_token_file() {
+    let Some(node) = Node::own(&[]) else { return };
+    let cli = Cli::nowhere();
+    let start = format!("start --data-dir {}/data --join {} --token-file", cli.home().display(), free_addr());
+    let token = Cli::at(node.addr()).ok_when_answered("cluster token create").out;
+    let ran = cli.run(&format!("{start} {}", token.trim()));
+    assert!(ran.err.contains("got a token") && !ran.err.contains(token.trim()), "{ran:?}");
+
+    let waiting =
+        format!("thalweg {start} hunter2 2>log & while kill -0 $! && ! grep -q 'waiting for' log; do sleep 0.1; done");
+    shell(&cli, &format!("{waiting}; kill $!; wait"));
+    let logged = std::fs::read_to_string(cli.home().join("log")).unwrap();
+    assert!(logged.contains("(hidden)") && !logged.contains("hunter2"), "{logged}");
 }
 
 #[test]

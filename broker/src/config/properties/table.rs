@@ -238,7 +238,7 @@ pub const PROPERTIES: &[Property] = &[
     number("sasl.oauthbearer.jwks.stored.max.age.ms", Long, "604800000", 0, Broker, "a broker that starts while the JWKS URL fails uses its stored keys if they are younger; 0 stores none"),
     other("sasl.oauthbearer.sub.claim.name", Text, "sub", Broker, "the claim of an access token that names the user"),
     number("sasl.server.max.receive.size", Int, "16384", 1_024, Broker, "the maximum size of a request before the login"),
-    other("security.bootstrap.password.file", Text, "", Broker, "file with the password of the user admin, which is created if the cluster has never had a user"),
+    other("security.bootstrap.password.file", Text, "", Broker, "file with the password of the user admin, which is created if the cluster has never had a user; never shown"),
     other("slow.broker.exclusion.enable", Boolean, "false", Cluster, "a broker that is much slower than its peers stops leading and leaves the in-sync replicas; a new cluster sets it to true"),
     number("socket.request.max.bytes", Int, "104857600", 1_024, Broker, "the maximum size of a request; the default follows node.memory.bytes"),
     other("ssl.client.auth", Text, "none", Broker, "whether SSL listeners ask for a client certificate: none, requested or required"),

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use thalweg_broker::config::security::Protocol;
+use thalweg_common::file_argument::secret_input_name;
 use thalweg_coordinator::JoinToken;
 use thalweg_node_tls::Mode;
 use thalweg_world::fs;
@@ -93,7 +94,10 @@ pub async fn join(config: &mut NodeConfig, arguments: &JoinArguments) -> Result<
 
 /// Waits for the token in a file that another process writes atomically, and may not have written yet.
 async fn token_in(path: &Path) -> Result<JoinToken> {
-    let named = || format!("--token-file {}", path.display());
+    if path.to_str().is_some_and(|text| text.parse::<JoinToken>().is_ok()) {
+        bail!("--token-file takes the path of a file, and got a token; give a token with --token");
+    }
+    let named = || format!("--token-file {}", secret_input_name(path));
     let deadline = Instant::now() + TOKEN_PATIENCE;
     let mut is_told = false;
     loop {
@@ -107,11 +111,11 @@ async fn token_in(path: &Path) -> Result<JoinToken> {
             let patience = TOKEN_PATIENCE.as_secs();
             bail!(
                 "{} has no token, for {patience} s: write one there with `thalweg cluster token create --out FILE`",
-                path.display()
+                named()
             );
         }
         if !std::mem::replace(&mut is_told, true) {
-            info!(path = %path.display(), "waiting for a token");
+            info!(path = %secret_input_name(path), "waiting for a token");
         }
         sleep(TOKEN_INTERVAL).await;
     }

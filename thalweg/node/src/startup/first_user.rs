@@ -19,7 +19,7 @@ use crate::node::process::stdio;
 /// The file is needed and cannot be read.
 pub async fn create(broker: Option<&Broker>) -> Result<()> {
     let Some(services) = broker.map(Broker::services) else { return Ok(()) };
-    let path = services.config.properties.read(PROPERTY);
+    let path = services.config.properties.secret(None, PROPERTY).map_or("", Secret::expose);
     if path.is_empty() || services.has_had_users() {
         return Ok(());
     }
