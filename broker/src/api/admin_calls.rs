@@ -59,7 +59,7 @@ pub async fn create_partitions(
 /// Starts, redirects and cancels moves. Returns the results in the request's order, once this broker has applied them.
 ///
 /// # Errors
-/// As [`alter_configs`], or the cluster's level does not support moves yet (35).
+/// As [`alter_configs`].
 pub async fn alter_reassignments(
     services: &Services,
     request: v1::AlterReassignmentsRequest,
@@ -104,8 +104,7 @@ pub async fn operate(services: &Services, request: v1::OperateRequest) -> Result
 /// Raises the cluster's level. Returns when this broker has applied it.
 ///
 /// # Errors
-/// As [`alter_configs`]; the level is below the current one, or some node does not support it (95); the coordinators'
-/// release lacks the call (35).
+/// As [`alter_configs`]; the level is below the current one, or some node does not support it (95).
 pub async fn raise_level(services: &Services, level: u32, validate_only: bool) -> Result<(), Refusal> {
     let request = v1::RaiseLevelRequest { level, validate_only, without_brokers: Vec::new() };
     let send = |mut admin: Admin, request| async move { admin.raise_level(request).await };

@@ -4,18 +4,17 @@
 //!   retry with a lower version (KIP-511); see [`unsupported`].
 //! - From version 3 on the client names itself; a name or version that breaks Kafka's pattern is error 42.
 //! - In version 5 the client may name the cluster and the node that it expects; a mismatch is error 129 (KIP-1242).
-//! - The APIs of consumer, share and streams groups are listed once thalweg.version allows them.
 //! - The APIs of missing features are listed too, and metadata.version is that of Kafka 4.4: tools tell the release by both.
 //! - Inspect, which is our own, is listed to our own client only: other clients need not handle an unknown key.
 //! - Our own client is answered once this broker's metadata is current. Each command of the command line opens its own
 //!   connections, so its login, Metadata and Produce requests see what the command before it changed.
-//! - Features are listed from version 3 on. transaction.version follows from thalweg.version, and switches clients to
-//!   KIP-890. The three tagged fields are sent together or not at all: librdkafka before 2.2 misreads tagged fields,
+//! - Features are listed from version 3 on. transaction.version switches clients to KIP-890.
+//!   The three tagged fields are sent together or not at all: librdkafka before 2.2 misreads tagged fields,
 //!   and copes with these. The epoch is the level itself: like the level it only rises.
 
 use bytes::{Bytes, BytesMut};
 use thalweg_model::ErrorCode;
-use thalweg_proto::{LEVEL_OF_ASSIGNMENT, LEVEL_OF_STREAMS_GROUPS, LEVEL_OF_TRANSACTIONS, LEVELS};
+use thalweg_proto::LEVELS;
 use thalweg_wire::Api;
 use thalweg_wire::header::{self, EncodeFrameError};
 use thalweg_wire::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
@@ -52,21 +51,11 @@ pub(crate) async fn handle(
         return ApiVersionsResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..Default::default() };
     }
     services.clients.note(&request.client_software_name, &request.client_software_version);
-    let mut api_keys = at_level(served(&request.client_software_name), image.level());
+    let mut api_keys = served(&request.client_software_name);
     api_keys.extend(super::switched_off::listed());
     api_keys.sort_by_key(|api| api.api_key);
     let response = ApiVersionsResponse { api_keys, ..Default::default() };
     if cx.version() >= 3 { with_features(response, image.level()) } else { response }
-}
-
-fn at_level(mut apis: Vec<ApiVersion>, level: u32) -> Vec<ApiVersion> {
-    if level < LEVEL_OF_ASSIGNMENT {
-        apis.retain(|api| !ASSIGNMENT_APIS.iter().any(|key| key.code() == api.api_key));
-    }
-    if level < LEVEL_OF_STREAMS_GROUPS {
-        apis.retain(|api| !STREAMS_APIS.iter().any(|key| key.code() == api.api_key));
-    }
-    apis
 }
 
 /// Adds no features until this broker knows the cluster's level.
@@ -87,7 +76,7 @@ fn with_features(response: ApiVersionsResponse, level: u32) -> ApiVersionsRespon
         finalized_features: vec![finalized_key],
         ..response
     };
-    for (name, _, own) in FEATURES.into_iter().filter(|(_, from, _)| level >= *from) {
+    for (name, own) in FEATURES {
         let name = name.to_owned();
         response.supported_features.push(SupportedFeatureKey {
             name: name.clone(),
@@ -126,28 +115,16 @@ fn served(software: &str) -> Vec<ApiVersion> {
         .collect()
 }
 
-/// Kafka's features: the name, the level of thalweg.version that enables it, and its own level.
-const FEATURES: [(&str, u32, i16); 6] = [
+/// Kafka's features and their levels.
+const FEATURES: [(&str, i16); 6] = [
     // 4.4-IV2.
-    ("metadata.version", 1, 33),
-    ("eligible.leader.replicas.version", 1, 1),
-    ("transaction.version", LEVEL_OF_TRANSACTIONS, 2),
-    ("group.version", LEVEL_OF_ASSIGNMENT, 1),
-    ("share.version", LEVEL_OF_ASSIGNMENT, 2),
-    ("streams.version", LEVEL_OF_STREAMS_GROUPS, 1),
+    ("metadata.version", 33),
+    ("eligible.leader.replicas.version", 1),
+    ("transaction.version", 2),
+    ("group.version", 1),
+    ("share.version", 2),
+    ("streams.version", 1),
 ];
-const ASSIGNMENT_APIS: [Api; 9] = [
-    Api::ConsumerGroupHeartbeat,
-    Api::ConsumerGroupDescribe,
-    Api::ShareGroupHeartbeat,
-    Api::ShareGroupDescribe,
-    Api::ShareFetch,
-    Api::ShareAcknowledge,
-    Api::DescribeShareGroupOffsets,
-    Api::AlterShareGroupOffsets,
-    Api::DeleteShareGroupOffsets,
-];
-const STREAMS_APIS: [Api; 2] = [Api::StreamsGroupHeartbeat, Api::StreamsGroupDescribe];
 /// The software name that our client sends.
 const OUR_CLIENT: &str = "thalweg";
 
@@ -185,23 +162,12 @@ mod tests {
     fn the_level_is_sent_with_all_three_tags_or_with_none() {
         let response_at = |level| with_features(ApiVersionsResponse::default(), level);
         assert_eq!(response_at(0), ApiVersionsResponse::default(), "before the cluster is known");
-        let known = response_at(3);
+        let known = response_at(16);
         let supported = &known.supported_features[0];
         assert_eq!((supported.min_version, supported.max_version), (1, *LEVELS.end() as i16));
         let finalized = &known.finalized_features[0];
-        assert_eq!((finalized.max_version_level, known.finalized_features_epoch), (3, 3));
+        assert_eq!((finalized.max_version_level, known.finalized_features_epoch), (16, 16));
         assert_eq!((supported.name.as_str(), finalized.name.as_str()), ("thalweg.version", "thalweg.version"));
-    }
-
-    #[test]
-    fn new_kinds_of_groups_are_advertised_only_at_their_level() {
-        for (level, expected) in
-            [(LEVEL_OF_ASSIGNMENT - 1, (0, 4)), (LEVEL_OF_ASSIGNMENT, (9, 6)), (LEVEL_OF_STREAMS_GROUPS, (11, 7))]
-        {
-            let apis = at_level(served(""), level).into_iter().filter(|api| matches!(api.api_key, 68 | 69 | 76..=92));
-            let features = with_features(ApiVersionsResponse::default(), level).finalized_features;
-            assert_eq!((apis.count(), features.len()), expected);
-        }
     }
 
     #[test]

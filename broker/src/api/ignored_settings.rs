@@ -4,7 +4,7 @@
 use thalweg_model::limits::prefix;
 use thalweg_model::topic_config;
 use thalweg_proto::v1::config_change::Op;
-use thalweg_proto::{LEVEL_OF_COMPACTION, LEVEL_OF_KAFKA_VALUES, LEVEL_OF_TIERING, v1};
+use thalweg_proto::{LEVEL_OF_SAFE_DEFAULTS, v1};
 use tracing::warn;
 
 use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_TOPIC};
@@ -35,14 +35,8 @@ pub(super) fn remove(resource: &mut v1::ConfigResource, level: u32) -> Option<St
 /// Whether a topic can have the key at this level.
 fn is_topic_key(key: &str, level: u32) -> bool {
     match key {
-        topic_config::retention_groups::KEY => level >= thalweg_proto::LEVEL_OF_RETENTION_GROUPS,
-        topic_config::protection::KEY => level >= thalweg_proto::LEVEL_OF_PROTECTION,
-        topic_config::retention_basis::KEY => level >= thalweg_proto::LEVEL_OF_SAFE_DEFAULTS,
-        "remote.upload.interval.ms" => level >= LEVEL_OF_TIERING,
-        _ if topic_config::is_schema_key(key) => level >= thalweg_proto::LEVEL_OF_SCHEMA_VALIDATION,
-        _ if topic_config::is_unlisted(key) => level >= LEVEL_OF_KAFKA_VALUES,
-        _ if topic_config::is_fixed(key) || topic_config::is_tier_key(key) => level >= LEVEL_OF_COMPACTION,
-        _ => topic_config::key(key).is_some(),
+        topic_config::retention_basis::KEY => level >= LEVEL_OF_SAFE_DEFAULTS,
+        _ => topic_config::key(key).is_some() || topic_config::is_unlisted(key) || topic_config::is_schema_key(key),
     }
 }
 
@@ -83,13 +77,22 @@ mod tests {
 
     #[test]
     fn deleting_a_topic_key_is_skipped_below_the_level_that_knows_it() {
-        for (key, level) in
-            [("local.retention.ms", 9), ("remote.upload.interval.ms", 12), ("message.format.version", 12)]
-        {
-            assert_eq!([level - 1, level].map(|level| is_kept(KIND_TOPIC, key, None, level)), [false, true], "{key}");
+        assert_eq!(
+            [16, 17].map(|level| is_kept(KIND_TOPIC, topic_config::retention_basis::KEY, None, level)),
+            [false, true]
+        );
+        for key in [
+            "local.retention.ms",
+            "remote.upload.interval.ms",
+            "message.format.version",
+            "retention.groups",
+            "deletion.protection",
+            "confluent.value.schema.validation",
+        ] {
+            assert!(is_kept(KIND_TOPIC, key, None, 16), "{key}");
         }
-        assert!(!is_kept(KIND_TOPIC, "confluent.tier.enable", None, 12));
-        assert!(is_kept(KIND_TOPIC, "confluent.tier.enable", Some("true"), 12), "the coordinators refuse it");
+        assert!(!is_kept(KIND_TOPIC, "confluent.tier.enable", None, 16));
+        assert!(is_kept(KIND_TOPIC, "confluent.tier.enable", Some("true"), 16), "the coordinators refuse it");
     }
 
     #[test]
@@ -100,7 +103,7 @@ mod tests {
             (KIND_GROUP, "share.assignment.interval.ms", false),
             (KIND_GROUP, "share.session.timeout.ms", true),
         ] {
-            assert_eq!(is_kept(kind, key, Some("1"), 12), is_stored, "{key}");
+            assert_eq!(is_kept(kind, key, Some("1"), 16), is_stored, "{key}");
         }
     }
 }

@@ -142,7 +142,7 @@ impl Services {
                 .fitted_to(config.properties.read(keys::QUEUED_MAX_REQUEST_BYTES));
         let manager = Arc::new(ReplicaManager::start(ClusterContext::new(config, clock, metrics))?);
         Ok(Services {
-            groups: GroupCalls::of_broker(&manager),
+            groups: GroupCalls::new(&manager),
             authorizer: Authorizer::new(&manager.config.properties),
             quota_buckets: SharedBuckets::new(&manager.config.properties),
             denial_limit: DenialLimit::default(),

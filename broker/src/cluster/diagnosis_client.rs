@@ -1,4 +1,4 @@
-//! The coordinators' service for the diagnoses and timelines of groups. An older coordinator refuses its calls.
+//! The coordinators' service for the diagnoses and timelines of groups.
 
 use std::time::Duration;
 

@@ -32,12 +32,7 @@ pub struct GroupCalls {
 type HasLease = Arc<dyn Fn() -> bool + Send + Sync>;
 
 impl GroupCalls {
-    /// For a caller without a lease, whose commits are always sent.
-    pub fn new(coordinators: Arc<CoordinatorClient>) -> GroupCalls {
-        GroupCalls::with_patience(coordinators, PATIENCE, Arc::new(|| true))
-    }
-
-    pub(crate) fn of_broker(cluster: &ClusterContext) -> GroupCalls {
+    pub(crate) fn new(cluster: &ClusterContext) -> GroupCalls {
         let (lease, clock) = (Arc::clone(&cluster.lease), cluster.clock.clone());
         let has_lease = Arc::new(move || lease.may_lead(clock.mono()));
         GroupCalls::with_patience(Arc::clone(&cluster.coordinators), PATIENCE, has_lease)
@@ -197,8 +192,7 @@ async fn send_commits(
     has_lease: HasLease,
     request: v1::CommitRequest,
 ) -> Result<Vec<v1::GroupCommitResult>, CoordinatorError> {
-    // Below level 15, stamps refuse no late commit, so each attempt needs the lease. Else: 1. this broker pauses with a commit in its
-    // socket; 2. it is fenced, and the client commits later offsets elsewhere; 3. it resumes, and the old commit replaces them.
+    // Without its lease this broker may be fenced, so the client is sent elsewhere at once (REPLICATION B11).
     let has_lease = &has_lease;
     let send = |mut client: GroupClient<StampedChannel>, request| async move {
         if has_lease() { Ok(client.commit(request).await?.map(Some)) } else { Ok(Response::new(None)) }
@@ -377,7 +371,8 @@ mod tests {
     }
 
     fn calls(seeds: &[&str]) -> GroupCalls {
-        GroupCalls::new(Arc::new(CoordinatorClient::new(seeds.iter().map(|seed| (*seed).to_owned()).collect())))
+        let coordinators = CoordinatorClient::new(seeds.iter().map(|seed| (*seed).to_owned()).collect());
+        GroupCalls::with_patience(Arc::new(coordinators), PATIENCE, Arc::new(|| true))
     }
 
     fn heartbeat(generation_id: i32) -> v1::MemberHeartbeat {

@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use thalweg_model::{ErrorCode, ProducerId};
+use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
-use thalweg_proto::{LEVEL_OF_OWN_PRODUCER_IDS, OWN_PRODUCER_ID_MIN, SKIPPED_PRODUCER_ID_COUNT, v1};
 use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::sync::Mutex;
 use tracing::{info, warn};
@@ -25,7 +25,7 @@ impl ProducerIds {
     pub async fn next(&self, cluster: &ClusterContext) -> Result<ProducerId, ErrorCode> {
         // The lock is held across the call on purpose: every request that arrives meanwhile needs its result.
         let mut left = self.left.lock().await;
-        if usable_count(cluster, &left) == 0 {
+        if left.is_empty() {
             *left = allocate(cluster).await?;
         }
         left.next().map(ProducerId).ok_or(ErrorCode::CoordinatorNotAvailable)
@@ -36,23 +36,14 @@ impl ProducerIds {
     pub(crate) async fn keep_reserve(&self, cluster: &ClusterContext) {
         loop {
             tokio::time::sleep(RESERVE_INTERVAL).await;
-            let is_low = usable_count(cluster, &*self.left.lock().await) < RESERVE_COUNT;
-            // At lower levels, older coordinators may give out only blocks that are not usable.
-            let is_wanted = is_low
-                && cluster.image().level() >= LEVEL_OF_OWN_PRODUCER_IDS
-                && cluster.may_lead()
-                && cluster.image().brokers.len() > 1;
+            let left = self.left.lock().await.clone();
+            let is_wanted =
+                left.end - left.start < RESERVE_COUNT && cluster.may_lead() && cluster.image().brokers.len() > 1;
             if is_wanted && let Ok(block) = allocate(cluster).await {
                 *self.left.lock().await = block;
             }
         }
     }
-}
-
-fn usable_count(cluster: &ClusterContext, left: &Range<i64>) -> i64 {
-    let has_own_range = cluster.image().level() >= LEVEL_OF_OWN_PRODUCER_IDS;
-    let id_min = if has_own_range { OWN_PRODUCER_ID_MIN } else { i64::from(SKIPPED_PRODUCER_ID_COUNT) };
-    if left.start < id_min { 0 } else { left.end - left.start }
 }
 
 async fn allocate(cluster: &ClusterContext) -> Result<Range<i64>, ErrorCode> {

@@ -11,7 +11,6 @@ use thalweg_inspect::paths::BrokerIdentity;
 use thalweg_inspect::{TypedQuestion, typed};
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_node_tls::Mode;
-use thalweg_wire::messages::DescribeClusterRequest;
 use thalweg_world::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -161,28 +160,19 @@ pub async fn verify(
     peer: &mut Peer,
     client_id: &str,
 ) -> Result<(), ConnectError> {
-    let found = timeout(IDENTITY_TIMEOUT, identify(peer, id, client_id)).await;
+    let found = timeout(IDENTITY_TIMEOUT, identify(peer, client_id)).await;
     let found = found.map_err(|_| PeerError::TimedOut(IDENTITY_TIMEOUT))?;
     let found = found.map_err(|error| ConnectError::Unidentified(error.to_string()))?;
     let is_expected = found.node_id == id.0 && *found.cluster_id == *cluster.image().cluster_id;
     if is_expected { Ok(()) } else { Err(ConnectError::Stranger(found)) }
 }
 
-async fn identify(
-    peer: &mut Peer,
-    expected: NodeId,
-    client_id: &str,
-) -> Result<BrokerIdentity, Box<dyn Error + Send + Sync>> {
+async fn identify(peer: &mut Peer, client_id: &str) -> Result<BrokerIdentity, Box<dyn Error + Send + Sync>> {
     let response = peer.call(0, client_id, &typed::Identity::about("")).await?;
-    if response.error_code == ErrorCode::None.code() {
-        return Ok(serde_json::from_str(&response.document)?);
+    if response.error_code != ErrorCode::None.code() {
+        return Err(format!("it answers with error {}", response.error_code).into());
     }
-
-    // Releases up to 0.5.0 lack that question. They name themselves as the controller, except while they are fenced.
-    let described = peer.call(0, client_id, &DescribeClusterRequest::default()).await?;
-    let is_live = described.brokers.iter().any(|broker| broker.broker_id == expected.0);
-    let node_id = if is_live { described.controller_id } else { expected.0 };
-    Ok(BrokerIdentity { cluster_id: described.cluster_id, node_id })
+    Ok(serde_json::from_str(&response.document)?)
 }
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use thalweg_model::ErrorCode;
+use thalweg_proto::v1;
 use thalweg_proto::v1::share_retention_client::ShareRetentionClient;
 use thalweg_proto::v1::shares_client::SharesClient;
-use thalweg_proto::{LEVEL_OF_ASSIGNMENT, v1};
 use tracing::debug;
 
 use super::context::ClusterContext;
@@ -18,7 +18,6 @@ pub(crate) type Failure = (ErrorCode, String);
 macro_rules! calls {
     ($client:ident: $($lane:ident $name:ident($request:ident) -> $response:ident;)+) => {$(
         pub(crate) async fn $name(cluster: &ClusterContext, request: v1::$request) -> Result<v1::$response, Failure> {
-            check_level(cluster)?;
             let attempt = |channel| {
                 let mut client = $client::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
                 let request = request.clone();
@@ -46,15 +45,6 @@ calls! { SharesClient:
 calls! { ShareRetentionClient:
     Groups list_overdue(OverdueRequest) -> ShareResults;
     Groups report_drained(DrainedReport) -> ShareResults;
-}
-
-pub(crate) fn check_level(cluster: &ClusterContext) -> Result<(), Failure> {
-    if cluster.image().level() >= LEVEL_OF_ASSIGNMENT {
-        return Ok(());
-    }
-    let message =
-        "share groups need thalweg.version 11: upgrade every node, then run `thalweg cluster upgrade finalize`";
-    Err((ErrorCode::UnsupportedVersion, message.to_owned()))
 }
 
 pub(crate) fn failure(code: ErrorCode) -> Failure {

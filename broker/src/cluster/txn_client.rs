@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use thalweg_model::{ErrorCode, PartitionIndex, TopicId};
+use thalweg_proto::v1;
 use thalweg_proto::v1::transactions_client::TransactionsClient;
-use thalweg_proto::{LEVEL_OF_TRANSACTIONS, v1};
 use tonic::Streaming;
 
 use super::context::ClusterContext;
@@ -15,9 +15,6 @@ macro_rules! calls {
     ($($lane:ident $name:ident($request:ident) -> $response:ty;)+) => {$(
         /// An error is the code for the client. After `COORDINATOR_NOT_AVAILABLE` the outcome is unknown.
         pub(crate) async fn $name(cluster: &ClusterContext, request: v1::$request) -> Result<$response, ErrorCode> {
-            if !is_enabled(cluster) {
-                return Err(ErrorCode::UnsupportedVersion);
-            }
             let attempt = |channel| {
                 let mut client = TransactionsClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
                 let request = request.clone();
@@ -42,10 +39,6 @@ calls! {
     Groups list_transactions(ListTransactionsRequest) -> v1::ListTransactionsResponse;
 }
 
-pub(crate) fn is_enabled(cluster: &ClusterContext) -> bool {
-    cluster.image().level() >= LEVEL_OF_TRANSACTIONS
-}
-
 pub(crate) fn producer(transactional_id: String, producer_id: i64, epoch: i16) -> Option<v1::TransactionalProducer> {
     Some(v1::TransactionalProducer { transactional_id, producer_id, producer_epoch: i32::from(epoch) })
 }
@@ -58,9 +51,6 @@ fn to_client(error: &CoordinatorError) -> ErrorCode {
     error.log("transaction");
     error.group_code()
 }
-
-pub(crate) const NOT_ENABLED: &str =
-    "transactions need thalweg.version 9: upgrade every node, then run `thalweg cluster upgrade finalize`";
 
 const ELECTION_WAIT: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -256,7 +256,7 @@ pub fn check(property: &'static Property, value: &str) -> Result<(), PropertyErr
                 return Err(invalid(format!("a number from {} to {most}", property.least)));
             }
         }
-        // An older broker would read an empty default as `delete`.
+        // An empty default would end the retention of every topic.
         ConfigType::List if property.name == "log.cleanup.policy" && value.trim().is_empty() => {
             return Err(invalid("a list of delete and compact; only a topic's own policy may be empty".to_owned()));
         }

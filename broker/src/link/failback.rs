@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use prost::Message;
 use thalweg_inspect::link::{ConfigValue, HeldTopic, PartitionRewind};
 use thalweg_model::TopicId;
-use thalweg_proto::LEVEL_OF_STANDBY;
 use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::{self, LinkRecord};
 
@@ -22,11 +21,6 @@ pub(super) fn holds(
     mut groups: Vec<String>,
 ) -> Result<Vec<Kind>, String> {
     let (image, selection) = (cluster.image(), Selection::of(link)?);
-    let has_level = image.level() >= LEVEL_OF_STANDBY;
-    if !has_level && topics.iter().any(|topic| topic.reversal_count > 0) {
-        let name = &link.name;
-        return Err(format!("first run `thalweg cluster upgrade finalize`, or `thalweg link delete {name}`"));
-    }
     groups.retain(|id| selection.has_group(id));
 
     let mut items = Vec::new();
@@ -46,7 +40,7 @@ pub(super) fn holds(
             source_topic_id: source_id.into(),
             configs: taken_configs(&image, topic, &defaults),
             reversal_count: topic.reversal_count,
-            source_term: if has_level { topic.source_term.clone() } else { String::new() },
+            source_term: topic.source_term.clone(),
             ..Default::default()
         }
     });

@@ -9,7 +9,6 @@ use thalweg_inspect::link::{CreatedLink, Held, LinkChanges, LinkLogin, LinkOrder
 use thalweg_model::{ErrorCode, TopicId};
 use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::{LinkPromotion, LinkRecord, LinkRemoval, LinkUpdate, LinkedTopicNames, TopicRewind};
-use thalweg_proto::{LEVEL_OF_LINKS, LEVEL_OF_STANDBY};
 use thalweg_wire::re2::{Alphabet, translate};
 use tokio::time::timeout;
 
@@ -18,7 +17,7 @@ use super::{Links, failback, follow, old_formats, schemas, source};
 use crate::cluster::link_client;
 use crate::cluster::rpc::kafka_code;
 use crate::config::Advertised;
-use crate::machine::link::follow::{Local, Selection, warning};
+use crate::machine::link::follow::{Local, Selection};
 
 pub(super) type Refused = (ErrorCode, String);
 
@@ -27,12 +26,6 @@ pub(crate) async fn carry_out(links: &Arc<Links>, subject: &str) -> Result<Value
     let order =
         serde_json::from_str(subject).map_err(|_| invalid("this order about a link is unknown or malformed"))?;
     links.manager.catch_up.require().await?;
-    if links.manager.image().level() < LEVEL_OF_LINKS {
-        let message = format!(
-            "links need level {LEVEL_OF_LINKS} of thalweg.version: upgrade every node, then run `thalweg cluster upgrade finalize`"
-        );
-        return Err((ErrorCode::UnsupportedVersion, message));
-    }
     let (name, kind) = match order {
         LinkOrder::Create { name, settings, login, is_dry_run, is_reversed, source_link } => {
             let (login, theirs) = (login.filter(is_needed), source_link.map(|settings| record_of(*settings)));
@@ -78,10 +71,6 @@ async fn create(
     is_reversed: bool,
     source_link: Option<LinkRecord>,
 ) -> Result<CreatedLink, Refused> {
-    if is_reversed && links.manager.image().level() < thalweg_proto::LEVEL_OF_FAILBACK {
-        let message = "to reverse a link, upgrade every node, then run `thalweg cluster upgrade finalize`";
-        return Err((ErrorCode::UnsupportedVersion, message.to_owned()));
-    }
     if find(links, &name).is_ok() && !(is_reversed && is_dry_run) {
         return Err((
             ErrorCode::DuplicateResource,
@@ -92,13 +81,11 @@ async fn create(
         link_id: rand::random::<[u8; 16]>().to_vec().into(),
         name,
         has_login: login.is_some(),
-        is_standby: settings.is_standby && (has_standby(links) || !is_reversed),
-        is_reversing: is_reversed && has_standby(links),
+        is_reversing: is_reversed,
         ..record_of(settings)
     })?;
-    check_standby(links, &link)?;
     let source_link = source_link.filter(|_| link.is_standby);
-    schemas::check_settings(links, &link).map_err(invalid)?;
+    schemas::check_settings(&link).map_err(invalid)?;
     let source = try_source(&link, login.as_ref()).await?;
     link.source_cluster_id = source.metadata().cluster_id.clone().unwrap_or_default();
     if link.source_cluster_id.is_empty() {
@@ -117,11 +104,6 @@ async fn create(
     plan.missing.extend(schemas.missing.iter().map(|one| Missing { warning: one.clone(), topic: String::new() }));
     plan.schemas = schemas.summary;
     plan.warnings.extend(schemas.missing.into_iter().chain(schemas.warnings));
-    if is_reversed && !has_standby(links) {
-        let text = "ACLs and quotas that exist here stay, also if the source has removed them; run `thalweg cluster upgrade \
-                    finalize` first, so that they follow";
-        plan.warnings.push(warning("acl", "", text));
-    }
     if !is_dry_run {
         change(links, &link, Kind::Create(link.clone())).await?;
     }
@@ -138,7 +120,7 @@ async fn update(
     let before = LinkRecord::clone(&*find(links, name)?);
     let kept = before.clone();
     let is_finished = Local::of(Arc::clone(&links.manager.next_image()), Arc::new(before.clone())).is_finished();
-    let is_reversed = changes.is_reversed && has_standby(links);
+    let is_reversed = changes.is_reversed;
     let mut after = checked(LinkRecord {
         bootstrap: changes.bootstrap.unwrap_or(kept.bootstrap),
         topics: changes.topics.unwrap_or(kept.topics),
@@ -158,8 +140,7 @@ async fn update(
         is_reversing: kept.is_reversing || (is_reversed && is_finished),
         ..kept
     })?;
-    check_standby(links, &after)?;
-    schemas::check_settings(links, &after).map_err(invalid)?;
+    schemas::check_settings(&after).map_err(invalid)?;
     let selection = |link: &LinkRecord| LinkSettings { bootstrap: Vec::new(), ..summary(link).settings };
     if selection(&after) != selection(&before) && is_finished && !after.is_reversing {
         return Err(invalid(format!(
@@ -216,18 +197,6 @@ fn record_of(settings: LinkSettings) -> LinkRecord {
         is_standby: settings.is_standby,
         ..LinkRecord::default()
     }
-}
-
-fn has_standby(links: &Links) -> bool {
-    links.manager.image().level() >= LEVEL_OF_STANDBY
-}
-
-fn check_standby(links: &Links, link: &LinkRecord) -> Result<(), Refused> {
-    if link.is_standby && !has_standby(links) {
-        let message = "for --standby, upgrade every node, then run `thalweg cluster upgrade finalize`";
-        return Err((ErrorCode::UnsupportedVersion, message.to_owned()));
-    }
-    Ok(())
 }
 
 /// Gives addresses their default port.

@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use thalweg_client::Client;
 use thalweg_inspect::link::{LinkLogin, LinkWarning, PlannedTopic, RegistryLogin};
-use thalweg_proto::LEVEL_OF_LINKED_SCHEMAS;
 use thalweg_proto::v1::LinkRecord;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -136,14 +135,10 @@ pub(super) async fn plan(
 }
 
 /// # Errors
-/// The settings contradict each other, or the cluster cannot store them yet.
-pub(super) fn check_settings(links: &Links, link: &LinkRecord) -> Result<(), String> {
-    let has_url = !link.schema_registry_url.is_empty();
-    if link.skips_schemas && has_url {
+/// The settings contradict each other.
+pub(super) fn check_settings(link: &LinkRecord) -> Result<(), String> {
+    if link.skips_schemas && !link.schema_registry_url.is_empty() {
         return Err("--from-schema-registry needs --schemas=true".to_owned());
-    }
-    if (link.skips_schemas || has_url) && links.manager.image().level() < LEVEL_OF_LINKED_SCHEMAS {
-        return Err(NEEDS_LEVEL.to_owned());
     }
     Ok(())
 }
@@ -169,7 +164,6 @@ impl Run {
                 made.map_err(|error| error.to_string())??
             }
         };
-        let has_level = self.links.manager.image().level() >= LEVEL_OF_LINKED_SCHEMAS;
         let (links, link, client) = (Arc::clone(&self.links), Arc::clone(&self.link), self.client.clone());
         let (selection, planned) = (Arc::new(Selection::of(&link)?), self.planned.clone());
         let ask = move |question: String| -> Answer {
@@ -183,14 +177,11 @@ impl Run {
             let subjects = Subjects::new(local, Arc::clone(&selection), planned.clone());
             Box::new(move |subject: &str| subjects.use_of(subject))
         };
-        let is_dry_run = self.planned.is_some() || !has_level;
+        let is_dry_run = self.planned.is_some();
         let pass = SchemaPass { ask: Box::new(ask), subjects: Box::new(subjects), is_dry_run, must_be_fresh };
-        let Some(mut report) = kept.insert(follower).pass(pass).await? else {
+        let Some(report) = kept.insert(follower).pass(pass).await? else {
             return Ok(self.not_copied("not copied; if the source has a registry, give --from-schema-registry URL"));
         };
-        if report.pending_count > 0 && !has_level {
-            report.missing.push((String::new(), NEEDS_LEVEL.to_owned()));
-        }
         let listed = |all: Vec<(String, String)>| {
             summarize(all.into_iter().map(|(subject, text)| warning(SCHEMA_KIND, &subject, text)).collect(), LISTED_MAX)
         };
@@ -238,7 +229,6 @@ fn failed(cause: &str) -> Findings {
     }
 }
 
-const NEEDS_LEVEL: &str = "schemas follow a link only after `thalweg cluster upgrade finalize`";
 const NEEDS_SCHEMAS: &str = "its topic validates schemas against this cluster's registry, but the link copies none; copy them \
                              (--schemas, --from-schema-registry), or unset the validation here with `thalweg topic alter`";
 const PATIENCE: Duration = Duration::from_millis(100);

@@ -24,7 +24,7 @@ use thalweg_model::{
     BrokerEpoch, LeaderEpoch, MinIsr, NodeId, PartitionEpoch, PartitionIndex, TopicConfig, TopicId, TopicName,
     TopicPartition, file_defaults,
 };
-use thalweg_proto::{LEVEL_OF_ONE_DURABILITY, v1};
+use thalweg_proto::v1;
 use thalweg_security::scram::Credential;
 
 pub use self::builder::ImageBuilder;
@@ -32,7 +32,6 @@ use self::edits::Edits;
 use self::links::LinkTable;
 use super::api::authorizer::AclIndex;
 use super::api::quota::QuotaTable;
-use super::replication::handover::Request;
 use super::replication::leader::SlowBroker;
 use super::replication::loss_guard::AcceptedLoss;
 use crate::config::{Network, properties};
@@ -55,15 +54,13 @@ pub struct Image {
     pub(super) group_key_counts: SharedMap<String, usize>,
     /// The leader epoch of each partition's last unclean election.
     pub(crate) accepted_losses: SharedMap<(TopicId, PartitionIndex), LeaderEpoch>,
-    /// The partitions whose record names a successor. [`PartitionImage`] is a released type, and cannot gain the field.
-    pub(crate) handovers: RedBlackTreeSetSync<(TopicId, PartitionIndex)>,
     pub(crate) heads: SharedMap<(TopicId, PartitionIndex), Arc<v1::BucketHead>>,
     pub(crate) bucket: v1::BucketRecord,
     /// Deleted topics that may still have objects.
     pub(crate) bucket_topics: SharedMap<TopicId, v1::BucketTopicRecord>,
     pub(crate) link_table: LinkTable,
     pub(crate) acls: Arc<AclIndex>,
-    /// The brokers that had an authorizer at their last heartbeat. Empty below level 14.
+    /// The brokers that had an authorizer at their last heartbeat.
     pub(crate) authorizers: Arc<BTreeSet<NodeId>>,
     pub(crate) slow_marks: Arc<BTreeMap<NodeId, v1::SlowMark>>,
     /// `None` while no quota is set.
@@ -170,6 +167,8 @@ pub struct PartitionImage {
     /// The `replicas` that a reassignment removes once the added ones are in sync.
     pub removing: Vec<NodeId>,
     pub recovering: bool,
+    /// A move is planned, and the leader is to hand the partition over (REPLICATION H1).
+    pub has_successor: bool,
 }
 
 /// The resource that a configuration override applies to.
@@ -217,26 +216,14 @@ impl PartitionImage {
 
 impl Image {
     /// The level of the feature thalweg.version, which decides what the cluster may use (REPLICATION R4). 0 until it is
-    /// known.
+    /// known, and then at least [`thalweg_proto::SERVING_LEVEL_MIN`].
     pub fn level(&self) -> u32 {
         self.features.get(VERSION_FEATURE).copied().unwrap_or(0)
     }
 
     /// The last unclean election of a partition.
     pub fn accepted_loss(&self, topic: TopicId, index: PartitionIndex) -> AcceptedLoss {
-        match self.accepted_losses.get(&(topic, index)) {
-            Some(epoch) => AcceptedLoss::At(*epoch),
-            None if self.level() >= thalweg_proto::LEVEL_OF_REPAIR => AcceptedLoss::Never,
-            None => AcceptedLoss::Unknown,
-        }
-    }
-
-    pub fn handover_request(&self, topic: TopicId, index: PartitionIndex) -> Request {
-        match self.handovers.contains(&(topic, index)) {
-            true => Request::Now,
-            false if self.level() >= thalweg_proto::LEVEL_OF_HANDOVER => Request::AtStop,
-            false => Request::Unsupported,
-        }
+        self.accepted_losses.get(&(topic, index)).map_or(AcceptedLoss::Never, |epoch| AcceptedLoss::At(*epoch))
     }
 
     pub fn slow_brokers(&self) -> impl Iterator<Item = SlowBroker> {
@@ -314,7 +301,7 @@ impl Image {
 
     /// Whether a default for a topic key takes effect when it is set in `scope`; `None` is this broker's file.
     ///
-    /// A default durability counts only if it is set for all brokers, at a level where the coordinators know of it.
+    /// A default durability counts only if it is set for all brokers, so that the coordinators know of it.
     /// Otherwise it is `flushed`: the coordinators rely on a replica that has lost its unsynced records, unless they
     /// know that such records may have been counted (REPLICATION B3). The defaults of tiering are also the cluster's
     /// alone, because all replicas must agree on them. So are, from level 17, the minimum ISR and a file's retention.
@@ -325,8 +312,7 @@ impl Image {
         if file_defaults::is_key(topic_key) && self.has_safe_defaults() {
             return scope.is_some();
         }
-        let is_known = || scope == Some(&ConfigScope::BrokerDefault) && self.level() >= LEVEL_OF_ONE_DURABILITY;
-        topic_key != "durability" || is_known()
+        topic_key != "durability" || scope == Some(&ConfigScope::BrokerDefault)
     }
 
     /// A topic's configuration on this broker. A value that this version cannot read counts as not set.
@@ -359,10 +345,9 @@ impl Image {
         usize::try_from(configured).unwrap_or(1).min(broker_count.max(1))
     }
 
-    /// Whether the topic has `deletion.protection`, at a level where it can be lifted.
+    /// Whether the topic has `deletion.protection`.
     pub(crate) fn is_protected(&self, topic: &str) -> bool {
-        self.level() >= thalweg_proto::LEVEL_OF_PROTECTION
-            && protection::is_on(self.overrides(&ConfigScope::Topic(topic.to_owned())))
+        protection::is_on(self.overrides(&ConfigScope::Topic(topic.to_owned())))
     }
 
     pub(crate) fn retention_groups(&self, topic: &str) -> Vec<String> {

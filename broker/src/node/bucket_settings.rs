@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::lifecycle::BrokerLifecycle;
-use crate::api::admin::bucket_settings::{check_level, probe_if_new, propose};
+use crate::api::admin::bucket_settings::{probe_if_new, propose};
 use crate::api::services::Services;
 use crate::cluster::tier::bucket::Duty;
 use crate::machine::image::ConfigScope;
@@ -83,7 +83,6 @@ async fn attempt(services: &Services) -> Result<(), Obstacle> {
             return Err(Obstacle::NoBucket);
         }
         services.catch_up.require().await.map_err(failed)?;
-        check_level(services, BUCKET_URL_KEY).map_err(failed)?;
         if let Some(url) = url.filter(|_| services.next_image().bucket_url().is_none()) {
             probe_if_new(services, url).await.map_err(failed)?.map_err(|error| match error {
                 BucketError::Unavailable(_) => Obstacle::Failed(error.to_string()),

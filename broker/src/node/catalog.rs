@@ -3,7 +3,7 @@
 //! It is read only after the registries were recovered. Without it, an old backup would bring back an old retention and delete
 //! records. `topic-catalog` is a CRC-32C followed by a `Catalog` message.
 //!
-//! From level 12 a large catalog continues in `topic-catalog.changes`, until that has grown to the same size. Each frame there is a
+//! A large catalog continues in `topic-catalog.changes`, until that has grown to the same size. Each frame there is a
 //! length, a CRC-32C and a message with what has changed. Its CRC continues the one before it, starting with that of
 //! `topic-catalog`, so the frames of another catalog never apply.
 
@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
-use thalweg_proto::LEVEL_OF_CATALOG_CHANGES;
 use thalweg_proto::v1::Catalog;
 use thalweg_storage::checkpoint;
 use thalweg_world::disk::{Disk, OpenMode};
@@ -133,7 +132,7 @@ impl Writer {
 
     /// `None` if the catalog is to be written whole.
     fn append(&self, disk: &dyn Disk, image: &Image, mut stored: Stored) -> Option<io::Result<Stored>> {
-        if stored.level < LEVEL_OF_CATALOG_CHANGES || stored.level != image.level() || stored.base_len <= SMALL_BYTES {
+        if stored.level != image.level() || stored.base_len <= SMALL_BYTES {
             return None;
         }
         let frame = encode(&contents::changes(image, image.edits.since(stored.version)?), &mut stored.crc);

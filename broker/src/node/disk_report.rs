@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_proto::v1::rebalancing_client::RebalancingClient;
-use thalweg_proto::{AUTO_REBALANCE_KEY, DISK_REPORT_REPLICAS_MAX, LEVEL_OF_AUTO_REBALANCE, v1};
+use thalweg_proto::{AUTO_REBALANCE_KEY, DISK_REPORT_REPLICAS_MAX, v1};
 use tracing::debug;
 
 use crate::api::services::Services;
@@ -43,7 +43,7 @@ fn is_on(services: &Services) -> bool {
     let image = services.image();
     let value = image.overrides(&ConfigScope::BrokerDefault).get(AUTO_REBALANCE_KEY);
     let is_automatic = value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
-    image.level() >= LEVEL_OF_AUTO_REBALANCE && (is_automatic || image.brokers.values().any(|broker| broker.draining))
+    is_automatic || image.brokers.values().any(|broker| broker.draining)
 }
 
 fn measure(services: &Services) -> v1::DiskReport {

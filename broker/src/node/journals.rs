@@ -1,9 +1,8 @@
-//! Starts the journal of a log directory once the feature level allows it, and runs its checkpoints.
+//! Starts the journal of a log directory, and runs its checkpoints.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_proto::LEVEL_OF_JOURNAL;
 use thalweg_storage::LogDir;
 use tokio_util::sync::CancellationToken;
 
@@ -15,14 +14,9 @@ pub(super) async fn run(services: Arc<Services>, dir: Arc<LogDir>, stop: Cancell
     let properties = &services.config.properties;
     let bytes_max = properties.read(keys::LOG_JOURNAL_BYTES);
     while properties.read(keys::LOG_JOURNAL_ENABLE) && !dir.is_offline() {
-        let mut pause = RETRY_PERIOD;
-        if services.image().level() >= LEVEL_OF_JOURNAL {
-            let (dir, now) = (Arc::clone(&dir), services.clock.mono());
-            let step = move || dir.start_journal(rand::random(), bytes_max).and_then(|()| dir.maintain_journal(now));
-            if let Ok(Ok(next)) = tokio::task::spawn_blocking(step).await {
-                pause = next;
-            }
-        }
+        let (dir, now) = (Arc::clone(&dir), services.clock.mono());
+        let step = move || dir.start_journal(rand::random(), bytes_max).and_then(|()| dir.maintain_journal(now));
+        let pause = if let Ok(Ok(next)) = tokio::task::spawn_blocking(step).await { next } else { RETRY_PERIOD };
         if stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
             return;
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_proto::{LEVEL_OF_ASSIGNMENT, v1};
+use thalweg_proto::v1;
 
 use crate::api::services::Services;
 
@@ -18,7 +18,7 @@ pub(super) async fn run(services: Arc<Services>) {
             Some(v1::PartitionLoad { topic_id, partition: partition.index.0, load })
         });
         let report = v1::LoadReport { broker_id: services.node_id().0, partitions: busy.collect() };
-        if !report.partitions.is_empty() && services.image().level() >= LEVEL_OF_ASSIGNMENT {
+        if !report.partitions.is_empty() {
             // The client logs a failure, and the next report replaces this one.
             let _ = services.consumers.report_load(report).await;
         }

@@ -1,8 +1,7 @@
 //! Refuses a restart that would drop a [`Safeguard`] because its setting is missing.
 //!
 //! Each log directory has an empty file for each safeguard. These need no coordinator or feature level, and outlast a restore of
-//! the metadata. Earlier releases wrote none, so the broker also checks the authorizer that the metadata has for it. It does that
-//! itself, because the leading coordinator may be of such a release.
+//! the metadata. Releases before 0.6.0 wrote none, so the broker also checks the authorizer that the metadata has for it.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -276,7 +276,7 @@ async fn committed(services: &Services) -> Option<(Vec<v1::GroupPositions>, Vec<
     if services.partitions.all().iter().all(|partition| partition.leader_epoch().is_none()) {
         return Some(Default::default());
     }
-    let page = lag_client::positions(services, &services.groups).await?;
+    let page = lag_client::positions(services).await?;
     let shares = join_all(page.share_group_ids.iter().map(|id| share_positions(services, id))).await;
     Some((page.groups, shares.concat()))
 }

@@ -9,7 +9,6 @@ mod throttle;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use thalweg_proto::LEVEL_OF_COMPACTION;
 use thalweg_storage::cleaner::{CleanerStatus, Due, Tombstones};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -30,12 +29,8 @@ pub(crate) struct LogCleaner {
 
 /// Why this broker cleans nothing.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-pub(crate) enum Disabled {
-    #[error("compaction needs level {LEVEL_OF_COMPACTION} of thalweg.version; run: thalweg cluster upgrade finalize")]
-    Level,
-    #[error("the cleaner is off; remove log.cleaner.enable=false from the broker's configuration and restart it")]
-    Property,
-}
+#[error("the cleaner is off; remove log.cleaner.enable=false from the broker's configuration and restart it")]
+pub(crate) struct Disabled;
 
 /// Compared field by field; the greatest goes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -149,10 +144,7 @@ async fn status_of(manager: &ReplicaManager, partition: &Arc<Partition>) -> Opti
 }
 
 pub(crate) fn check_enabled(manager: &ReplicaManager) -> Result<(), Disabled> {
-    if manager.image().level() < LEVEL_OF_COMPACTION {
-        return Err(Disabled::Level);
-    }
-    manager.config.properties.read(keys::LOG_CLEANER_ENABLE).then_some(()).ok_or(Disabled::Property)
+    manager.config.properties.read(keys::LOG_CLEANER_ENABLE).then_some(()).ok_or(Disabled)
 }
 
 fn thread_count(manager: &ReplicaManager) -> usize {

@@ -38,12 +38,11 @@ pub(crate) async fn check(
     began: MonoTime,
     released: Offset,
 ) -> usize {
-    let may_store = manager.image().level() >= thalweg_proto::LEVEL_OF_ARRIVAL_TIMES;
     let (answer, clock) = (manager.answer_for(partition, began).await, manager.clock.clone());
     let outcome = manager.workers().ask(partition, move |writer: &mut PartitionWriter| {
         let (start, high_watermark) = (writer.log().log_start_offset(), writer.replica().high_watermark());
         let now = clock.bounds();
-        writer.log_mut().note_arrivals(now, clock.mono(), high_watermark, may_store);
+        writer.log_mut().note_arrivals(now, clock.mono(), high_watermark);
         let rolled = writer.log_mut().roll_if_due(now.latest);
         let hold = writer.partition().hold(&answer, clock.mono());
         let mut read_end = hold.read_end();

@@ -73,7 +73,6 @@ async fn claim_while_cut_off(manager: &ReplicaManager) {
     }
 }
 
-/// An older release does not know the question, and so grants nothing.
 async fn ask(manager: &ReplicaManager, peers: &PeerPool, broker: NodeId, claims: &[Claim]) -> Option<Reply> {
     let request = typed::FollowerLease::about(json!(encode(claims.iter())).to_string());
     let response = peers.call(manager, broker, 0, &request).await.ok().filter(|response| response.error_code == 0)?;

@@ -264,9 +264,7 @@ impl Reconciler {
             let Some(registered) = image.partition(partition.topic.as_str(), partition.index) else { continue };
             let registration = registered.clone();
             let level = image.level();
-            let compacts = level >= thalweg_proto::LEVEL_OF_COMPACTION;
             let accepted_loss = image.accepted_loss(partition.topic_id, partition.index);
-            let handover = image.handover_request(partition.topic_id, partition.index);
             let link = registered.leader.filter(|leader| *leader != node).map(|leader| self.fetchers.link(leader));
             let manager = Arc::clone(&self.manager);
             let configuration = configurations.get(&partition.topic).cloned();
@@ -292,10 +290,7 @@ impl Reconciler {
                     if let Some(rewind) = rewind {
                         writer.rewind(rewind, &registration);
                     }
-                    if compacts {
-                        writer.check_election(accepted_loss, &registration);
-                    }
-                    writer.set_handover_request(handover);
+                    writer.check_election(accepted_loss, &registration);
                     writer.registered(&registration, link);
                     if is_configured {
                         writer.configured();

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_model::{ErrorCode, LeaderEpoch, TopicPartition};
+use thalweg_proto::v1;
 use thalweg_proto::v1::replicas_client::ReplicasClient;
-use thalweg_proto::{LEVEL_OF_REPAIR, v1};
 use thalweg_storage::{Disposal, LogConfig, LogDir, OpenError};
 use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tokio::sync::oneshot;
@@ -132,13 +132,10 @@ impl ReplicaRepair {
         });
     }
 
-    /// Below level 8 heartbeats alone report damaged replicas, and their repair waits for the next leader epoch or restart.
     fn withdraw(&mut self, image: &Image) {
         self.call.try_join_next();
         let (manager, node) = (Arc::clone(&self.manager), self.manager.node_id());
-        let Some(broker) =
-            image.brokers.get(&node).filter(|_| self.call.is_empty() && image.level() >= LEVEL_OF_REPAIR)
-        else {
+        let Some(broker) = image.brokers.get(&node).filter(|_| self.call.is_empty()) else {
             return;
         };
         let mut replicas = manager.partitions.integrity.withdrawals(node, image);

@@ -42,13 +42,6 @@ pub(crate) async fn run(manager: Arc<ReplicaManager>, stop: CancellationToken) {
 }
 
 async fn watch(manager: &Arc<ReplicaManager>, reports: mpsc::Sender<Report>) {
-    loop {
-        let applied = manager.applied_index();
-        if txn_client::is_enabled(manager) {
-            break;
-        }
-        manager.reached(applied + 1).await;
-    }
     let mut tasks = JoinSet::new();
     tasks.spawn(hanging_txns::run(Arc::clone(manager)));
     let mut backoff = Backoff::from_millis(20, 1_000);

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use thalweg_model::{Offset, PartitionIndex, TopicId};
+use thalweg_proto::v1;
 use thalweg_proto::v1::share_range::Status;
-use thalweg_proto::{LEVEL_OF_SHARE_EXPIRY, v1};
 
 use super::queues::led_partition;
 use super::store::valid_end;
@@ -17,9 +17,6 @@ pub async fn report_drained(manager: &ReplicaManager) {
     let interval = manager.config.properties.read(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS);
     loop {
         tokio::time::sleep(interval.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
-        if manager.image().level() < LEVEL_OF_SHARE_EXPIRY {
-            continue;
-        }
         let leader_id = manager.node_id().0;
         let overdue = share_client::list_overdue(manager, v1::OverdueRequest { leader_id }).await.unwrap_or_default();
         let stored = overdue.results.into_iter().filter_map(|result| result.partition);

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset};
-use thalweg_proto::{LEVEL_OF_KEY_ORDER, LEVEL_OF_RETRY_DELAYS};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 
@@ -200,24 +199,21 @@ pub fn moment(cluster: &ClusterContext) -> Moment {
 }
 
 pub fn rules(cluster: &ClusterContext, group: &str) -> Rules {
-    // A recovery can bring a group's settings into a cluster of a lower level.
-    let level = cluster.image().level();
-    let stores_delays = level >= LEVEL_OF_RETRY_DELAYS;
     with_config(cluster, group, |config| Rules {
         lock_duration_ms: config.read(group_keys::SHARE_RECORD_LOCK_DURATION_MS).unsigned_abs(),
         delivery_count_max: config.read(group_keys::SHARE_DELIVERY_COUNT_LIMIT) as u32,
         unfinished_count_max: config.read(group_keys::SHARE_PARTITION_MAX_RECORD_LOCKS),
         delayed_count_max: DELAYED_COUNT_MAX,
         backoff: Backoff {
-            first_ms: if stores_delays { config.read(group_keys::SHARE_RETRY_DELAY_MS) } else { 0 },
+            first_ms: config.read(group_keys::SHARE_RETRY_DELAY_MS),
             multiplier: config.read(group_keys::SHARE_RETRY_DELAY_MULTIPLIER),
             max_ms: config.read(group_keys::SHARE_RETRY_DELAY_MAX_MS),
         },
         may_renew: config.read(group_keys::SHARE_RENEW_ACKNOWLEDGE_ENABLE),
         has_dead_letter_topic: !config.read(group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME).is_empty(),
         committed_only: config.read(group_keys::SHARE_ISOLATION_LEVEL) == "read_committed",
-        is_ordered: level >= LEVEL_OF_KEY_ORDER && config.read(group_keys::SHARE_ORDERING) == "key",
-        undelivered_count_max: if level >= LEVEL_OF_KEY_ORDER { UNDELIVERED_COUNT_MAX } else { 0 },
+        is_ordered: config.read(group_keys::SHARE_ORDERING) == "key",
+        undelivered_count_max: UNDELIVERED_COUNT_MAX,
     })
 }
 

@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use prost::Message;
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, Timestamp};
-use thalweg_proto::{LEVEL_OF_DELETED_JOBS, v1};
+use thalweg_proto::v1;
 use tokio::time::Instant;
 
 use super::log_reader::readable_end;
@@ -117,15 +117,11 @@ pub async fn run_writes(manager: &ReplicaManager, queues: &Queues) {
     loop {
         let waiting = queues.writes.take().await;
         let taken_at = moment(manager);
-        let stores_deletions = manager.image().level() >= LEVEL_OF_DELETED_JOBS;
         let (mut sent, mut partitions, mut bytes) = (Vec::new(), Vec::new(), 0);
         for queue in waiting {
             if bytes > WRITE_BYTES_MAX {
                 queues.writes.push(queue);
-            } else if let Some(mut snapshot) = queue.read(|machine| machine.snapshot(taken_at)) {
-                if let Some(state) = snapshot.state.as_mut().filter(|_| !stores_deletions) {
-                    (state.deleted_count, state.deleted_at_ms) = (0, 0);
-                }
+            } else if let Some(snapshot) = queue.read(|machine| machine.snapshot(taken_at)) {
                 bytes += snapshot.encoded_len();
                 sent.push((queue, Version(snapshot.version)));
                 partitions.push(snapshot);

@@ -216,7 +216,7 @@ impl<'a> Securing<'a> {
     fn loss_epoch(&self) -> LeaderEpoch {
         match self.manager.next_image().accepted_loss(self.log.topic_id(), self.log.tp().partition) {
             AcceptedLoss::At(epoch) => epoch,
-            AcceptedLoss::Never | AcceptedLoss::Unknown => LeaderEpoch::NONE,
+            AcceptedLoss::Never => LeaderEpoch::NONE,
         }
     }
 

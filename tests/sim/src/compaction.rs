@@ -85,6 +85,7 @@ pub fn run(seed: u64, story: Option<&mut Vec<String>>) -> Result<(), Violation> 
             adding: Vec::new(),
             removing: Vec::new(),
             recovering: false,
+            has_successor: false,
         },
         leader: 0,
         epoch_start_offset: Offset::ZERO,

@@ -107,7 +107,6 @@ impl World {
         let hosted = slot.get_or_insert_with(|| Hosted::new(this.id, self.next_hosting, settings, log));
         // Without a step in between: a number of in-sync replicas is not held against the ISR of another time.
         hosted.replica.configure(settings);
-        hosted.replica.set_handover_request(process.image.handover_request(part.topic, part.index));
         let change = hosted.replica.registered(now, registration);
         match change {
             Change::Nothing => return,

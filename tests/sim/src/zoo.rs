@@ -423,11 +423,6 @@ pub const ZOO: &[Mutant] = &[
     ),
     one(&["handover-not-for-failures"], "a failed leader is replaced at once (H1)", Seed(Handover)).breaks(&[10]),
     one(
-        &["handover-level"],
-        "a leader hands over only from level 15 (H1)",
-        Script(handover::leader_below_the_level_stops_as_before),
-    ),
-    one(
         &["handover-holds-drain"],
         "new batches wait during the drain (H2)",
         Script(handover::move_holds_for_a_growing_time_and_waits_for_every_follower),

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::ErrorCode;
 use thalweg_model::quota::{QuotaEntity, QuotaKey};
+use thalweg_proto::v1;
 use thalweg_proto::v1::alter_security_request::Change;
-use thalweg_proto::{LEVEL_OF_QUOTAS, v1};
 use thalweg_wire::messages::alter_client_quotas::{EntityData, QuotaAlteration, QuotaAlterationResult};
 use thalweg_wire::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
@@ -100,10 +100,6 @@ fn records(entry: &QuotaAlteration) -> Result<Vec<v1::QuotaRecord>, String> {
 }
 
 async fn store(services: &Services, quotas: Vec<v1::QuotaRecord>, validate_only: bool) -> Result<(), Refusal> {
-    if services.image().level() < LEVEL_OF_QUOTAS {
-        let message = format!("quotas need feature level {LEVEL_OF_QUOTAS}; run: thalweg cluster upgrade finalize");
-        return Err((ErrorCode::UnsupportedVersion, message));
-    }
     let count = quotas.len();
     if !validate_only && count > 0 {
         call(services, Change::AlterQuotas(v1::AlterQuotas { quotas }), count).await?;

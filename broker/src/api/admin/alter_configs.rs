@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use thalweg_model::ErrorCode;
 use thalweg_model::limits::CHANGES_MAX;
 use thalweg_model::topic_config::protection::RETENTION_KEYS;
-use thalweg_proto::{LEVEL_OF_PROTECTION, v1};
+use thalweg_proto::v1;
 use thalweg_wire::messages::alter_configs::{AlterConfigsResource, AlterConfigsResourceResponse};
 use thalweg_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
@@ -103,9 +103,8 @@ fn is_throttle(resource: &v1::ConfigResource) -> bool {
 
 /// The coordinators do not know these defaults, and need them to tell whether a change shortens a protected topic's retention.
 fn retention_in_file(services: &Services) -> BTreeMap<String, String> {
-    let is_known = services.next_image().level() >= LEVEL_OF_PROTECTION;
     let mut defaults = services.config.properties.topic_defaults();
-    defaults.retain(|name, _| is_known && RETENTION_KEYS.iter().any(|(key, _)| key == name));
+    defaults.retain(|name, _| RETENTION_KEYS.iter().any(|(key, _)| key == name));
     defaults
 }
 

@@ -3,7 +3,7 @@
 use thalweg_bucket::BucketError;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::config_change::Op;
-use thalweg_proto::{BUCKET_URL_KEY, LEVEL_OF_TIERING, v1};
+use thalweg_proto::{BUCKET_URL_KEY, v1};
 
 use crate::api::admin_calls::{self, Refusal};
 use crate::api::config_resource::KIND_BROKER;
@@ -13,7 +13,7 @@ use crate::config::properties::is_bucket_setting;
 /// Probes a new URL, and turns an empty one into a deletion. An unchanged URL passes, also during an outage.
 ///
 /// # Errors
-/// 40 if the level is too low or the bucket cannot be used, 7 if this broker's metadata is not current.
+/// 40 if the bucket cannot be used, 7 if this broker's metadata is not current.
 pub(super) async fn check(services: &Services, resource: &mut v1::ConfigResource) -> Result<(), Refusal> {
     if resource.kind != i32::from(KIND_BROKER) {
         return Ok(());
@@ -24,9 +24,10 @@ pub(super) async fn check(services: &Services, resource: &mut v1::ConfigResource
         }
     }
     let mut values = resource.changes.iter().filter_map(|change| Some((&*change.key, change.value.as_deref()?)));
-    let Some((key, _)) = values.clone().find(|(key, _)| is_bucket_setting(key)) else { return Ok(()) };
+    if !values.clone().any(|(key, _)| is_bucket_setting(key)) {
+        return Ok(());
+    }
     services.catch_up.require().await?;
-    check_level(services, key)?;
     // The coordinators refuse a key that is named twice.
     match values.find(|(key, _)| *key == BUCKET_URL_KEY) {
         Some((_, url)) => {
@@ -35,17 +36,6 @@ pub(super) async fn check(services: &Services, resource: &mut v1::ConfigResource
         }
         None => Ok(()),
     }
-}
-
-pub(crate) fn check_level(services: &Services, key: &str) -> Result<(), Refusal> {
-    if services.next_image().level() >= LEVEL_OF_TIERING {
-        return Ok(());
-    }
-    let message = format!(
-        "{key} needs level {LEVEL_OF_TIERING} of thalweg.version: upgrade every node, then run \
-         `thalweg cluster upgrade finalize`"
-    );
-    Err((ErrorCode::InvalidConfig, message))
 }
 
 /// The inner result is the probe's. It holds only while the cluster's URL stays the same, so that is checked afterwards.

@@ -71,7 +71,7 @@ async fn respond(services: &Services, request: CreateTopicsRequest) -> CreateTop
     // The coordinator takes an absent value for "the default"; in this request it is an error.
     let has_null = |topic: &&CreatableTopic| topic.configs.iter().any(|config| config.value.is_none());
     let (null_valued, once): (Vec<&CreatableTopic>, Vec<&CreatableTopic>) = once.into_iter().partition(has_null);
-    let is_reserved = |topic: &&CreatableTopic| offsets_topic::is_reserved(&services.image(), &topic.name);
+    let is_reserved = |topic: &&CreatableTopic| topic.name == offsets_topic::NAME;
     let (reserved, once): (Vec<&CreatableTopic>, Vec<&CreatableTopic>) = once.into_iter().partition(is_reserved);
     let mut created = create(services, &once, request.validate_only, request.timeout_ms).await;
     let mut topics = Vec::with_capacity(request.topics.len());

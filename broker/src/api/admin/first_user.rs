@@ -19,7 +19,7 @@ impl Services {
     /// Sets the user's password for both SCRAM mechanisms.
     ///
     /// # Errors
-    /// The coordinators do not respond, or the feature level has no users (35).
+    /// The coordinators refuse the user, or do not respond.
     pub async fn create_first_user(&self, name: &str, password: &Secret) -> Result<(), (ErrorCode, String)> {
         let upsertions = Mechanism::ALL.map(|mechanism| {
             // Brokers that start together all get here. With different salts, the later ones would break logins in progress.

@@ -2,8 +2,8 @@
 
 use thalweg_model::ErrorCode;
 use thalweg_model::limits::{STRING_BYTES_MAX, prefix};
+use thalweg_proto::v1;
 use thalweg_proto::v1::config_change::Op;
-use thalweg_proto::{LEVEL_OF_ASSIGNMENT, v1};
 
 use crate::api::admin_calls::Refusal;
 use crate::api::services::Services;
@@ -14,10 +14,6 @@ use crate::machine::image::Image;
 /// Also trims the values, as Kafka does.
 pub(super) fn check(services: &Services, resource: &mut v1::ConfigResource) -> Result<(), Refusal> {
     let image = services.image();
-    if image.level() < LEVEL_OF_ASSIGNMENT {
-        let message = "group configurations need a newer thalweg.version; run: thalweg cluster upgrade finalize";
-        return Err((ErrorCode::InvalidRequest, message.to_owned()));
-    }
     check_name(&resource.name)?;
     if let Some(name) = overlong_name(&image, &resource.name) {
         resource.name = name.to_owned();

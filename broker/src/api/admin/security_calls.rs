@@ -6,7 +6,7 @@ use prost::Message;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::alter_security_request::Change;
 use thalweg_proto::v1::security_client::SecurityClient;
-use thalweg_proto::{LEVEL_OF_SECURITY, SECURITY_CHANGES_MAX, v1};
+use thalweg_proto::{SECURITY_CHANGES_MAX, v1};
 
 use crate::api::admin_calls::{ANSWER_BYTES_MAX, Refusal, refused};
 use crate::api::services::Services;
@@ -46,11 +46,6 @@ pub(super) async fn call(
 ) -> Result<Vec<v1::SecurityResult>, Refusal> {
     if matches!(change, Change::CreateAcls(_) | Change::DeleteAcls(_)) {
         require_authorizer(services)?;
-    }
-    if services.image().level() < LEVEL_OF_SECURITY {
-        let message =
-            format!("users and ACLs need feature level {LEVEL_OF_SECURITY}; run: thalweg cluster upgrade finalize");
-        return Err((ErrorCode::UnsupportedVersion, message));
     }
     let request = v1::AlterSecurityRequest { change: Some(change) };
     if count > SECURITY_CHANGES_MAX || request.encoded_len() > REQUEST_BYTES_MAX {

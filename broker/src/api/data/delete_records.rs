@@ -61,9 +61,7 @@ pub async fn handle(services: &Services, _: &RequestContext, request: DeleteReco
             if partition.tier.load().is_some_and(|tier| tier.history().is_some()) {
                 return Ok(partition.log_start_offset());
             }
-            if services.image().level() >= LEVEL_OF_REPORTED_LOG_START {
-                wait_for_followers(services, &partition, start, deadline).await?;
-            }
+            wait_for_followers(services, &partition, start, deadline).await?;
             Ok(start)
         }))
         .await;
@@ -137,6 +135,3 @@ async fn wait_for_followers(
         tokio::time::sleep_until(deadline.min(Instant::now() + backoff.next(0.0))).await;
     }
 }
-
-/// Older followers report their log start only after they receive records.
-const LEVEL_OF_REPORTED_LOG_START: u32 = 9;

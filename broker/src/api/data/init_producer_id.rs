@@ -5,7 +5,7 @@
 //! - With a transactional id the coordinator fences the previous producer and aborts its open transaction.
 
 use thalweg_model::{ErrorCode, ProducerEpoch, ProducerId};
-use thalweg_proto::{LEVEL_OF_OWN_PRODUCER_IDS, v1};
+use thalweg_proto::v1;
 use thalweg_wire::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
 use crate::api::request::RequestContext;
@@ -34,10 +34,6 @@ async fn init(services: &Services, request: &InitProducerIdRequest) -> Result<(i
         Some("") => return Err(ErrorCode::InvalidRequest),
         Some(id) => id.to_owned(),
     };
-    if services.image().level() < LEVEL_OF_OWN_PRODUCER_IDS {
-        // The request for a block makes the coordinators skip the low ids (REPLICATION P1).
-        services.producer_ids.next(services).await?;
-    }
     let properties = &services.config.properties;
     let forwarded = v1::InitTransactionsRequest {
         producer: txn_client::producer(id, request.producer_id, request.producer_epoch),

@@ -110,7 +110,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataR
 fn wants_offsets_topic(services: &Services, access: Option<&Access<'_>>, topics: &[MetadataRequestTopic]) -> bool {
     let image = services.image();
     let mut names = topics.iter().filter(|topic| topic.topic_id.is_zero()).filter_map(|topic| topic.name.as_deref());
-    names.any(|name| offsets_topic::is_reserved(&image, name))
+    names.any(|name| name == offsets_topic::NAME)
         && image.topic(offsets_topic::NAME).is_none()
         && access.is_none_or(|access| access.allows(ResourceType::Topic, offsets_topic::NAME))
         && !services.feed_lag.has_stopped()

@@ -9,7 +9,6 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::consumer_group_describe::{Assignment, DescribedGroup, Member, TopicPartitions};
 use thalweg_wire::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
 
-use super::consumer_group_heartbeat::check_level;
 use crate::api::authorized_operations::{GROUP_OPERATIONS, if_requested};
 use crate::api::group_gateway::code_and_message;
 use crate::api::request::RequestContext;
@@ -25,10 +24,7 @@ pub async fn handle(
     // Once each, so that a small request cannot ask for many copies of a large group.
     let (mut ids, mut seen) = (request.group_ids, BTreeSet::new());
     ids.retain(|id| seen.insert(id.clone()));
-    let response = match check_level(services) {
-        Ok(()) => services.consumers.describe(ids.clone()).await,
-        Err((code, _)) => Err(code),
-    };
+    let response = services.consumers.describe(ids.clone()).await;
     let image = services.next_image();
     let groups = match response {
         Ok(response) => response.groups.into_iter().map(|group| described(&image, group, operations)).collect(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use prost::Message;
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
-use thalweg_proto::{LEVEL_OF_ASSIGNMENT, v1};
+use thalweg_proto::v1;
 use thalweg_wire::messages::consumer_group_heartbeat::{Assignment, TopicPartitions};
 use thalweg_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
@@ -53,7 +53,6 @@ async fn heartbeat(
     connection: Option<v1::MemberConnection>,
 ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
     let began = services.clock.mono();
-    check_level(services)?;
     check_protocol_is_on(&services.config.properties, "consumer")?;
     if cx.version() == 0 && request.member_epoch == 0 && request.member_id.is_empty() {
         request.member_id = uuid::Uuid::new_v4().to_string();
@@ -111,14 +110,6 @@ async fn heartbeat(
 /// each time and reads none of them, so it gets neither its partitions nor a longer interval.
 fn waiting_interval_ms(answer_time: Duration) -> i32 {
     i32::try_from(answer_time.as_millis() * ANSWER_TIMES_PER_INTERVAL).unwrap_or(i32::MAX).max(WAITING_INTERVAL_MS)
-}
-
-pub(in crate::api) fn check_level(services: &Services) -> Result<(), Refusal> {
-    if services.image().level() >= LEVEL_OF_ASSIGNMENT {
-        return Ok(());
-    }
-    let message = "consumer groups need a newer thalweg.version; run: thalweg cluster upgrade finalize";
-    Err((ErrorCode::UnsupportedVersion, message.to_owned()))
 }
 
 fn validate(request: &ConsumerGroupHeartbeatRequest) -> Result<(), &'static str> {

@@ -14,7 +14,6 @@ use thalweg_wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use crate::api::group_gateway::front_of;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
-use crate::cluster::txn_client;
 use crate::machine::image::Image;
 
 pub async fn handle(
@@ -47,10 +46,7 @@ fn find(
     key: &str,
 ) -> Result<(NodeId, String, u16), (ErrorCode, &'static str)> {
     match key_type {
-        KEY_GROUP => {}
-        KEY_TRANSACTION if txn_client::is_enabled(services) => {}
-        KEY_TRANSACTION if cx.version() >= 3 => return Err((ErrorCode::UnsupportedVersion, txn_client::NOT_ENABLED)),
-        KEY_TRANSACTION => return Err((ErrorCode::TransactionalIdAuthorizationFailed, txn_client::NOT_ENABLED)),
+        KEY_GROUP | KEY_TRANSACTION => {}
         KEY_SHARE => {
             return Err((ErrorCode::InvalidRequest, "share state has no coordinator of its own; use the group's"));
         }

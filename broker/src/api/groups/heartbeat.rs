@@ -18,7 +18,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: Heartbeat
         member_id: request.member_id.clone(),
         instance_id: request.group_instance_id,
         connection: record.connection(),
-        settings: with_config(services, &request.group_id, |config| config.classic_settings()),
+        settings: Some(with_config(services, &request.group_id, |config| config.consumer_settings())),
     };
     let code = match services.groups.heartbeat(member).await {
         Ok(error) => kafka_code(Some(&error)),

@@ -130,15 +130,7 @@ async fn ask(services: &Services, leader: NodeId, lookups: &[(&Key, &Lookup)]) -
     for topic in &starts.topics {
         for found in &topic.partitions {
             let end = known_ends.get(&(topic.name.as_str(), found.partition_index)).copied();
-            let log = match ErrorCode::from_code(found.error_code) {
-                Some(ErrorCode::None) => end.map(|end| Offset(found.offset)..end),
-                // A 0.4.0 leader with ACLs refuses until it is upgraded, and the group must not stop that long.
-                Some(ErrorCode::TopicAuthorizationFailed) => {
-                    let replica = services.partitions.partition(&topic.name, PartitionIndex(found.partition_index));
-                    Some(replica.map_or(Offset::ZERO, |replica| replica.log_start_offset())..end.unwrap_or(Offset::MAX))
-                }
-                Some(_) | None => None,
-            };
+            let log = end.filter(|_| found.error_code == ErrorCode::None.code()).map(|end| Offset(found.offset)..end);
             logs.extend(log.map(|log| ((topic.name.clone(), found.partition_index), log)));
         }
     }

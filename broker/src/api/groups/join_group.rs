@@ -27,7 +27,7 @@ fn forwarded(services: &Services, cx: &RequestContext, request: JoinGroupRequest
     let has_own_timeout = cx.version() >= 1;
     let protocols = request.protocols.into_iter();
     v1::JoinRequest {
-        settings: with_config(services, &request.group_id, |config| config.classic_settings()),
+        settings: Some(with_config(services, &request.group_id, |config| config.consumer_settings())),
         group_id: request.group_id,
         member_id: request.member_id,
         instance_id: request.group_instance_id,

@@ -10,7 +10,7 @@ use thalweg_wire::messages::streams_group_describe::{Assignment, DescribedGroup,
 use thalweg_wire::messages::streams_group_heartbeat::{KeyValue, TaskOffset};
 use thalweg_wire::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
-use super::streams_group_heartbeat::{check_level, endpoint, task_ids};
+use super::streams_group_heartbeat::{endpoint, task_ids};
 use super::streams_topology;
 use crate::api::authorized_operations::{GROUP_OPERATIONS, if_requested};
 use crate::api::group_gateway::code_and_message;
@@ -31,10 +31,7 @@ pub async fn handle(
     // Once each, so that a small request cannot ask for many copies of a large group.
     let (mut ids, mut seen) = (request.group_ids, BTreeSet::new());
     ids.retain(|id| seen.insert(id.clone()));
-    let response = match check_level(services) {
-        Ok(()) => services.consumers.describe_streams(ids.clone()).await,
-        Err((code, _)) => Err(code),
-    };
+    let response = services.consumers.describe_streams(ids.clone()).await;
     let groups = match response {
         Ok(response) => response.groups.into_iter().map(|group| described(group, &template)).collect(),
         Err(code) => ids.into_iter().map(|id| failed(id, code, None)).collect(),

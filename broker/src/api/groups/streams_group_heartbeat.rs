@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use prost::Message;
 use thalweg_model::ErrorCode;
+use thalweg_proto::v1;
 use thalweg_proto::v1::streams_status::Code;
-use thalweg_proto::{LEVEL_OF_STREAMS_GROUPS, v1};
 use thalweg_wire::messages::streams_group_heartbeat::{
     Endpoint, EndpointToPartitions, Status, TaskIds, TaskOffset, TopicPartition,
 };
@@ -44,7 +44,6 @@ async fn heartbeat(
     cx: &RequestContext,
     request: StreamsGroupHeartbeatRequest,
 ) -> Result<StreamsGroupHeartbeatResponse, Refusal> {
-    check_level(services)?;
     check_protocol_is_on(&services.config.properties, "streams")?;
     validate(&request).map_err(|message| (ErrorCode::InvalidRequest, message.to_owned()))?;
     let (settings, mut response) = configured(services, &request);
@@ -86,14 +85,6 @@ async fn heartbeat(
         partitions_by_user_endpoint: result.endpoints.map(|all| all.members.into_iter().map(partitions).collect()),
         ..response
     })
-}
-
-pub(super) fn check_level(services: &Services) -> Result<(), Refusal> {
-    if services.image().level() >= LEVEL_OF_STREAMS_GROUPS {
-        return Ok(());
-    }
-    let message = "streams groups need a newer thalweg.version; run: thalweg cluster upgrade finalize";
-    Err((ErrorCode::UnsupportedVersion, message.to_owned()))
 }
 
 fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), &'static str> {

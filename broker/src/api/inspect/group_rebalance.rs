@@ -6,7 +6,6 @@ use thalweg_proto::v1;
 
 use crate::api::access::Access;
 use crate::api::group_gateway::code_and_message;
-use crate::api::groups::consumer_group_heartbeat::check_level;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
@@ -15,7 +14,6 @@ pub(super) async fn handle(
     cx: &RequestContext,
     request: v1::RebalanceConsumersRequest,
 ) -> Result<GroupPlan, (ErrorCode, Option<String>)> {
-    check_level(services).map_err(|(code, message)| (code, Some(message)))?;
     let response = services.consumers.rebalance(request).await.map_err(|code| (code, None))?;
     if let (code, Some(message)) = code_and_message(response.error.as_ref()) {
         return Err((code, Some(message)));

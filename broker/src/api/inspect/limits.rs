@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use thalweg_inspect::limit::LimitOrder;
 use thalweg_model::ErrorCode;
-use thalweg_proto::LEVEL_OF_LIMITS;
 use thalweg_proto::v1::limits_client::LimitsClient;
 use thalweg_proto::v1::{ChangeLimit, LimitRecord};
 
@@ -21,10 +20,6 @@ pub(super) async fn change(services: &Services, subject: &str) -> Result<(), Ref
         LimitOrder::Set(limit) => limit.check().map(|()| to_record(limit)).map_err(invalid)?,
         LimitOrder::Delete(name) => LimitRecord::removal(&name),
     };
-    if services.image().level() < LEVEL_OF_LIMITS {
-        let message = format!("limits need feature level {LEVEL_OF_LIMITS}; run: thalweg cluster upgrade finalize");
-        return Err((ErrorCode::UnsupportedVersion, message));
-    }
 
     let call = services.coordinators.call_change(TIMEOUT, |channel| {
         let request = ChangeLimit { limit: Some(limit.clone()) };

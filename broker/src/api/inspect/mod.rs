@@ -105,7 +105,7 @@ async fn answer(
             GroupRebalance => group_rebalance::handle(services, cx, moves(subject, false)).await?,
             Diagnoses => Box::pin(diagnoses::report(services, cx, subject)).await.map_err(explained)?,
             ChangePause => Box::pin(pauses::change(services, cx, &subject)).await?,
-            Pause => Box::pin(pauses::status(services, cx, subject)).await?,
+            Pause => Some(Box::pin(pauses::status(services, cx, subject)).await?),
             LastReset => Box::pin(resets::last(services, cx, subject)).await?,
             Limits => services.limit_usage.report(services),
             ChangeLimit => Box::pin(limits::change(services, &subject)).await.map(|()| true).map_err(explained)?,

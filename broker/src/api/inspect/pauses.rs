@@ -3,7 +3,7 @@
 use thalweg_inspect::pause::{Holder, Pause, PauseOrder, PauseOutcome, PauseStatus, Topics};
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
-use thalweg_proto::{LEVEL_OF_PAUSES, v1};
+use thalweg_proto::v1;
 
 use super::{INVALID, Refused, diagnoses};
 use crate::api::access::Access;
@@ -21,10 +21,6 @@ pub(super) async fn change(services: &Services, cx: &RequestContext, subject: &s
         None => Ok(()),
     };
     order.topics.keys().chain(order.first_offsets.iter().map(|(topic, ..)| topic)).try_for_each(check)?;
-    if services.image().level() < LEVEL_OF_PAUSES {
-        let message = "pauses need a newer thalweg.version; run: thalweg cluster upgrade finalize";
-        return Err((ErrorCode::UnsupportedVersion, Some(message.to_owned())));
-    }
 
     let settings = Some(with_config(services, &order.group, |config| config.consumer_settings()));
     let topic = |(name, partitions)| v1::SelectedTopic { name, partitions: Vec::from_iter(partitions) };
@@ -50,15 +46,7 @@ pub(super) async fn change(services: &Services, cx: &RequestContext, subject: &s
     Ok(PauseOutcome { without_offset: topics(response.without_offset, |_| true) })
 }
 
-/// `None` below the level of pauses, where a coordinator may lack the service.
-pub(super) async fn status(
-    services: &Services,
-    cx: &RequestContext,
-    group_id: String,
-) -> Result<Option<PauseStatus>, Refused> {
-    if services.image().level() < LEVEL_OF_PAUSES {
-        return Ok(None);
-    }
+pub(super) async fn status(services: &Services, cx: &RequestContext, group_id: String) -> Result<PauseStatus, Refused> {
     let settings = Some(with_config(services, &group_id, |config| config.consumer_settings()));
     let request = v1::DescribePausesRequest { group_id, settings };
     let response = services.consumers.describe_pauses(request).await.map_err(|code| (code, None))?;
@@ -72,7 +60,7 @@ pub(super) async fn status(
         topics: topics(one.topics, shows),
     };
     let assignor = Some(found.assignor()).filter(|assignor| *assignor != v1::Assignor::Unset);
-    Ok(Some(PauseStatus {
+    Ok(PauseStatus {
         pause: found.pause.map(|one| pause(one, shows)),
         holders: found.holders.into_iter().map(holder).collect(),
         without_offset: topics(found.without_offset, shows),
@@ -81,7 +69,7 @@ pub(super) async fn status(
         wants_coordinator: found.wants_coordinator,
         obstacle: found.obstacle,
         assignor: assignor.map(|assignor| assignor.name().to_owned()),
-    }))
+    })
 }
 
 pub(super) fn pause(pause: v1::GroupPause, shows: impl Fn(&str) -> bool) -> Pause {

@@ -7,11 +7,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use thalweg_inspect::replicas::{ReplicaChecksum, ReplicaExtent, ReplicaProblem, ReplicaRequest};
 use thalweg_model::{ErrorCode, Offset, PartitionIndex, ProducerId, TopicName, TopicPartition};
+use thalweg_proto::v1;
 use thalweg_proto::v1::replicas_client::ReplicasClient;
-use thalweg_proto::{LEVEL_OF_REPAIR, v1};
 use thalweg_storage::LogConfig;
 
-use crate::api::admin_calls::{self, Refusal, refused};
+use crate::api::admin_calls::{Refusal, refused};
 use crate::api::services::Services;
 use crate::cluster::rpc::in_time;
 use crate::partition::partitions::Partition;
@@ -116,23 +116,7 @@ async fn verify(services: &Services, tp: &TopicPartition, offsets: Range<Offset>
 }
 
 async fn elect(services: &Services, topic: String, partition: i32) -> Result<(), Refusal> {
-    let (image, node) = (Arc::clone(&services.image()), services.node_id());
-    if image.level() < LEVEL_OF_REPAIR {
-        // The coordinator chooses by itself, so the choice must be the only one.
-        let is_rival = |id| {
-            id != node
-                && image.partition(&topic, PartitionIndex(partition)).is_some_and(|found| found.replicas.contains(&id))
-        };
-        if image.live_brokers().any(|(id, _)| is_rival(id)) {
-            return Err(needs_level("choosing one of several replicas"));
-        }
-        let topics = vec![v1::TopicPartitions { topic, partitions: vec![partition], ..Default::default() }];
-        let election = v1::elect_leaders_request::Election::Unclean.into();
-        let results =
-            admin_calls::elect_leaders(services, v1::ElectLeadersRequest { election, all: false, topics }).await?;
-        return results.iter().try_for_each(|result| refused(result.error.as_ref()));
-    }
-    let request = v1::ElectReplicaRequest { topic, partition, broker_id: node.0 };
+    let request = v1::ElectReplicaRequest { topic, partition, broker_id: services.node_id().0 };
     let call = services.coordinators.call_change(CALL_TIMEOUT, |channel| {
         let request = request.clone();
         async move { in_time(CALL_TIMEOUT, ReplicasClient::new(channel).elect_replica(request)).await }
@@ -146,9 +130,6 @@ async fn elect(services: &Services, topic: String, partition: i32) -> Result<(),
 async fn rebuild(services: &Services, tp: &TopicPartition) -> Result<(), Refusal> {
     services.catch_up.require().await?;
     let (image, partition) = (Arc::clone(&services.image()), local(services, tp)?);
-    if image.level() < LEVEL_OF_REPAIR {
-        return Err(needs_level("rebuilding a replica"));
-    }
     let registered = image.partition(tp.topic.as_str(), tp.partition);
     if !registered.is_some_and(|found| found.isr.iter().any(|id| *id != services.node_id())) {
         return Err((
@@ -167,12 +148,6 @@ fn local(services: &Services, tp: &TopicPartition) -> Result<Arc<Partition>, Ref
 
 fn not_here(tp: &TopicPartition) -> Refusal {
     (ErrorCode::ReplicaNotAvailable, format!("it has no replica of {tp} in service"))
-}
-
-fn needs_level(what: &str) -> Refusal {
-    let message =
-        format!("{what} needs level {LEVEL_OF_REPAIR} of thalweg.version; run: thalweg cluster upgrade finalize");
-    (ErrorCode::UnsupportedVersion, message)
 }
 
 /// The same on every broker, so that equal replicas end a step at the same offset.

@@ -1,9 +1,8 @@
 //! The Inspect request of `thalweg group seek --undo`, without the topics that OffsetFetch would hide.
 
 use thalweg_inspect::reset::{LastReset, ResetPartition};
-use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
-use thalweg_proto::{LEVEL_OF_RESETS, v1};
+use thalweg_proto::v1;
 use thalweg_wire::Api;
 
 use super::Refused;
@@ -18,10 +17,6 @@ pub(super) async fn last(
     cx: &RequestContext,
     group_id: String,
 ) -> Result<Option<LastReset>, Refused> {
-    if services.image().level() < LEVEL_OF_RESETS {
-        let message = "resets are stored from a newer thalweg.version on; run: thalweg cluster upgrade finalize";
-        return Err((ErrorCode::UnsupportedVersion, Some(message.to_owned())));
-    }
     let response = services.consumers.describe_reset(group_id).await.map_err(|code| (code, None))?;
     let (code, message) = code_and_message(response.error.as_ref());
     if code.is_error() {

@@ -15,7 +15,7 @@ use super::{GROUP_ID_BYTES_MAX, MEMBER_ID_BYTES_MAX};
 use crate::api::access::Access;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
-use crate::cluster::share_client::{self, Failure, failure};
+use crate::cluster::share_client::{Failure, failure};
 use crate::config::group_keys;
 use crate::config::groups::check_shares_are_on;
 use crate::machine::api::fetch_session::TopicKey;
@@ -41,7 +41,6 @@ impl<'a> Exchange<'a> {
         member_id: Option<&str>,
     ) -> Result<Exchange<'a>, Failure> {
         check_shares_are_on(&services.config.properties)?;
-        share_client::check_level(services)?;
         let (group, id) = (group_id.unwrap_or_default(), member_id.unwrap_or_default());
         check_ids(group, id)?;
         let member = Member { group: group.into(), id: id.into() };

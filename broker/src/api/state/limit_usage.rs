@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use thalweg_inspect::limit::{LimitReport, LimitUsage};
 use thalweg_model::MonoTime;
-use thalweg_proto::LEVEL_OF_LIMITS;
 use thalweg_world::sync::Mutex;
 
 use crate::cluster::context::ClusterContext;
@@ -30,7 +29,7 @@ impl SharedUsage {
             is_full: record.is_full,
         });
         let (limits, throttled) = (limits.collect(), self.throttled.lock().recent(now));
-        LimitReport { has_level: image.level() >= LEVEL_OF_LIMITS, limits, throttled }
+        LimitReport { has_level: true, limits, throttled }
     }
 }
 

@@ -20,9 +20,6 @@ pub async fn handle(
     cx: &RequestContext,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    if !txn_client::is_enabled(services) {
-        return ListTransactionsResponse::default();
-    }
     let listed = list(services, cx, request).await;
     listed.unwrap_or_else(|code| ListTransactionsResponse { error_code: code.code(), ..Default::default() })
 }

@@ -107,7 +107,6 @@ impl Call {
             | ErrorCode::NotCoordinator => {
                 (ErrorCode::NotEnoughReplicas, format!("the transaction cannot be verified now: {message}"))
             }
-            ErrorCode::UnsupportedVersion => (ErrorCode::InvalidTxnState, txn_client::NOT_ENABLED.to_owned()),
             code => (code, message),
         };
         AppendOutcome::failed_because(code, message)

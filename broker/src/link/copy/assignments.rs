@@ -1,7 +1,6 @@
 //! Lists the partitions of a link that this broker leads.
 
 use thalweg_model::{Offset, TopicConfig, TopicId};
-use thalweg_proto::LEVEL_OF_EXPIRED_COUNTS;
 use thalweg_proto::v1::LinkRecord;
 
 use crate::machine::image::Image;
@@ -40,7 +39,7 @@ pub(super) fn of(manager: &ReplicaManager, image: &Image, link: &LinkRecord) -> 
                 tombstone_ms: config.cleanup_policy.compact.then_some(config.delete_retention_ms),
                 follows_trims: link.follows_trims || is_purged_by_streams(topic.name.as_str(), &config),
                 retention: retention(&config, partition.holds.has_groups(), zero_ms),
-                expired: (image.level() >= LEVEL_OF_EXPIRED_COUNTS).then_some(expired),
+                expired,
                 complete_ms_ago: now_ms.saturating_sub(reported_ms.unwrap_or(link.created_at_ms)),
                 is_reported: reported_ms.is_some(),
             });

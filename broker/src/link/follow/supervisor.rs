@@ -11,7 +11,6 @@ use thalweg_calls::link::catalog::LogBound;
 use thalweg_client::Client;
 use thalweg_inspect::link::{LateWrite, LinkedTopic, RepeatedJobs};
 use thalweg_model::{ErrorCode, jittered};
-use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
 use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::{self, LinkedTopicState};
 use thalweg_world::sync::Mutex;
@@ -74,7 +73,7 @@ struct Connection {
 struct Supervisor {
     links: Arc<Links>,
     link: Arc<v1::LinkRecord>,
-    /// The feature level at its start. Findings outlive a round, and those that only await a higher level must never be stored.
+    /// The feature level at its start. What it has read of the source was translated for that level.
     level: u32,
     peers: PeerPool,
     topics: Topics,
@@ -385,7 +384,7 @@ impl Supervisor {
         local: &Local,
         groups: &[SourceGroup],
     ) -> Result<(), String> {
-        if !self.knows_held_offsets && local.image.level() >= LEVEL_OF_COMPLETE_LINKS {
+        if !self.knows_held_offsets {
             let held = self.call(Kind::ListHeld(v1::HeldOffsetsQuery {})).await?.held;
             held.iter().for_each(|group| self.deletions.written(group));
             self.knows_held_offsets = true;

@@ -7,7 +7,6 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use thalweg_model::acl::{Acl, GROUP_PREFIX, Hosts, Operation, PatternType, Permission, ResourceType, WILDCARD};
-use thalweg_proto::LEVEL_OF_SECURITY;
 use thalweg_security::oauth::ClaimedGroups;
 
 use crate::config::{Properties, authorizer, keys};
@@ -82,8 +81,8 @@ impl Authorizer {
         if !self.is_enabled {
             return Decision::Disabled;
         }
-        // Images are published whole. One below this level is the initial one, is older than ACLs, or lost them in a recovery.
-        if image.level() < LEVEL_OF_SECURITY {
+        // Images are published whole. Only the initial one has no level.
+        if image.level() == 0 {
             return Decision::NotLoaded;
         }
         let acls = &image.acls;
@@ -189,7 +188,7 @@ impl fmt::Display for Decision<'_> {
             }
             Decision::SuperUser => "the principal is in super.users",
             Decision::Disabled => "authorizer.enable is false",
-            Decision::NotLoaded => "the feature level has no ACLs; run: thalweg cluster upgrade finalize",
+            Decision::NotLoaded => "the broker has not read the ACLs yet",
             Decision::AllowedWithoutAcl => "the resource has no ACL, and allow.everyone.if.no.acl.found is true",
             Decision::NoMatch => "no ACL allows it",
             Decision::NotExplicit => "on a secured listener this needs an ACL or an entry in super.users",

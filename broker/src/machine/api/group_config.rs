@@ -7,7 +7,6 @@ use std::time::Duration;
 use thalweg_model::NodeId;
 use thalweg_model::limits::prefix;
 use thalweg_proto::v1::{Assignor, ConfigRecord, ConsumerSettings, StreamsSettings};
-use thalweg_proto::{LEVEL_OF_DISCONNECT_GRACE, LEVEL_OF_KEY_ORDER, LEVEL_OF_PAUSES, LEVEL_OF_RETRY_DELAYS};
 
 use crate::config::groups::GroupKey;
 pub(crate) use crate::config::groups::reset_duration_ms;
@@ -66,14 +65,8 @@ impl<'a> GroupConfig<'a> {
             load_interval_ms: number(group_keys::CONSUMER_LOAD_INTERVAL_MS),
             allows_upgrade: allows("upgrade"),
             allows_downgrade: allows("downgrade"),
-            assigns_classic: self.image.level() >= LEVEL_OF_PAUSES
-                && self.read(group_keys::CLASSIC_ASSIGNMENT) == "coordinator",
+            assigns_classic: self.read(group_keys::CLASSIC_ASSIGNMENT) == "coordinator",
         }
-    }
-
-    /// What a classic member's JoinGroup and Heartbeat carry.
-    pub fn classic_settings(&self) -> Option<ConsumerSettings> {
-        (self.image.level() >= LEVEL_OF_PAUSES).then(|| self.consumer_settings())
     }
 
     pub fn streams_settings(&self) -> StreamsSettings {
@@ -111,13 +104,6 @@ impl<'a> GroupConfig<'a> {
             return Err(format!("unknown group configuration '{key}'; did you mean '{nearest}'?"));
         };
         let Some(value) = value else { return Ok(()) };
-        let level = KEY_LEVELS.iter().find(|(start, _)| key.starts_with(start)).map_or(0, |(_, level)| *level);
-        if self.image.level() < level {
-            return Err(format!(
-                "{key} needs level {level} of thalweg.version: upgrade every node, then run \
-                 `thalweg cluster upgrade finalize`"
-            ));
-        }
         properties::check(definition, value).map_err(|error| error.to_string().replace(definition.name, key))?;
         let prefix = self.of_broker(keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX);
         if key == group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name && !value.is_empty() && !value.starts_with(prefix)
@@ -198,42 +184,18 @@ impl Image {
     }
 }
 
-/// The level from which the keys with a prefix can be set.
-const KEY_LEVELS: [(&str, u32); 4] = [
-    ("classic.assignment", LEVEL_OF_PAUSES),
-    ("share.retry.delay.", LEVEL_OF_RETRY_DELAYS),
-    ("consumer.disconnect.", LEVEL_OF_DISCONNECT_GRACE),
-    ("share.ordering", LEVEL_OF_KEY_ORDER),
-];
 /// Longer than any key. The search for a similar key looks no further.
 pub(crate) const KEY_BYTES_MAX: usize = 80;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::image::VERSION_FEATURE;
 
     #[test]
-    fn ordering_can_be_set_only_from_level_15() {
-        let properties = Properties::default();
-        for (level, value, is_taken) in [(14, "key", false), (15, "key", true), (15, "none", true), (15, "fifo", false)]
-        {
-            let image = Image { features: Arc::new([(VERSION_FEATURE.to_owned(), level)].into()), ..Image::default() };
-            let config = GroupConfig::new(&image, &properties, NodeId(1), "g");
-            assert_eq!(config.check_value("share.ordering", Some(value)).is_ok(), is_taken, "{value} at level {level}");
-        }
-    }
-
-    #[test]
-    fn retry_delays_can_be_set_only_from_level_13() {
-        let properties = Properties::default();
-        for (level, is_taken) in [(12, false), (13, true)] {
-            let image = Image { features: Arc::new([(VERSION_FEATURE.to_owned(), level)].into()), ..Image::default() };
-            let config = GroupConfig::new(&image, &properties, NodeId(1), "g");
-            for key in ["share.retry.delay.ms", "share.retry.delay.max.ms", "share.retry.delay.multiplier"] {
-                assert_eq!(config.check_value(key, Some("2")).is_ok(), is_taken, "{key} at level {level}");
-                assert_eq!(config.check_value(key, None), Ok(()));
-            }
-        }
+    fn ordering_is_by_key_or_none() {
+        let (image, properties) = (Image::default(), Properties::default());
+        let config = GroupConfig::new(&image, &properties, NodeId(1), "g");
+        let is_taken = |value| config.check_value("share.ordering", Some(value)).is_ok();
+        assert_eq!(["key", "none", "fifo"].map(is_taken), [true, true, false]);
     }
 }

@@ -7,24 +7,20 @@ pub mod format;
 use std::collections::BTreeMap;
 
 use siphasher::sip128::SipHasher13;
-use thalweg_proto::{LEVEL_OF_OFFSETS_TOPIC, v1};
+use thalweg_proto::v1;
 
 use self::format::Entry;
 use crate::machine::image::{ConfigScope, Image};
 
+/// Only the brokers may create a topic of this name.
 pub const NAME: &str = "__consumer_offsets";
 
 /// Whether `name` is this topic and the brokers write it. An ordinary topic that has the name from an earlier release is left alone.
 pub fn is_managed(image: &Image, name: &str) -> bool {
     let policy = || image.overrides(&ConfigScope::Topic(NAME.to_owned())).get(POLICY.0);
-    is_reserved(image, name)
+    name == NAME
         && image.topic(NAME).is_some_and(|topic| topic.partitions.len() == 1)
         && policy().is_some_and(|policy| policy == POLICY.1)
-}
-
-/// Whether only the brokers may create a topic of this name.
-pub fn is_reserved(image: &Image, name: &str) -> bool {
-    name == NAME && image.level() >= LEVEL_OF_OFFSETS_TOPIC
 }
 
 pub fn new_topic() -> v1::NewTopic {
@@ -83,7 +79,7 @@ mod tests {
     use thalweg_proto::v1::record::Kind;
 
     use super::*;
-    use crate::machine::image::{ImageBuilder, VERSION_FEATURE};
+    use crate::machine::image::ImageBuilder;
 
     fn entry(name: u8, value: Option<u8>) -> Entry {
         Entry { key: vec![0, 1, name], value: value.map(|value| vec![value]) }
@@ -105,11 +101,10 @@ mod tests {
 
     #[test]
     fn an_ordinary_topic_of_this_name_is_left_alone() {
-        let managed = |level, partition_count, policy: &str| {
+        let managed = |partition_count, policy: &str| {
             let topic_id = bytes::Bytes::from_static(&[1; 16]);
             let (name, key, value) = (NAME.to_owned(), POLICY.0.to_owned(), Some(policy.to_owned()));
             let mut kinds = vec![
-                Kind::Feature(v1::FeatureRecord { name: VERSION_FEATURE.into(), level }),
                 Kind::Topic(v1::TopicRecord { name: name.clone(), topic_id: topic_id.clone(), ..Default::default() }),
                 Kind::Config(v1::ConfigRecord { name, key, value, ..Default::default() }),
             ];
@@ -121,7 +116,7 @@ mod tests {
             builder.apply(v1::FeedItem { records, ..Default::default() });
             is_managed(&builder.image(), NAME)
         };
-        assert!(managed(12, 1, "compact"));
-        assert!(!managed(11, 1, "compact") && !managed(12, 2, "compact") && !managed(12, 1, "delete"));
+        assert!(managed(1, "compact"));
+        assert!(!managed(2, "compact") && !managed(1, "delete"));
     }
 }

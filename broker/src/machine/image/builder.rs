@@ -225,7 +225,6 @@ impl ImageBuilder {
             if self.image.heads.contains_key(&(topic.id, *index)) {
                 self.image.heads.remove_mut(&(topic.id, *index));
             }
-            self.image.handovers.remove_mut(&(topic.id, *index));
             touched.changes.partitions.remove(&(name.clone(), *index));
         }
         touched.changes.removed.push((name.clone(), topic.id));
@@ -247,11 +246,6 @@ impl ImageBuilder {
             Some(old) => (!is_assigned_alike(old)).then_some(Edit::Partition(topic.id, index)),
         });
 
-        if partition.successor.is_some() {
-            self.image.handovers.insert_mut((topic.id, index));
-        } else {
-            self.image.handovers.remove_mut(&(topic.id, index));
-        }
         self.spares.set_partition(topic, index, new);
         touched.changes.partitions.insert((name, index));
     }
@@ -351,6 +345,7 @@ fn partition_image(partition: &v1::PartitionRecord) -> PartitionImage {
         adding: nodes(&partition.adding),
         removing: nodes(&partition.removing),
         recovering: partition.recovering,
+        has_successor: partition.successor.is_some(),
     }
 }
 

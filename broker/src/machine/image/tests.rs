@@ -119,7 +119,7 @@ fn a_topics_own_value_wins_over_every_default_and_goes_back_when_removed() {
 }
 
 /// Goal: no broker uses `replicated` durability unless the coordinators know of it. Method: `replicated` as a default
-/// in every scope, at the level where the coordinators heed that of all brokers and below it.
+/// in every scope.
 #[test]
 fn replicated_durability_is_a_default_only_where_the_coordinators_know_it() {
     let file = BTreeMap::from([("durability".to_owned(), "replicated".to_owned())]);
@@ -135,13 +135,11 @@ fn replicated_durability_is_a_default_only_where_the_coordinators_know_it() {
     let mut builder = ImageBuilder::default();
     let durability =
         |builder: &ImageBuilder| builder.image().topic_config("a", NodeId(1), &file).durability.to_string();
-    builder.apply(item(1, vec![level(LEVEL_OF_ONE_DURABILITY), topic("a", 1), set("1")])).unwrap();
+    builder.apply(item(1, vec![level(16), topic("a", 1), set("1")])).unwrap();
     assert_eq!(durability(&builder), "flushed", "one broker's own");
     builder.apply(item(2, vec![set("")])).unwrap();
     assert_eq!(durability(&builder), "replicated", "that of all");
-    builder.apply(item(3, vec![level(LEVEL_OF_ONE_DURABILITY - 1)])).unwrap();
-    assert_eq!(durability(&builder), "flushed", "the coordinators do not heed it");
-    let changes = builder.apply(item(4, vec![level(LEVEL_OF_ONE_DURABILITY)])).unwrap();
+    let changes = builder.apply(item(4, vec![level(17)])).unwrap();
     assert_eq!((changes.configs, durability(&builder)), (BTreeSet::from([name("a")]), "replicated".to_owned()));
     builder.apply(item(5, vec![config("a", "durability", Some("flushed"))])).unwrap();
     assert_eq!(durability(&builder), "flushed", "the topic's own");

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use thalweg_model::topic_config::TierConfig;
 use thalweg_model::{NodeId, PartitionIndex, TopicId};
-use thalweg_proto::{BUCKET_URL_KEY, LEVEL_OF_TIERING, v1};
+use thalweg_proto::{BUCKET_URL_KEY, v1};
 
 use super::{ConfigScope, Image};
 
 impl Image {
     pub(crate) fn bucket_url(&self) -> Option<&str> {
         let url = self.overrides(&ConfigScope::BrokerDefault).get(BUCKET_URL_KEY)?;
-        (self.level() >= LEVEL_OF_TIERING && !url.is_empty()).then_some(url)
+        (!url.is_empty()).then_some(url)
     }
 
     pub(crate) fn head(&self, topic: TopicId, index: PartitionIndex) -> Option<&Arc<v1::BucketHead>> {

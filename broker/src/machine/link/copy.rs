@@ -62,8 +62,8 @@ pub struct Assignment {
     pub tombstone_ms: Option<i64>,
     pub follows_trims: bool,
     pub retention: Retention,
-    /// What the coordinators have; `None` at a level at which they cannot store it.
-    pub expired: Option<Expired>,
+    /// What the coordinators have.
+    pub expired: Expired,
     /// How long ago the copy was complete, as far as the coordinators know.
     pub complete_ms_ago: i64,
     /// That time comes from a report, not from the link's creation.

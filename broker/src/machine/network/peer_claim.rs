@@ -30,7 +30,7 @@ fn client_id(frame: &[u8]) -> Option<&[u8]> {
 
 /// A broker sends this byte before its TLS handshake. No TLS record and no Kafka frame starts with it.
 pub const NODE_MARKER: u8 = 0xfe;
-/// The client ids of the requests that nodes send to their own cluster. Released versions send them too.
+/// The client ids of the requests that nodes send to their own cluster. The previous release sends them too.
 pub const CLIENT_IDS: &[&str] = &[
     "thalweg-follower",
     "thalweg-link-logins",

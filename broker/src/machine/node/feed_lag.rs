@@ -38,7 +38,7 @@ impl FeedLag {
         FeedLag { limit, missing: VecDeque::new(), last_heard_at: MonoTime::ZERO, state: FeedState::Current }
     }
 
-    /// A coordinator says that the feed has reached `index`. Older coordinators say 0.
+    /// A coordinator says that the feed has reached `index`.
     pub fn heard(&mut self, now: MonoTime, index: u64) {
         self.last_heard_at = now;
         let is_full = self.missing.len() >= MISSING_MAX;

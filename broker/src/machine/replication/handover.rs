@@ -29,17 +29,6 @@ pub enum Handover {
     Electing { holds_until: MonoTime },
 }
 
-/// What the metadata asks of a partition's leader.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Request {
-    /// The cluster's level has no handovers.
-    #[default]
-    Unsupported,
-    /// Hand over only if the broker stops.
-    AtStop,
-    Now,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// A preferred election or a reassignment, which can wait.

@@ -16,9 +16,7 @@ use super::follower::{FetchPosition, FollowerAction};
 /// The coordinator's record of a partition's unclean elections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AcceptedLoss {
-    /// The cluster is below feature level 8, where unclean elections are not recorded.
     #[default]
-    Unknown,
     Never,
     /// The last unclean election began this leader epoch.
     At(LeaderEpoch),
@@ -28,7 +26,6 @@ impl AcceptedLoss {
     /// Whether a log whose last record is of `last_epoch` may hold committed records that were given up.
     pub fn may_cover(self, last_epoch: LeaderEpoch) -> bool {
         match self {
-            AcceptedLoss::Unknown => true,
             AcceptedLoss::Never => false,
             AcceptedLoss::At(epoch) => last_epoch < epoch,
         }

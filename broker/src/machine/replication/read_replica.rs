@@ -51,6 +51,7 @@ mod tests {
             adding: Vec::new(),
             removing: Vec::new(),
             recovering: false,
+            has_successor: false,
         };
         let dismissals = |node, has_lease| {
             [(false, -1), (true, 4), (true, 5), (true, -1)].map(|(has_rack, epoch)| {

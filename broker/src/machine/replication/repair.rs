@@ -62,6 +62,7 @@ mod tests {
             adding: Vec::new(),
             removing: Vec::new(),
             recovering,
+            has_successor: false,
         };
         next_step(NodeId(2), Some(&partition), active_epoch.map(LeaderEpoch))
     }

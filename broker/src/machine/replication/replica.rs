@@ -19,7 +19,7 @@ use thalweg_model::{
 };
 
 use super::follower::{FetchAnswer, FetchId, FetchPosition, Follower, FollowerAction};
-use super::handover::{Admission, Handover, Request};
+use super::handover::{Admission, Handover};
 use super::isr::{IsrProposal, ProposalAnswer};
 use super::leader::{FetchVerdict, FollowerId, Judgement, Leader, OwnOffsets, SlowBroker};
 use super::worker_wait::WorkerWait;
@@ -39,14 +39,15 @@ pub struct Replica {
     known: Option<(LeaderEpoch, PartitionEpoch)>,
     role: Role,
     next_fetch_id: u64,
-    handover_request: Request,
+    /// See [`PartitionImage::has_successor`].
+    is_move_planned: bool,
     is_stopping: bool,
     /// Not in the role, because it lasts through a new epoch of the same leader.
     pub(crate) worker_wait: WorkerWait,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(clippy::large_enum_variant, reason = "a released variant cannot be boxed")]
+#[expect(clippy::large_enum_variant, reason = "a box would cost each append a further load")]
 pub enum Role {
     /// The partition has no leader, or no registration has arrived yet.
     Idle,
@@ -109,7 +110,7 @@ impl Replica {
             known: None,
             role: Role::Idle,
             next_fetch_id: 0,
-            handover_request: Request::Unsupported,
+            is_move_planned: false,
             is_stopping: false,
             worker_wait: WorkerWait::default(),
         }
@@ -173,6 +174,7 @@ impl Replica {
 
     /// Applies the partition's registration from the coordinator.
     pub fn registered(&mut self, now: MonoTime, registration: &PartitionImage) -> Change {
+        self.is_move_planned = registration.has_successor;
         let news = (registration.leader_epoch, registration.partition_epoch);
         let is_news = self.known.is_none_or(|(epoch, partition_epoch)| news.0 >= epoch && news.1 > partition_epoch);
         if (!is_news && !mutant!("newer-registrations-only")) || self.role == Role::Offline {
@@ -319,11 +321,6 @@ impl Replica {
         }
     }
 
-    /// Comes before [`Replica::registered`], from the same metadata.
-    pub fn set_handover_request(&mut self, request: Request) {
-        self.handover_request = request;
-    }
-
     /// The broker is about to ask for its controlled shutdown.
     pub(crate) fn begin_stop(&mut self) {
         self.is_stopping = true;
@@ -341,7 +338,7 @@ impl Replica {
         let by = Judgement { now, lag_max: self.settings.lag_max, brokers, broker_epoch };
         let own = self.own_offsets();
         let Role::Leader(leader) = &mut self.role else { return None };
-        leader.handover_proposal(self.handover_request, self.is_stopping, &mut self.worker_wait, own, is_forced, by)
+        leader.handover_proposal(self.is_move_planned, self.is_stopping, &mut self.worker_wait, own, is_forced, by)
     }
 
     pub fn handover(&self) -> Handover {

@@ -32,8 +32,7 @@ struct MovedPartition {
 
 pub(super) fn whole(image: &Image) -> Catalog {
     let scoped = image.configs.iter().map(|(scope, values)| (resource_of(scope), values));
-    let groups = image.group_configs.iter().filter(|_| image.level() >= thalweg_proto::LEVEL_OF_GROUP_CATALOG);
-    let groups = groups.map(|(id, values)| ((Resource::Group, id.clone()), &**values));
+    let groups = image.group_configs.iter().map(|(id, values)| ((Resource::Group, id.clone()), &**values));
     let configs = scoped.chain(groups).flat_map(|(resource, values)| {
         values.iter().map(move |(key, value)| config(resource.clone(), key, Some(value)))
     });
@@ -88,8 +87,7 @@ pub(super) fn merge(base: Catalog, changes: impl Iterator<Item = Changes>) -> Ca
 
 fn header(image: &Image) -> Catalog {
     let brokers = image.brokers.keys().map(|id| id.0).collect();
-    let level = if image.level() >= thalweg_proto::LEVEL_OF_TRANSACTIONS { image.level() } else { 0 };
-    Catalog { index: image.index, level, brokers, ..Catalog::default() }
+    Catalog { index: image.index, level: image.level(), brokers, ..Catalog::default() }
 }
 
 fn topic(topic: &TopicImage) -> CatalogTopic {

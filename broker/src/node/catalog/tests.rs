@@ -14,10 +14,10 @@ struct Fixture {
 
 impl Fixture {
     /// With a catalog of more than [`SMALL_BYTES`].
-    fn at_level(level: u32) -> Fixture {
+    fn new() -> Fixture {
         let mut fixture =
             Fixture { disk: SimDisk::new(), builder: ImageBuilder::default(), writer: Writer::new(Path::new("/")) };
-        let feature = Kind::Feature(v1::FeatureRecord { name: VERSION_FEATURE.into(), level });
+        let feature = Kind::Feature(v1::FeatureRecord { name: VERSION_FEATURE.into(), level: 16 });
         fixture.apply((1..=8).flat_map(|id| topic(id, 1_000, 1)).chain([feature]).collect());
         fixture
     }
@@ -75,7 +75,7 @@ fn one_of_each_change() -> Vec<Vec<Kind>> {
 
 #[test]
 fn a_change_to_a_large_catalog_writes_only_its_own_bytes() {
-    let mut fixture = Fixture::at_level(LEVEL_OF_CATALOG_CHANGES);
+    let mut fixture = Fixture::new();
     let base = fixture.file(FILE);
     for change in one_of_each_change() {
         let before = fixture.file(CHANGES_FILE).len();
@@ -87,21 +87,11 @@ fn a_change_to_a_large_catalog_writes_only_its_own_bytes() {
 
 #[test]
 fn a_new_leader_writes_nothing() {
-    let mut fixture = Fixture::at_level(11);
+    let mut fixture = Fixture::new();
     let operation_count = fixture.disk.operation_count();
     let Some(Kind::Partition(partition)) = topic(1, 1, 1).pop() else { panic!() };
     fixture.apply(vec![Kind::Partition(v1::PartitionRecord { leader: -1, partition_epoch: 1, ..partition })]);
     assert_eq!(fixture.disk.operation_count(), operation_count);
-}
-
-/// Release 147c77e reads only `topic-catalog`.
-#[test]
-fn below_level_12_one_file_holds_the_whole_catalog() {
-    let mut fixture = Fixture::at_level(11);
-    fixture.apply(topic(20, 1, 1));
-    let bytes = fixture.file(FILE);
-    assert_eq!(bytes[..4], crc32c::crc32c(&bytes[4..]).to_be_bytes());
-    assert!(Catalog::decode(&bytes[4..]).unwrap() == fixture.expected() && fixture.file(CHANGES_FILE).is_empty());
 }
 
 /// Method: cut the power after each disk operation of the first append, of a later one, and of the rewrite that ends the changes.
@@ -110,7 +100,7 @@ fn after_a_power_cut_the_catalog_is_the_old_or_the_new_one() {
     let changes = [topic(20, 1, 1), topic(20, 1, 2), topic(21, 9_000, 1)];
     for (number, change) in changes.iter().enumerate() {
         for step_count in 0.. {
-            let mut fixture = Fixture::at_level(LEVEL_OF_CATALOG_CHANGES);
+            let mut fixture = Fixture::new();
             changes[..number].iter().for_each(|earlier| fixture.apply(earlier.clone()));
             let old = fixture.expected();
             fixture.disk.power_off_after(step_count);
@@ -130,7 +120,7 @@ fn after_a_power_cut_the_catalog_is_the_old_or_the_new_one() {
 
 #[test]
 fn a_damaged_frame_ends_the_changes() {
-    let mut fixture = Fixture::at_level(LEVEL_OF_CATALOG_CHANGES);
+    let mut fixture = Fixture::new();
     fixture.apply(topic(20, 1, 1));
     let (old, len) = (fixture.expected(), fixture.file(CHANGES_FILE).len());
     fixture.apply(topic(21, 1, 1));

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_model::{MonoTime, NodeId};
-use thalweg_proto::LEVEL_OF_HANDOVER;
 use thalweg_world::lasting::Lasting;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
@@ -106,8 +105,7 @@ impl BrokerLifecycle {
     /// Whether a new leader of the coordinators could still help with a handover. After the lease, only records at risk justify the wait.
     fn should_await_failover(&self) -> bool {
         let mut movable = self.led_partitions().filter(|partition| self.has_successor(partition));
-        self.services.image().level() >= LEVEL_OF_HANDOVER
-            && movable.any(|partition| self.services.may_lead() || uncommitted_count(&partition) > 0)
+        movable.any(|partition| self.services.may_lead() || uncommitted_count(&partition) > 0)
     }
 
     fn has_successor(&self, partition: &Partition) -> bool {
@@ -126,7 +124,7 @@ impl BrokerLifecycle {
                 .is_some_and(|registration| registration.isr.len() > 1)
         };
         let mut uncommitted = self.led_partitions().filter(|partition| uncommitted_count(partition) > 0);
-        image.level() >= LEVEL_OF_HANDOVER && uncommitted.any(has_followers)
+        uncommitted.any(has_followers)
     }
 
     /// Returns when the broker must stop without the approval.

@@ -6,7 +6,7 @@ use thalweg_inspect::compaction::ReplicaCompaction;
 use thalweg_model::TopicConfig;
 use thalweg_storage::cleaner::{CleanLimit, CleanerStatus, Tombstones};
 
-use super::{Disabled, check_enabled};
+use super::check_enabled;
 use crate::machine::partition::tombstones::awaited_replicas;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
@@ -32,8 +32,7 @@ pub(crate) async fn report(manager: &ReplicaManager, partition: &Arc<Partition>)
     report.dirty_bytes = status.dirty_bytes + status.uncleanable_bytes;
     let (waits_for, why) = match (check_enabled(manager), &report.error) {
         _ if !config.cleanup_policy.compact => ("cleanup.policy", "the topic is no longer compacted".to_owned()),
-        (Err(disabled @ Disabled::Level), _) => ("thalweg.version", disabled.to_string()),
-        (Err(disabled @ Disabled::Property), _) => ("log.cleaner.enable", disabled.to_string()),
+        (Err(disabled), _) => ("log.cleaner.enable", disabled.to_string()),
         (Ok(()), Some(error)) => ("retry", format!("the last pass failed: {error}")),
         (Ok(()), None) if is_running => ("nothing", "a pass is running".to_owned()),
         (Ok(()), None) => next_pass(&status, &config),

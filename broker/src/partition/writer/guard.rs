@@ -50,9 +50,7 @@ impl PartitionWriter {
     }
 
     pub(super) fn mark_log_start(&mut self) {
-        if self.guard.accepted != AcceptedLoss::Unknown
-            && let Err(error) = self.log.mark_log_start()
-        {
+        if let Err(error) = self.log.mark_log_start() {
             debug!(tp = %self.partition.tp(), %error, "no log start marker until the partition's next change");
         }
     }
@@ -83,9 +81,7 @@ impl PartitionWriter {
         let (guard, node) = (&mut self.guard, self.replica.node());
         guard.is_eligible = registration.isr.contains(&node) || registration.elr.contains(&node);
         let is_alone = registration.isr.len() == 1 && registration.replicas.len() > 1;
-        if registration.isr.contains(&node)
-            && (!is_alone || registration.recovering || guard.accepted == AcceptedLoss::Unknown)
-        {
+        if registration.isr.contains(&node) && (!is_alone || registration.recovering) {
             guard.unverified = None;
         }
         match (guard.unverified.filter(|_| self.replica.leader().is_some()), &mut guard.check) {
@@ -196,8 +192,7 @@ impl PartitionWriter {
 
     /// Whether consumers may have been served records from `offset` on. After a restart the high watermark is only a lower bound.
     pub(super) fn may_have_served(&self, offset: Offset) -> bool {
-        offset < self.replica.high_watermark()
-            || (self.guard.accepted != AcceptedLoss::Unknown && self.may_lose_committed())
+        offset < self.replica.high_watermark() || self.may_lose_committed()
     }
 
     /// Whether the follower must not carry out `action`. Reports it once.

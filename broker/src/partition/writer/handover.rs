@@ -6,15 +6,11 @@ use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime};
 use tracing::{info, warn};
 
 use super::{Append, Moment, PartitionWriter, RequiredAcks};
-use crate::machine::replication::handover::{Admission, Handover, Request};
+use crate::machine::replication::handover::{Admission, Handover};
 use crate::machine::replication::isr::IsrProposal;
 use crate::partition::ack::AppendOutcome;
 
 impl PartitionWriter {
-    pub(crate) fn set_handover_request(&mut self, request: Request) {
-        self.replica.set_handover_request(request);
-    }
-
     /// Moves the queued batches into or out of the hold. Returns whether the inbox may be written now.
     pub(in crate::partition) fn pass_handover(&mut self, moment: Moment) -> bool {
         let admission = self.replica.admission(moment.mono);
@@ -175,8 +171,9 @@ mod tests {
         Arc::make_mut(&mut image.brokers).insert(NodeId(3), broker);
         writer.env.image.store(Arc::new(image));
         writer.env.lease.set(MonoTime(u64::MAX));
-        writer.set_handover_request(Request::Now);
-        writer.registered(&led_by_us(&[NodeId(2), NodeId(3)]), None);
+        let mut registration = led_by_us(&[NodeId(2), NodeId(3)]);
+        registration.has_successor = true;
+        writer.registered(&registration, None);
     }
 
     fn write_after(writer: &mut PartitionWriter, delay: Duration) {
@@ -196,7 +193,6 @@ mod tests {
 
         let mut registration = led_by_us(&[NodeId(2), NodeId(3)]);
         registration.partition_epoch.0 += 1;
-        writer.set_handover_request(Request::AtStop);
         writer.registered(&registration, None);
         let later = enqueue_one(&mut writer, RequiredAcks::Leader).await;
         write_after(&mut writer, Duration::ZERO);
@@ -225,7 +221,6 @@ mod tests {
 
         let mut registration = led_by_us(&[NodeId(2), NodeId(3)]);
         registration.partition_epoch.0 += 1;
-        writer.set_handover_request(Request::AtStop);
         writer.registered(&registration, None);
         assert!(Delivering::begin(writer.partition()).is_some());
     }

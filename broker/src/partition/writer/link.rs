@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
-use thalweg_proto::{LEVEL_OF_COMPLETE_LINKS, OWN_PRODUCER_ID_MIN};
+use thalweg_proto::OWN_PRODUCER_ID_MIN;
 use thalweg_storage::{AppendError, BatchArrivals, CLEARING_PRODUCER_ID, ReadError};
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, Batches};
 use thalweg_wire::records::{ControlRecord, RecordBatchBuilder, Records};
@@ -174,8 +174,7 @@ impl PartitionWriter {
     /// The coordinator epoch of this promotion's markers. The log may end with those of an earlier one, here or at the source.
     fn clearing_tag(&self) -> i32 {
         let (image, id) = (self.env.image.load(), self.partition.topic_id);
-        // Release 0.3.0 may begin or finish this promotion. It leaves the link out, because it never links a topic twice.
-        let linked = image.linked_topic(id).filter(|_| image.level() >= LEVEL_OF_COMPLETE_LINKS);
+        let linked = image.linked_topic(id);
         let link_id = linked.map(|topic| &topic.link_id[..]).unwrap_or_default();
         let of_link = crc32c::crc32c_append(crc32c::crc32c(&id.0), link_id) >> 2;
         let reversal_count = linked.map_or(0, |topic| topic.reversal_count);

@@ -77,6 +77,7 @@ pub fn led_by_us(replicas: &[NodeId]) -> PartitionImage {
         adding: vec![],
         removing: vec![],
         recovering: false,
+        has_successor: false,
     }
 }
 

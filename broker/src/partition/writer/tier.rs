@@ -104,7 +104,7 @@ impl PartitionWriter {
             return None;
         }
         let (now, end, limits) = (self.env.clock.bounds(), self.replica.high_watermark(), self.log.config().clone());
-        self.log.note_arrivals(now, self.env.clock.mono(), end, true);
+        self.log.note_arrivals(now, self.env.clock.mono(), end);
         self.log.eviction_end(now.earliest, end, &limits).ok()?
     }
 
@@ -157,7 +157,7 @@ impl PartitionWriter {
         }
         let (retention_ms, retention_bytes) = (limits.retention_ms, limits.retention_bytes);
         let limits = LogConfig { delete: true, retention_ms, retention_bytes, ..self.log.config().clone() };
-        self.log.note_arrivals(now, self.env.clock.mono(), self.replica.high_watermark(), true);
+        self.log.note_arrivals(now, self.env.clock.mono(), self.replica.high_watermark());
         Some((now.earliest, end.min(Offset(head.end_offset)), limits))
     }
 

@@ -101,7 +101,7 @@ impl World {
         let bucket = Bucket::open(&url).unwrap();
         let world = World { cluster, clock: manual, builder: Mutex::default(), coordinator, bucket, _dir: dir };
         world.apply(Kind::Cluster(v1::ClusterRecord { cluster_id: "c".into() }));
-        world.apply(Kind::Feature(v1::FeatureRecord { name: VERSION_FEATURE.into(), level: 12 }));
+        world.apply(Kind::Feature(v1::FeatureRecord { name: VERSION_FEATURE.into(), level: 16 }));
         world.apply(Kind::Broker(v1::BrokerRecord { id: 1, ..Default::default() }));
         for (key, value) in [("remote.delete.delay.ms", DELAY_MS.to_string()), ("remote.storage.url", url)] {
             let resource = v1::config_record::Resource::Broker.into();

@@ -159,8 +159,7 @@ impl ClockGuard {
 
         if self.origin == Origin::New {
             self.boot_ms = now.boot_ms();
-            // A new node waits for a confirmation, but not for ever: the other nodes may run a release that reports no
-            // clocks.
+            // A new node waits for a confirmation, but not for ever: it may be the only one.
             let has_company = self.others.is_some_and(|(others, _)| others.node_count > 1);
             self.held_ms = if was_set || has_company { 0 } else { self.held_ms.saturating_add(elapsed_ms) };
             if self.held_ms >= NEW_HELD_MS {

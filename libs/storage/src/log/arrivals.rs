@@ -73,8 +73,18 @@ impl Arrivals {
 impl PartitionLog {
     /// Notes that the records below `high_watermark` have arrived. To be called before each check of retention.
     ///
-    /// With `may_store`, the notes outlast a restart.
-    pub fn note_arrivals(&mut self, now: TimeBounds, mono: MonoTime, high_watermark: Offset, may_store: bool) {
+    /// The notes outlast a restart.
+    pub fn note_arrivals(&mut self, now: TimeBounds, mono: MonoTime, high_watermark: Offset) {
+        self.update_marks(now, mono, high_watermark);
+        if self.arrivals.is_needed && !self.arrivals.is_saved && !self.dir.is_offline() {
+            match self.save_arrivals() {
+                Ok(()) => self.arrivals.is_saved = true,
+                Err(error) => debug!(tp = %self.tp, %error, "arrival times are stored at the next check of retention"),
+            }
+        }
+    }
+
+    fn update_marks(&mut self, now: TimeBounds, mono: MonoTime, high_watermark: Offset) {
         if self.arrivals.observed.replace((now.latest, mono)).is_none() {
             self.load_arrivals(mono);
         }
@@ -99,19 +109,13 @@ impl PartitionLog {
         // After a restart, `began` is the first batch's timestamp.
         let first = self.arrivals.covering(self.active.segment.base_offset.plus(1));
         self.active.began = self.active.began.map(|began| began.min(first.map_or(now.latest, |mark| mark.wall)));
-        if may_store && self.arrivals.is_needed && !self.arrivals.is_saved && !self.dir.is_offline() {
-            match self.save_arrivals() {
-                Ok(()) => self.arrivals.is_saved = true,
-                Err(error) => debug!(tp = %self.tp, %error, "arrival times are stored at the next check of retention"),
-            }
-        }
     }
 
     /// For a caller of [`PartitionLog::apply_retention`] that does not note arrivals itself.
     pub(super) fn ensure_arrivals_noted(&mut self, now: Timestamp, high_watermark: Offset) {
         if !self.arrivals.is_fresh {
             let mono = self.arrivals.observed.map_or(MonoTime::ZERO, |(_, mono)| mono);
-            self.note_arrivals(TimeBounds::exact(now), mono, high_watermark, false);
+            self.update_marks(TimeBounds::exact(now), mono, high_watermark);
         }
         self.arrivals.is_fresh = false;
     }

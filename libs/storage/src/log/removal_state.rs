@@ -1,6 +1,6 @@
 //! The file `thalweg.compaction`: how far a log may lack tombstones and transaction markers (REPLICATION C2, C5).
 //!
-//! It is written from level 9 of `thalweg.version` on, and only once there is something to record.
+//! It is written only once there is something to record.
 
 use std::io;
 

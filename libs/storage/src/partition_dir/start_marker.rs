@@ -2,7 +2,7 @@
 //!
 //! The marker moves before segments are deleted, so recovery can tell retention from the loss of the oldest segments. Without it, a
 //! leader that lost them would raise its log start, and its followers would delete their good copies. Moving it is a rename, which
-//! needs no free space. It exists from level 8 of `thalweg.version` on, because earlier releases would not move it.
+//! needs no free space. A log of release 0.1.0 or of Kafka has none.
 
 use thalweg_model::Offset;
 

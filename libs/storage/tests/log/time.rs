@@ -60,7 +60,7 @@ impl Replica {
         self.now += ms;
         let (now, mono) = (Timestamp(self.now), MonoTime::ZERO.plus_ms((self.now - self.started_at) as u64));
         let (end, log) = (self.log().log_end_offset(), self.log());
-        log.note_arrivals(TimeBounds::exact(now), mono, end, true);
+        log.note_arrivals(TimeBounds::exact(now), mono, end);
         log.roll_if_due(now).unwrap();
         log.apply_retention(now, end).unwrap();
         log.log_start_offset().0

@@ -2,7 +2,6 @@
 
 use thalweg_coordinator::registry::election::Partition;
 use thalweg_model::NodeId;
-use thalweg_proto::LEVEL_OF_HANDOVER;
 use thalweg_proto::v1::command::Kind;
 
 use super::Step;
@@ -13,10 +12,6 @@ use crate::world::World;
 impl World {
     /// Examines the changes of a command, before the checker takes them in.
     pub fn check_handovers(&mut self, kind: &Kind) {
-        if self.plan.level < LEVEL_OF_HANDOVER {
-            return;
-        }
-
         for partition in self.parts.live() {
             let registered = self.checker.watched[partition].registered.clone();
             let Some((before, now)) = registered.zip(self.partition(partition).cloned()) else { continue };

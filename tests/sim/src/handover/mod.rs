@@ -9,7 +9,7 @@ mod leader;
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{LeaderEpoch, Offset};
-use thalweg_proto::LEVEL_OF_HANDOVER;
+use thalweg_proto::SERVING_LEVEL_MIN;
 
 pub use self::leader::HeldBatch;
 use crate::checker::Violation;
@@ -25,7 +25,7 @@ use crate::world::World;
 pub fn run(seed: u64, trace: Option<&mut Vec<String>>) -> Result<Reached, Violation> {
     let mut rng = Rng::new(seed).fork().fork().fork();
     let mut plan = draw_plan(&mut rng);
-    if seed % 5 == 4 && plan.level >= LEVEL_OF_HANDOVER {
+    if seed % 5 == 4 {
         plan.faults.insert(Fault::SlowBroker);
     }
     let mut world = World::with_plan(plan, rng, trace.is_some());
@@ -107,7 +107,7 @@ fn draw_plan(rng: &mut Rng) -> Plan {
     plan.groups.sizes.clear();
     plan.producers = vec![Acks::All, Acks::Leader];
     if rng.chance(100) {
-        plan.level = LEVEL_OF_HANDOVER - 1;
+        plan.level = SERVING_LEVEL_MIN;
     }
 
     plan.faults = BTreeSet::from([Fault::Move, Fault::CleanStop, Fault::SlowDisk, Fault::Echo]);

@@ -121,7 +121,7 @@ impl World {
                 tombstone_ms: None,
                 follows_trims: false,
                 retention: Retention::default(),
-                expired: None,
+                expired: Expired::default(),
                 complete_ms_ago: 0,
                 is_reported: false,
             },
@@ -236,7 +236,7 @@ impl World {
             mode: if local.failure.is_some() { Mode::Hold } else { self.template.mode },
             complete_ms_ago: self.now_ms.cast_signed() + self.clock_error_ms - local.complete_at_ms.unwrap_or(0),
             is_reported: local.complete_at_ms.is_some(),
-            expired: Some(local.expired),
+            expired: local.expired,
             ..self.template.clone()
         };
         let assignments = self.locals.iter().zip(0..).map(assignment).collect();

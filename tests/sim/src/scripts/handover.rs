@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use thalweg_broker::machine::image::{BrokerImage, PartitionImage};
 use thalweg_broker::machine::replication::handover::Admission::{self, Closed, CommittedOnly, Held, Open};
-use thalweg_broker::machine::replication::handover::Request;
 use thalweg_broker::machine::replication::leader::FollowerId;
 use thalweg_broker::machine::replication::replica::Replica;
 use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime, NodeId, Offset, PartitionEpoch};
@@ -12,7 +11,7 @@ use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime, NodeId, Offset, PartitionE
 use super::replica::{broker, position, registration, replica};
 
 pub fn move_holds_for_a_growing_time_and_waits_for_every_follower() {
-    let mut leader = Leader::new(Request::Now, &[]);
+    let mut leader = Leader::moving();
     leader.fetched(2, 10);
 
     for (ms, admission) in [(0, Held), (250, Open), (749, Open), (750, Held), (1_249, Held), (1_250, Open)] {
@@ -24,19 +23,19 @@ pub fn move_holds_for_a_growing_time_and_waits_for_every_follower() {
 }
 
 pub fn unknown_outcome_requires_commits_until_the_epoch_changes() {
-    let mut leader = Leader::new(Request::Now, &[]);
+    let mut leader = Leader::moving();
     leader.fetched(2, 10);
     leader.fetched(3, 10);
 
     assert_eq!(leader.step(0), (vec![2, 3], Held));
     assert_eq!([3_999, 4_000, 60_000].map(|ms| leader.step(ms).1), [Held, CommittedOnly, CommittedOnly]);
 
-    leader.register(Request::AtStop, PartitionEpoch(3));
+    leader.register(false, PartitionEpoch(3));
     assert_eq!(leader.step(60_001), (vec![], Open));
 }
 
 pub fn late_stop_names_the_follower_with_the_most_records() {
-    let mut leader = Leader::new(Request::AtStop, &[1]);
+    let mut leader = Leader::new(&[1]);
     leader.fetched(2, 6);
     leader.fetched(3, 9);
 
@@ -46,7 +45,7 @@ pub fn late_stop_names_the_follower_with_the_most_records() {
 }
 
 pub fn late_stop_first_removes_a_stalled_follower_from_the_isr() {
-    let mut leader = Leader::new(Request::AtStop, &[1]);
+    let mut leader = Leader::new(&[1]);
     leader.fetched(2, 10);
     leader.step(0);
     assert_eq!(leader.step(15_000), (vec![1, 2], Held));
@@ -56,9 +55,9 @@ pub fn late_stop_first_removes_a_stalled_follower_from_the_isr() {
 }
 
 pub fn stop_without_a_successor_refuses_new_batches() {
-    assert_eq!(Leader::new(Request::AtStop, &[1, 2, 3]).step(0), (vec![], Closed));
+    assert_eq!(Leader::new(&[1, 2, 3]).step(0), (vec![], Closed));
 
-    let mut alone = Leader::new(Request::AtStop, &[1]);
+    let mut alone = Leader::new(&[1]);
     let with_elr = PartitionImage { elr: vec![ALL[1]], ..registration(PartitionEpoch(3), &ALL[..1]) };
     alone.replica.registered(MonoTime::ZERO, &with_elr);
     assert_eq!(alone.step(0), (vec![], Closed));
@@ -66,7 +65,7 @@ pub fn stop_without_a_successor_refuses_new_batches() {
 
 /// Their lag time of 10 s ends during the drain.
 pub fn stop_keeps_lagging_followers_in_the_isr() {
-    let mut leader = Leader::new(Request::AtStop, &[1]);
+    let mut leader = Leader::new(&[1]);
     leader.step(5_000);
 
     assert_eq!(leader.replica.proposal(MonoTime::ZERO.plus_ms(12_000), BROKER_EPOCH, &leader.brokers), None);
@@ -74,15 +73,10 @@ pub fn stop_keeps_lagging_followers_in_the_isr() {
 
 pub fn leader_stores_nothing_that_a_followers_stop_would_fail() {
     for (stopping, error) in [(&[2][..], None), (&[2, 3], Some(ErrorCode::NotEnoughReplicas))] {
-        let mut leader = Leader::new(Request::AtStop, stopping);
+        let mut leader = Leader::new(stopping);
         leader.step(0);
         assert_eq!(leader.replica.admit(true, true).err(), error);
     }
-}
-
-/// Earlier coordinators refuse the proposal without a new partition epoch, so it would stay open for ever.
-pub fn leader_below_the_level_stops_as_before() {
-    assert_eq!(Leader::new(Request::Unsupported, &[1]).step(0), (vec![], Open));
 }
 
 struct Leader {
@@ -91,17 +85,24 @@ struct Leader {
 }
 
 impl Leader {
-    fn new(request: Request, stopping: &[i32]) -> Leader {
-        let image = |id: NodeId| (id, BrokerImage { shutting_down: stopping.contains(&id.0), ..broker(BROKER_EPOCH) });
-        let mut leader = Leader { replica: replica(ALL[0], 0..10, Offset(4)), brokers: ALL.map(image).into() };
-        leader.register(request, PartitionEpoch(2));
+    fn moving() -> Leader {
+        let mut leader = Leader::new(&[]);
+        leader.register(true, PartitionEpoch(2));
         leader
     }
 
-    fn register(&mut self, request: Request, epoch: PartitionEpoch) {
-        self.replica.set_handover_request(request);
-        self.replica
-            .registered(MonoTime::ZERO, &PartitionImage { replicas: ALL.to_vec(), ..registration(epoch, &ALL) });
+    fn new(stopping: &[i32]) -> Leader {
+        let image = |id: NodeId| (id, BrokerImage { shutting_down: stopping.contains(&id.0), ..broker(BROKER_EPOCH) });
+        let mut leader = Leader { replica: replica(ALL[0], 0..10, Offset(4)), brokers: ALL.map(image).into() };
+        leader.register(false, PartitionEpoch(2));
+        leader
+    }
+
+    fn register(&mut self, has_successor: bool, epoch: PartitionEpoch) {
+        self.replica.registered(
+            MonoTime::ZERO,
+            &PartitionImage { replicas: ALL.to_vec(), has_successor, ..registration(epoch, &ALL) },
+        );
     }
 
     fn fetched(&mut self, id: i32, record_count: i64) {

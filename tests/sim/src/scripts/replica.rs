@@ -118,6 +118,7 @@ pub(super) fn registration(partition_epoch: PartitionEpoch, isr: &[NodeId]) -> P
         adding: Vec::new(),
         removing: Vec::new(),
         recovering: false,
+        has_successor: false,
     }
 }
 

@@ -121,6 +121,7 @@ impl Cluster {
             adding: Vec::new(),
             removing: Vec::new(),
             recovering: false,
+            has_successor: false,
         };
         let mut cluster =
             Cluster { registry, partition, loss_epoch: epoch, images: Vec::new(), brokers: Vec::new(), history };

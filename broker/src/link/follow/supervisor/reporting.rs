@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use prost::Message;
 use thalweg_calls::link::catalog::LogBound;
 use thalweg_inspect::link::SupervisorStatus;
+use thalweg_proto::v1;
 use thalweg_proto::v1::link_change::Kind;
-use thalweg_proto::{LEVEL_OF_COMPLETE_LINKS, v1};
 use thalweg_world::lasting::LEADER_CHANGE;
 use thalweg_world::sync::Mutex;
 use tokio::time::Instant;
@@ -59,13 +59,11 @@ impl Supervisor {
         }
         let changes = found.settle(&local, &findings::stored(&local.image, &self.link.link_id));
         self.findings = found;
-        if self.level >= LEVEL_OF_COMPLETE_LINKS {
-            for added in batches(changes.added, Message::encoded_len) {
-                self.change(Kind::NoteMissing(v1::MissingChanges { added, removed: Vec::new() })).await?;
-            }
-            for removed in batches(changes.removed, Message::encoded_len) {
-                self.change(Kind::NoteMissing(v1::MissingChanges { added: Vec::new(), removed })).await?;
-            }
+        for added in batches(changes.added, Message::encoded_len) {
+            self.change(Kind::NoteMissing(v1::MissingChanges { added, removed: Vec::new() })).await?;
+        }
+        for removed in batches(changes.removed, Message::encoded_len) {
+            self.change(Kind::NoteMissing(v1::MissingChanges { added: Vec::new(), removed })).await?;
         }
         Ok(())
     }

@@ -20,8 +20,10 @@ fn acl(text: &str) -> Acl {
 }
 
 fn image(acls: &str) -> Image {
-    let mut image =
-        Image { features: Arc::new([(VERSION_FEATURE.to_owned(), LEVEL_OF_SECURITY)].into()), ..Image::default() };
+    let mut image = Image {
+        features: Arc::new([(VERSION_FEATURE.to_owned(), *thalweg_proto::LEVELS.end())].into()),
+        ..Image::default()
+    };
     acls.split_terminator(',').for_each(|text| Arc::make_mut(&mut image.acls).set(acl(text), true));
     image
 }

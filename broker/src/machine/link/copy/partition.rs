@@ -103,7 +103,7 @@ impl PartitionCopy {
     pub fn new(now: MonoTime, assignment: Assignment, jitter: f64) -> PartitionCopy {
         PartitionCopy {
             completeness: Completeness::new(now, assignment.complete_ms_ago, assignment.is_reported),
-            expired: assignment.expired.unwrap_or_default(),
+            expired: assignment.expired,
             reported_expired: Expired::default(),
             assignment,
             leader: None,
@@ -131,7 +131,7 @@ impl PartitionCopy {
                 self.completeness.confirm(now, assignment.complete_ms_ago);
             }
         }
-        self.expired = self.expired.max(assignment.expired.unwrap_or_default());
+        self.expired = self.expired.max(assignment.expired);
         PartitionCopy { assignment, ..self }
     }
 
@@ -173,7 +173,7 @@ impl PartitionCopy {
 
     /// `generation` is new.
     pub fn tick(&mut self, now: MonoTime, generation: u64, out: &mut Outbox) {
-        if self.assignment.expired.is_some_and(|stored| stored.end.max(self.reported_expired.end) < self.expired.end) {
+        if self.assignment.expired.end.max(self.reported_expired.end) < self.expired.end {
             self.reported_expired = self.expired;
             out.reports.push(Report { ticket: self.ticket(), news: News::Expired(self.expired) });
         }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_inspect::link::LinkWarning;
 use thalweg_model::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use thalweg_model::collect::CollectTree;
-use thalweg_proto::LEVEL_OF_COMPLETE_LINKS;
 use thalweg_proto::v1;
 use thalweg_proto::v1::linked_item_record::Item;
 
@@ -116,11 +115,6 @@ impl Reach<'_> {
         let stays = |acl: &&Acl| local.link.is_standby && !needs_wide_link(acl) && rules.has(acl);
         let mut wanted: BTreeSet<Acl> = owned.iter().filter(stays).cloned().collect_tree();
         for acl in source {
-            // Until --wide-acls can be stored, the link keeps what an earlier release copied.
-            if local.image.level() < LEVEL_OF_COMPLETE_LINKS && owned.contains(acl) {
-                wanted.insert(acl.clone());
-                continue;
-            }
             let narrowed = names.narrow(acl);
             if narrowed.is_empty() || is_wide(acl) {
                 let outcome = if narrowed.is_empty() {

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::collect::CollectTree;
-use thalweg_model::topic_config::{SchemaValidation, is_schema_key, protection};
+use thalweg_model::topic_config::{SchemaValidation, is_schema_key};
 use thalweg_model::{TopicConfig, topic_config};
-use thalweg_proto::LEVEL_OF_SCHEMA_VALIDATION;
 
 /// One key as DescribeConfigs gives it.
 #[derive(Clone, Debug)]
@@ -94,41 +93,20 @@ pub(crate) fn translate(values: &[SourceValue], defaults: &BTreeMap<String, Stri
     if !may_delete {
         translation.overrides.extend(RETENTION_KEYS.map(|key| (key.to_owned(), UNLIMITED.to_owned())));
     }
-    add_schema_validation(values, level, &mut translation);
+    add_schema_validation(values, &mut translation);
     if level < thalweg_proto::LEVEL_OF_SAFE_DEFAULTS {
         translation.overrides.remove(topic_config::retention_basis::KEY);
-    }
-    if level < thalweg_proto::LEVEL_OF_PROTECTION
-        && translation.overrides.remove(protection::KEY).is_some_and(|value| protection::is_true(&value))
-    {
-        translation.losses.push("deletion.protection is copied after `thalweg cluster upgrade finalize`".to_owned());
-    }
-    if level < thalweg_proto::LEVEL_OF_RETENTION_GROUPS
-        && translation
-            .overrides
-            .remove(topic_config::retention_groups::KEY)
-            .is_some_and(|groups| !groups.trim().is_empty())
-    {
-        translation.overrides.insert("retention.ms".to_owned(), UNLIMITED.to_owned());
-        let loss =
-            "retention.groups is copied after `thalweg cluster upgrade finalize`; until then nothing expires by age";
-        translation.losses.push(loss.to_owned());
     }
     translation
 }
 
 /// All of its keys or none: without the source's subject strategy, the copy would refuse records that the source takes.
-fn add_schema_validation(values: &[SourceValue], level: u32, translation: &mut Translation) {
+fn add_schema_validation(values: &[SourceValue], translation: &mut Translation) {
     let own = values.iter().filter(|one| one.is_own && is_schema_key(&one.key));
     let own = BTreeMap::from_iter(own.map(|one| (one.key.clone(), one.value.clone())));
     match SchemaValidation::from_overrides(&own) {
         Err(error) => translation.losses.push(format!("{error}; the copy validates no schemas")),
-        Ok(_) if level >= LEVEL_OF_SCHEMA_VALIDATION => translation.overrides.extend(own),
-        Ok(validation) => translation.losses.extend(
-            validation
-                .is_on()
-                .then(|| "schema validation is copied after `thalweg cluster upgrade finalize`".to_owned()),
-        ),
+        Ok(_) => translation.overrides.extend(own),
     }
 }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use thalweg_inspect::link::LinkWarning;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{MonoTime, NodeId};
+use thalweg_proto::v1;
 use thalweg_proto::v1::linked_item_record::Item;
-use thalweg_proto::{LEVEL_OF_COMPLETE_LINKS, v1};
 
 use super::findings::Findings;
 use super::offsets::{Offsets, Unread};
@@ -141,10 +141,7 @@ impl Here<'_> {
     }
 
     fn check(&self, key: &str, value: &str) -> Result<(), String> {
-        let Local { image, topics, .. } = self.local;
-        if image.level() < LEVEL_OF_COMPLETE_LINKS {
-            return Err(format!("run `thalweg cluster upgrade finalize`, or {BY_HAND}"));
-        }
+        let topics = &self.local.topics;
         // A name that is free now is no better, because another team may create that topic later.
         let is_own =
             topics.get(value).is_some_and(|topic| topic.partition_count > 0) || self.planned_topics.contains(&value);

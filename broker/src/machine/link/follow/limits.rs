@@ -19,10 +19,6 @@ pub(crate) struct LimitChanges {
 /// Adds what cannot follow to `differences`.
 pub(super) fn changes(local: &Local, wanted: &[LimitRecord], differences: &mut Vec<LinkWarning>) -> LimitChanges {
     let (image, mut changes) = (&local.image, LimitChanges::default());
-    if !wanted.is_empty() && image.level() < thalweg_proto::LEVEL_OF_LIMITS {
-        differences.push(warning("quota", "", "limits are not copied; run `thalweg cluster upgrade finalize` here"));
-        return changes;
-    }
     let owned = names(image.linked_items(&local.link.link_id));
     let linked = names(image.links().flat_map(|link| image.linked_items(&link.link_id)));
     let wanted = BTreeMap::from_iter(wanted.iter().map(|limit| (limit.name.as_str(), limit.definition())));

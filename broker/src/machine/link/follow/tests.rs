@@ -57,7 +57,7 @@ fn values(lines: &[&str]) -> Vec<SourceValue> {
 }
 
 fn translated(lines: &[&str]) -> (String, String) {
-    let translation = configs::translate(&values(lines), &BTreeMap::from([("retention.bytes".into(), "9".into())]), 13);
+    let translation = configs::translate(&values(lines), &BTreeMap::from([("retention.bytes".into(), "9".into())]), 16);
     let overrides: Vec<_> = translation.overrides.iter().map(|(key, value)| format!("{key}={value}")).collect();
     (overrides.join(" "), [translation.losses, translation.notes.into_values().collect()].concat().join("\n"))
 }
@@ -71,10 +71,10 @@ fn a_default_of_the_source_becomes_an_override_only_where_it_differs_here() {
 
 #[test]
 fn schema_validation_is_copied_only_where_it_means_the_same() {
-    for (strategy, level, counts) in [("Topic", 13, (2, 0)), ("Record", 13, (0, 1)), ("Topic", 12, (0, 1))] {
+    for (strategy, counts) in [("Topic", (2, 0)), ("Record", (0, 1))] {
         let strategy = format!("!redpanda.value.subject.name.strategy={strategy}NameStrategy");
         let source = values(&["!confluent.value.schema.validation=true", &strategy]);
-        let translation = configs::translate(&source, &BTreeMap::new(), level);
+        let translation = configs::translate(&source, &BTreeMap::new(), 16);
         assert_eq!((translation.overrides.len(), translation.losses.len()), counts);
     }
 }
@@ -403,25 +403,14 @@ fn an_offset_is_deleted_only_if_the_source_twice_has_the_topic_and_not_the_offse
 }
 
 #[test]
-fn a_copy_that_cannot_wait_for_groups_deletes_nothing_by_age() {
-    let source = values(&["retention.groups=billing", "retention.ms=5"]);
-    let copied = |level| Vec::from_iter(configs::translate(&source, &BTreeMap::new(), level).overrides.into_values());
-    assert_eq!(copied(12), ["-1"]);
-    assert_eq!(copied(13), ["billing", "5"]);
-}
-
-#[test]
-fn protection_is_copied_from_level_16_and_reported_as_missing_before() {
-    let translated = |level| configs::translate(&values(&["deletion.protection=true"]), &BTreeMap::new(), level);
-    let counts = [15, 16].map(translated).map(|one| (one.overrides.len(), one.losses.len()));
-    assert_eq!(counts, [(0, 1), (1, 0)]);
+fn protection_and_the_groups_that_hold_records_are_copied() {
+    let lines = ["deletion.protection=true", "retention.groups=billing", "retention.ms=5"];
+    assert_eq!(translated(&lines), (lines.join(" "), String::new()));
 }
 
 #[test]
 fn a_dead_letter_topic_is_copied_only_if_it_is_the_links() {
-    let mut local = local(&[("dlq.copied", Copying)]);
-    let features = [(crate::machine::image::VERSION_FEATURE.to_owned(), 15)];
-    local.image = Arc::new(Image { features: Arc::new(features.into()), ..Image::default() });
+    let local = local(&[("dlq.copied", Copying)]);
     let (offsets, properties) = (Offsets::default(), crate::config::Properties::default());
     let here = Here {
         local: &local,

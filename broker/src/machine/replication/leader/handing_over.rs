@@ -3,7 +3,7 @@
 use thalweg_model::{MonoTime, NodeId, Offset, mutant};
 
 use super::{Judgement, Leader};
-use crate::machine::replication::handover::{Admission, Cause, Handover, Request};
+use crate::machine::replication::handover::{Admission, Cause, Handover};
 use crate::machine::replication::isr::{IsrMember, IsrProposal};
 use crate::machine::replication::worker_wait::WorkerWait;
 
@@ -31,17 +31,13 @@ impl Leader {
     /// See [`crate::machine::replication::replica::Replica::handover_proposal`].
     pub(crate) fn handover_proposal(
         &mut self,
-        request: Request,
+        is_move_planned: bool,
         is_stopping: bool,
         worker_wait: &mut WorkerWait,
         own: OwnOffsets,
         is_forced: bool,
         by: Judgement<'_>,
     ) -> Option<IsrProposal> {
-        if request == Request::Unsupported && !mutant!("handover-level") {
-            return None;
-        }
-
         let shuts_down = |id: &NodeId| by.brokers.get(id).is_some_and(|broker| broker.shutting_down);
         let staying_count = || 1 + self.replicas.iter().filter_map(|id| self.eligible(*id, by)).count();
         self.is_losing_min_isr = self.isr.agreed().iter().any(shuts_down) && staying_count() < self.min_isr();
@@ -50,7 +46,7 @@ impl Leader {
         let is_announced = shuts_down(&self.node);
         self.is_closed = (is_stopping || is_announced) && !self.expects_successor(by) && !mutant!("stop-closes");
 
-        let cause = if is_announced { Some(Cause::Stop) } else { (request == Request::Now).then_some(Cause::Move) };
+        let cause = if is_announced { Some(Cause::Stop) } else { is_move_planned.then_some(Cause::Move) };
         let successors = if cause.is_some() { self.successors(own, by) } else { Vec::new() };
         let cause = cause.filter(|_| !successors.is_empty());
 

@@ -38,6 +38,7 @@ fn registration(leader: i32, epoch: i32, partition_epoch: i32, isr: &[i32]) -> P
         adding: Vec::new(),
         removing: Vec::new(),
         recovering: false,
+        has_successor: false,
     }
 }
 

@@ -13,7 +13,7 @@ use thalweg_model::{
     TopicConfig, TopicId, TopicName, TopicPartition,
 };
 use thalweg_proto::v1::record::Kind;
-use thalweg_proto::{BUCKET_URL_KEY, LEVEL_OF_TIERING, v1};
+use thalweg_proto::{BUCKET_URL_KEY, v1};
 use thalweg_storage::{AppendOrigin, LogConfig, PartitionLog};
 use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::compression::Compression;
@@ -68,7 +68,7 @@ impl Broker {
         manager.set_dirs(dirs);
         manager.set_node_id(NodeId(0));
         manager.lease.set(MonoTime(u64::MAX));
-        let level = Kind::Feature(v1::FeatureRecord { name: VERSION_FEATURE.into(), level: LEVEL_OF_TIERING });
+        let level = Kind::Feature(v1::FeatureRecord { name: VERSION_FEATURE.into(), level: 16 });
         let url = Kind::Config(v1::ConfigRecord {
             resource: v1::config_record::Resource::Broker.into(),
             name: String::new(),

@@ -6,7 +6,7 @@ use thalweg_storage::LogDir;
 use thalweg_wire::compression::Compression;
 
 use super::*;
-use crate::machine::image::{Image, PartitionImage, VERSION_FEATURE};
+use crate::machine::image::{Image, PartitionImage};
 use crate::machine::transactions::gate::MarkerStamp;
 use crate::partition::ack::Acks;
 use crate::partition::txn_write::TxnMarker;
@@ -100,17 +100,14 @@ fn the_clearing_aborts_and_forgets_once_and_names_the_same_end_each_time() {
 }
 
 #[test]
-fn the_clearing_tag_depends_on_the_link_only_from_level_13() {
+fn the_clearing_tag_depends_on_the_link() {
     let (_dir, writer) = linked();
     let of_topic_alone = writer.clearing_tag();
-    for level in [12, 13] {
-        let mut image = Image::default();
-        let (link_id, topic_id) = (vec![7; 16].into(), writer.partition.topic_id.0.to_vec().into());
-        image.link_table.apply_topic(LinkedTopicRecord { link_id, topic_id, ..LinkedTopicRecord::default() });
-        Arc::make_mut(&mut image.features).insert(VERSION_FEATURE.to_owned(), level);
-        writer.env.image.store(Arc::new(image));
-        assert_eq!(writer.clearing_tag() == of_topic_alone, level == 12);
-    }
+    let mut image = Image::default();
+    let (link_id, topic_id) = (vec![7; 16].into(), writer.partition.topic_id.0.to_vec().into());
+    image.link_table.apply_topic(LinkedTopicRecord { link_id, topic_id, ..LinkedTopicRecord::default() });
+    writer.env.image.store(Arc::new(image));
+    assert_ne!(writer.clearing_tag(), of_topic_alone);
 }
 
 #[test]

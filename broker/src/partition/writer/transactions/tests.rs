@@ -31,6 +31,7 @@ fn leader(replicas: &[NodeId]) -> (LogDir, PartitionWriter) {
         adding: vec![],
         removing: vec![],
         recovering: false,
+        has_successor: false,
     };
     writer.registered(&registration, None);
     (dir, writer)

@@ -227,7 +227,7 @@ fn cleaning_does_not_postpone_retention() {
     for (keys, now) in [("aa", 1000), ("bb", 4000)] {
         replica.disk.set_now(Timestamp(now));
         replica.append(keyed(RecordBatchBuilder::new(Compression::None), keys, Timestamp(1 << 50)));
-        replica.log.note_arrivals(TimeBounds::exact(Timestamp(now)), MonoTime::ZERO, Offset::MAX, true);
+        replica.log.note_arrivals(TimeBounds::exact(Timestamp(now)), MonoTime::ZERO, Offset::MAX);
         replica.roll();
     }
     replica.clean().unwrap();

@@ -6,7 +6,6 @@ use std::sync::{Arc, Weak};
 use thalweg_broker::api::{SchemaAccess, SchemaOperation};
 use thalweg_broker::{Groups, Services};
 use thalweg_coordinator::Shared;
-use thalweg_coordinator::registry::features;
 use thalweg_schema_registry::{Access, Caller, Operation, Unrestricted};
 
 use super::authorizer::LiveBrokers;
@@ -22,16 +21,6 @@ pub enum Metadata {
 impl Metadata {
     pub fn services(&self) -> Option<&Arc<Services>> {
         if let Metadata::Broker(services) = self { Some(services) } else { None }
-    }
-
-    /// 0 until it is known.
-    pub fn level(&self) -> u32 {
-        match self {
-            Metadata::Broker(services) => services.next_image().level(),
-            Metadata::Coordinator(shared) => {
-                shared.upgrade().map_or(0, |shared| shared.machine().state().feature_level(features::VERSION))
-            }
-        }
     }
 
     pub fn cluster_id(&self) -> Option<String> {

@@ -101,14 +101,11 @@ impl Schemas {
         coordinator: Option<&Coordinator>,
     ) -> Result<Schemas> {
         let (metadata, store) = match (services, coordinator) {
-            (Some(services), _) => {
-                let metadata = Metadata::Broker(Arc::clone(services));
-                (metadata.clone(), store::of_broker(services, metadata))
-            }
-            (None, Some(coordinator)) => {
-                let metadata = Metadata::Coordinator(Arc::downgrade(coordinator.shared()));
-                (metadata.clone(), store::of_coordinator(coordinator, config, metadata))
-            }
+            (Some(services), _) => (Metadata::Broker(Arc::clone(services)), store::of_broker(services)),
+            (None, Some(coordinator)) => (
+                Metadata::Coordinator(Arc::downgrade(coordinator.shared())),
+                store::of_coordinator(coordinator, config),
+            ),
             (None, None) => bail!("roles is empty; name broker, coordinator or both"),
         };
         let known = metadata.clone();

@@ -10,18 +10,17 @@ use thalweg_proto::v1::{SchemaChange, SchemaChangeResult, SchemaPosition, Schema
 use thalweg_schema_registry::{Store, StoreError};
 use thalweg_world::net::own_address;
 
-use super::access::Metadata;
 use crate::node::config::NodeConfig;
 
 struct Coordinators(SchemaClient);
 
-pub fn of_broker(services: &Services, metadata: Metadata) -> Arc<dyn Store> {
-    Arc::new(Coordinators(SchemaClient::new(Arc::clone(&services.coordinators), Arc::new(move || metadata.level()))))
+pub fn of_broker(services: &Services) -> Arc<dyn Store> {
+    Arc::new(Coordinators(SchemaClient::new(Arc::clone(&services.coordinators))))
 }
 
-pub fn of_coordinator(coordinator: &Coordinator, config: &NodeConfig, metadata: Metadata) -> Arc<dyn Store> {
+pub fn of_coordinator(coordinator: &Coordinator, config: &NodeConfig) -> Arc<dyn Store> {
     let address = own_address(coordinator.local_addr()).to_string();
-    Arc::new(Coordinators(SchemaClient::through(address, config.tls.clone(), Arc::new(move || metadata.level()))))
+    Arc::new(Coordinators(SchemaClient::through(address, config.tls.clone())))
 }
 
 impl Store for Coordinators {
