@@ -55,6 +55,30 @@ fn a_second_run_changes_nothing_and_an_export_makes_an_equal_cluster() {
 }
 
 #[test]
+fn a_folder_is_read_through_its_links_and_without_hidden_entries() {
+    let Some(node) = Node::own(&AUTHORIZER) else { return };
+    let cli = Cli::at(node.addr());
+    let folder = cli.home().join(".cluster");
+    let link = |target: &str, name: &str| std::os::unix::fs::symlink(target, folder.join(name)).unwrap();
+    std::fs::create_dir_all(folder.join("..data/deep")).unwrap();
+    std::fs::write(folder.join("..data/a.yaml"), "topics: {a: }").unwrap();
+    std::fs::write(folder.join("..data/deep/b.YML"), "topics: {b: }").unwrap();
+    link("..data/a.yaml", "a.yaml");
+    link("..data/deep", "deep");
+    link("nothing", ".#a.yaml");
+    link("nothing", "result");
+    let plan = format!("definitions plan {}", folder.display());
+    assert_eq!(cli.json(&plan).as_array().unwrap().len(), 2);
+
+    for (target, name) in [("nothing", "c.yaml"), (".", "loop")] {
+        link(target, name);
+        let ran = cli.run(&plan);
+        assert!(ran.code == 2 && ran.err.contains(name), "{ran:?}");
+        std::fs::remove_file(folder.join(name)).unwrap();
+    }
+}
+
+#[test]
 fn nothing_changes_unless_the_whole_input_is_right() {
     let Some(node) = Node::own(&AUTHORIZER) else { return };
     let cli = Cli::at(node.addr());

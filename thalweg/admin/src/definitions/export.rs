@@ -27,10 +27,10 @@ pub async fn export(client: &Client, notes: &mut Notes) -> Result<Value, Failure
 }
 
 pub(super) fn document(found: &Definitions, notes: &mut Notes) -> Value {
-    // Kafka's tools store names that match nothing, such as a host name in an ACL.
+    // Kafka's tools store what has no effect, such as a host name in an ACL.
     let mut is_readable = |section: &str, value: Value, subject: String| {
         let mut reader = Reader::default();
-        reader.add("".as_ref(), &json!({ section: value }).to_string());
+        reader.add("".as_ref(), &serde_saphyr::to_string(&json!({ section: value })).unwrap_or_default());
         reader.finish().inspect_err(|_| notes.push(format!("left out {subject}, which the files would refuse"))).is_ok()
     };
     let users = found
@@ -50,25 +50,39 @@ pub(super) fn document(found: &Definitions, notes: &mut Notes) -> Value {
     {
         operations.entry(Acl { operation: Operation::All, ..one.clone() }).or_default().push(one.operation);
     }
-    let topics = found.topics.iter().map(|(name, topic)| {
+    let mut config = |section: &str, name: Option<&str>, settings: &Settings| -> Value {
+        let entries = settings.iter().map(|(key, value)| (key.clone(), scalar(value)));
+        let is_kept = |(key, value): &(String, Value)| {
+            let own = json!({ "config": { key: value } });
+            match name {
+                Some(name) => is_readable(section, json!({ name: own }), format!("{key} of {}", shell_word(name))),
+                None => is_readable(section, own, format!("{key} of the cluster")),
+            }
+        };
+        entries.filter(is_kept).collect()
+    };
+    let topics = Value::from_iter(found.topics.iter().map(|(name, topic)| {
         let fields = [
             ("partitions", json!(topic.partitions)),
             ("replicas", json!(topic.replicas)),
-            ("config", config(&topic.config)),
+            ("config", config("topics", Some(name), &topic.config)),
         ];
         (name.clone(), object(fields))
-    });
+    }));
+    let groups =
+        found.groups.iter().map(|(id, own)| (id.clone(), object([("config", config("groups", Some(id), own))])));
+    let groups = Value::from_iter(groups);
     let limits = found.limits.iter().map(|(name, limit)| {
         let caps = CAPS.into_iter().zip([json!(limit.partitions), json!(limit.min_replicas), json!(limit.bytes)]);
         (name.clone(), object(caps.chain([("prefixes", json!(limit.prefixes))])))
     });
     object([
         ("acls", operations.iter().map(|(one, operations)| acl(one, operations)).collect()),
-        ("cluster", object([("config", config(&found.cluster))])),
-        ("groups", found.groups.iter().map(|(id, own)| (id.clone(), json!({ "config": config(own) }))).collect()),
+        ("cluster", object([("config", config("cluster", None, &found.cluster))])),
+        ("groups", groups),
         ("limits", limits.collect()),
         ("quotas", quotas.into()),
-        ("topics", topics.collect()),
+        ("topics", topics),
         ("users", users.into()),
     ])
 }
@@ -102,10 +116,6 @@ fn quota(entity: &QuotaEntity, limits: &Limits) -> Value {
         .zip(QuotaKey::ALL)
         .filter_map(|(name, key)| Some((name, scalar(&limits.get(&key)?.to_string()))));
     object(names.chain(rates))
-}
-
-fn config(settings: &Settings) -> Value {
-    settings.iter().map(|(key, value)| (key.clone(), scalar(value))).collect()
 }
 
 /// A whole number or a truth value needs no quotes.

@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use thalweg_client::{PartitionInfo, TopicInfo};
 use thalweg_inspect::access::CallerReport;
 use thalweg_model::{LeaderEpoch, TopicId};
@@ -52,13 +54,19 @@ fn an_error_names_its_line_and_its_cause() {
         ("topics:\n  a: {config: {retention.ms: 1 month}}", "a.yaml:2: invalid value '1 month'"),
         (" \n", "a.yaml:1: the file is empty"),
         ("topics:\n  a.b:\n  a_b:", "a.yaml:3: topic a_b differs from topic a.b only by"),
-        ("teams:\n  a:\n    prefix:\u{a0}a.\n    owners: [b]", "no-break space"),
-        ("topics:\n\ta:", "a.yaml:2: the line is indented with a tab"),
+        ("teams:\n  a:\n    prefix:\u{a0}a.\n    owners: [b]", "indent with plain spaces"),
+        ("topics:\n\ta:", "a.yaml:2: this is not valid YAML: tabs"),
+        ("users:\n  NULL:", "a.yaml:2: a name is missing"),
+        ("teams:\n  a: {prefix: a., owners: [ann, NULL]}", "a.yaml:2: a value is missing"),
+        ("acls:\n- {principal: Null, topic: a, operations: read}", "a.yaml:2: a value is missing"),
+        ("teams:\n  a: {prefix: a., owners: [CN=ann,OU=dev]}", "a.yaml:2: a comma splits this name"),
+        ("teams:\n  a: {prefix: a., owners: [User:CN=ann, OU=dev]}", "a.yaml:2: a comma splits this name"),
+        ("teams:\n  a: {prefix: a., owners: [CN=ann,CN=Users]}", "a.yaml:2: a comma splits this name"),
         ("topics:\n  a:\n    partitions:3", "a.yaml:3: expected lines of the form"),
         ("topics:\n  a:\n  a:", "a.yaml:3: a is given twice"),
         ("topics:\n  a:\n---\ntopics:\n  a:", "a.yaml:5: topic a is also defined at a.yaml:2"),
         ("users:\n  a: {password-file: !env X}", "a.yaml:2: YAML tags"),
-        ("acls:\n- principal: a\n  topic: *", "put a value that starts with * in quotes"),
+        ("acls:\n- principal: a\n  topic: *", "put a value such as * in quotes"),
         ("acls:\n- {principal: a, topic: a*, operations: read}", "a.yaml:2: 'a*' would not act as a pattern"),
         ("teams:\n  a:\n    prefix: a.\n    readers: x, y", "a.yaml:4: write several names as [a, b]"),
         ("teams:\n  a: {prefix: shop}\n  b: {prefix: shopping.}", "overlaps with"),
@@ -84,9 +92,39 @@ fn line_endings_letter_case_and_anchors_change_nothing() {
 }
 
 #[test]
-fn aliases_cannot_multiply_without_bound() {
-    let levels = (1..40).map(|level| format!("- &a{level} [*a{0}, *a{0}]\n", level - 1));
-    assert!(read(&format!("- &a0 x\n{}", String::from_iter(levels))).unwrap_err().contains("counting each alias"));
+fn a_name_is_read_as_it_is_written() {
+    for (written, expected) in [
+        ("NULL", ""),
+        ("'NULL'", "NULL"),
+        ("[007, 1.10, 0x1F, 1e999, no, TRUE]", "007 0x1F 1.10 1e999 TRUE no"),
+        ("[é, &one 1.0 , *one]", "1.0 é"),
+        ("CN=ann,OU=dev", "CN=ann,OU=dev"),
+        ("['CN=ann,OU=dev', CN=bob, CN=eve]", "CN=ann,OU=dev CN=bob CN=eve"),
+    ] {
+        let acls = read(&format!("# é\r\nteams:\r\n  a:\r\n    owners: {written}\r\n    prefix: a.")).unwrap().acls;
+        let owners = BTreeSet::from_iter(acls.iter().map(|acl| acl.principal.trim_start_matches("User:")));
+        assert_eq!(Vec::from_iter(owners).join(" "), expected, "{written}");
+    }
+    assert_eq!(read("topics: {007: , 7: , 1_0: , 10: }").unwrap().topics.len(), 4);
+}
+
+#[test]
+fn aliases_are_bounded_in_bytes() {
+    let long = "x".repeat(100_000);
+    let levels = String::from_iter((1..40).map(|level| format!("- &a{level} [*a{0}, *a{0}]\n", level - 1)));
+    for text in [
+        format!("topics: {{t: {{config: {{retention.groups: [&a {long}{}]}}}}}}", ", *a".repeat(700)),
+        format!("- &a0 {long}\n{levels}"),
+    ] {
+        assert!(read(&text).unwrap_err().contains("counting each alias"));
+    }
+}
+
+#[test]
+fn one_anchor_may_serve_many_topics() {
+    let others = String::from_iter((1..200).map(|index| format!("  t{index}: {{<<: *two}}\n")));
+    let topics = read(&format!("topics:\n  t: &two {{partitions: 2}}\n{others}")).unwrap().topics;
+    assert_eq!(topics.values().filter(|topic| topic.partitions == Some(2)).count(), 200);
 }
 
 const ALL: &str = "
@@ -115,6 +153,25 @@ fn an_export_defines_what_it_was_made_from() {
     assert!(exported.contains("passwords/%2E%2E%2Fbob"), "{exported}");
     assert_eq!(steps(&exported, "", false), steps(ALL, "", false));
     assert_eq!(steps(&format!("{exported}\n---\nmanaged: {{prefixes: '*', users: '*'}}"), ALL, true), [""; 0]);
+}
+
+#[test]
+fn an_export_reads_back_with_any_name() {
+    let mut found = read("groups: {g: {config: {share.auto.offset.reset: earliest}}}").unwrap();
+    let settings = found.groups["g"].clone();
+    let names = ["“a”", "«a", "NULL", "~", "<<", "007", "7", "1.10", "a\u{a0}", "a: b", "a\nb", "\u{7f}", "*a", "!a"];
+    for name in names {
+        found.groups.insert(name.to_owned(), settings.clone());
+    }
+    found.quotas = read("quotas: [{user: 'NULL', fetch: 1}, {client-id: '“a”', fetch: 1}]").unwrap().quotas;
+    let expected = found.clone();
+    found.groups.get_mut("g").unwrap().insert("share.record.lock.duration.ms".to_owned(), "soon".to_owned());
+
+    let mut notes = Vec::new();
+    let exported = serde_saphyr::to_string(&export::document(&found, &mut notes)).unwrap();
+    assert_eq!(notes, ["left out share.record.lock.duration.ms of g, which the files would refuse"]);
+    let back = read(&exported).unwrap();
+    assert_eq!((back.groups, back.quotas), (expected.groups, expected.quotas));
 }
 
 #[test]

@@ -1,27 +1,33 @@
-//! A YAML tree whose nodes know their lines. Scalars stay text, so `no`, `007` and `1.10` are names like any other.
+//! YAML values with their lines. Scalars stay text, so `no`, `007` and `1.10` are names like any other.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::fmt;
+use std::ops::Range;
 
-use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle};
+use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_saphyr::budget::BudgetBreach;
+use serde_saphyr::{Error, NonFiniteFloatPolicy, Spanned, TagPolicy};
 use thalweg_common::text::shell_word;
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Node {
     pub line: usize,
-    value: Rc<Value>,
-    /// Counts the nodes below with aliases expanded, which is the cost of reading them.
-    size: usize,
+    /// The bytes of a scalar in the file.
+    span: Range<usize>,
+    is_quoted: bool,
+    value: Value,
 }
 
 #[derive(Debug)]
 enum Value {
-    Text { text: String, is_quoted: bool },
+    Null,
+    Text(String),
+    /// A number or a truth value, which [`Node::take_spelling`] turns into text.
+    Typed,
     List(Vec<Node>),
     Map(Vec<Entry>),
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Entry {
     pub key: String,
     pub line: usize,
@@ -40,121 +46,76 @@ pub(super) fn fault<T>(line: usize, message: impl Into<String>) -> Checked<T> {
     Err(Fault { line, message: message.into() })
 }
 
-/// The documents of a file.
+/// The documents of a file, with aliases and merge keys expanded.
 pub(super) fn parse(text: &str) -> Checked<Vec<Node>> {
-    check_indentation(text)?;
-    // The line, the anchor and the children so far of each unfinished list or map, above those of the file.
-    let (mut open, mut children) = (Vec::new(), Vec::new());
-    let mut anchors = BTreeMap::<usize, Node>::new();
-    for next in Parser::new_from_str(text) {
-        let (event, span) = next.map_err(|error| syntax_fault(text, error.marker().line(), &error.info()))?;
-        let line = span.start.line();
-        if event.tag().is_some() {
-            return fault(
-                line,
-                "YAML tags such as !include are not supported; put a value that starts with ! in quotes",
-            );
-        }
-        let (node, anchor) = match event {
-            Event::Scalar { value, style, anchor_id, .. } => {
-                let text =
-                    Value::Text { text: value.into_owned(), is_quoted: !matches!(style, ScalarStyle::Plain { .. }) };
-                (Node { line, value: Rc::new(text), size: 1 }, anchor_id)
+    let mut options = serde_saphyr::options! {
+        // A line may hold a password.
+        with_snippet: false,
+        tag_policy: TagPolicy::Reject,
+        non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
+        // The keys `007` and `7` differ, as do `1_0` and `10`.
+        leading_zero_numbers_as_strings: true,
+        allow_numeric_underscores: false,
+    };
+    // Each use of an alias counts toward the bytes and the events, which bound the other counts.
+    options.budget = serde_saphyr::budget! {
+        max_total_scalar_bytes: BYTES_MAX,
+        max_events: EVENTS_MAX,
+        max_nodes: EVENTS_MAX,
+        max_aliases: EVENTS_MAX,
+        max_anchors: EVENTS_MAX,
+        max_merge_keys: EVENTS_MAX,
+        max_documents: EVENTS_MAX,
+        max_recorded_anchor_events: EVENTS_MAX,
+        enforce_alias_anchor_ratio: false,
+    };
+    options.alias_limits.max_total_replayed_events = EVENTS_MAX;
+    let mut documents: Vec<Node> = serde_saphyr::from_str_multiple_with_options(text, options)?;
+    documents.iter_mut().for_each(|document| document.take_spelling(text));
+    Ok(documents)
+}
+
+impl From<Error> for Fault {
+    fn from(error: Error) -> Fault {
+        let message = match error.original_error() {
+            Error::Budget { breach: BudgetBreach::Depth { .. }, .. } => "the values are nested too deeply".to_owned(),
+            Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => {
+                "the file has too many values or bytes, counting each alias; split it".to_owned()
             }
-            Event::Alias { anchor_id, .. } => match anchors.get(&anchor_id) {
-                Some(node) => (node.clone(), NO_ANCHOR),
-                None => return fault(line, "an alias cannot stand inside its own anchor"),
-            },
-            Event::SequenceStart { anchor_id, .. } | Event::MappingStart { anchor_id, .. } => {
-                open.push((line, anchor_id, std::mem::take(&mut children)));
-                continue;
+            // The library would quote the tag, which may be a password.
+            Error::TagNotAllowed { .. } => {
+                "YAML tags such as !include are not supported; put a value that starts with ! in quotes".to_owned()
             }
-            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
-                let Some((line, anchor, outer)) = open.pop() else { continue };
-                let items = std::mem::replace(&mut children, outer);
-                let size = total_size(line, &items)?;
-                let is_map = matches!(event, Event::MappingEnd { .. });
-                let value = if is_map { Value::Map(entries_of(&items)?) } else { Value::List(items) };
-                (Node { line, value: Rc::new(value), size }, anchor)
+            Error::NullIntoString { .. } => "a name is missing; put a name such as null in quotes".to_owned(),
+            Error::DuplicateMappingKey { key, .. } => {
+                format!("{} is given twice", shell_word(key.as_deref().unwrap_or_default()))
             }
-            _ => continue,
+            other => format!(
+                "this is not valid YAML: {other}; indent with plain spaces, and put a value such as * in quotes"
+            ),
         };
-        if anchor != NO_ANCHOR {
-            anchors.insert(anchor, node.clone());
-        }
-        children.push(node);
+        Fault { line: error.location().map_or(1, |location| location.line() as usize), message }
     }
-    total_size(1, &children).map(|_| children)
-}
-
-fn total_size(line: usize, items: &[Node]) -> Checked<usize> {
-    let size = items.iter().fold(1, |sum: usize, item| sum.saturating_add(item.size));
-    if size > NODES_MAX {
-        return fault(line, format!("the file has over {NODES_MAX} values, counting each alias; split it"));
-    }
-    Ok(size)
-}
-
-fn check_indentation(text: &str) -> Checked<()> {
-    for (line, text) in (1..).zip(text.lines()) {
-        let (indent, rest) = text.split_at(text.len() - text.trim_start().len());
-        if let Some(other) = indent.chars().find(|c| *c != ' ').filter(|_| !rest.is_empty() && !rest.starts_with('#')) {
-            let name = if other == '\t' { "a tab" } else { "a special space, such as a no-break space" };
-            return fault(line, format!("the line is indented with {name}; YAML needs plain spaces"));
-        }
-    }
-    Ok(())
-}
-
-/// Does not quote the line, which may hold a password.
-fn syntax_fault(text: &str, line: usize, cause: &str) -> Fault {
-    // Such a space after a colon fails only at the next line.
-    let near = (1..).zip(text.lines()).take(line).skip(line.saturating_sub(2));
-    if let Some((line, _)) = near.filter(|(_, text)| text.contains(|c: char| c.is_whitespace() && !c.is_ascii())).last()
-    {
-        let message =
-            format!("this is not valid YAML: {cause}; the line has a special space, such as a no-break space");
-        return Fault { line, message };
-    }
-    let has_star = text.lines().nth(line.saturating_sub(1)).is_some_and(|text| text.contains('*'));
-    let remedy = if has_star { "; put a value that starts with * in quotes" } else { "" };
-    Fault { line, message: format!("this is not valid YAML: {cause}{remedy}") }
-}
-
-/// Pairs keys and values. A merge key adds the entries that the map lacks.
-fn entries_of(items: &[Node]) -> Checked<Vec<Entry>> {
-    let (mut entries, mut merged, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
-    for [key, value] in items.as_chunks::<2>().0 {
-        let Value::Text { text, is_quoted } = &*key.value else { return fault(key.line, "a key must be text") };
-        if text == "<<" && !is_quoted {
-            for map in value.items() {
-                merged.extend(map.entries()?);
-            }
-        } else if keys.insert(text.as_str()) {
-            // The parser places an empty value at the next token.
-            let line = if value.is_empty() { key.line } else { value.line };
-            entries.push(Entry { key: text.clone(), line: key.line, value: Node { line, ..value.clone() } });
-        } else {
-            return fault(key.line, format!("{} is given twice", shell_word(text)));
-        }
-    }
-    entries.extend(merged.into_iter().filter(|entry| keys.insert(&entry.key)).cloned());
-    Ok(entries)
 }
 
 impl Node {
-    fn is_empty(&self) -> bool {
-        matches!(&*self.value, Value::Text { text, is_quoted: false } if ["", "~", "null"].contains(&text.as_str()))
+    /// The library reports `1.10` as a number, and does not tell whether a string has quotes. The file has both.
+    fn take_spelling(&mut self, file: &str) {
+        let written = file.get(self.span.clone()).unwrap_or_default();
+        match &mut self.value {
+            Value::Null => {}
+            Value::Text(_) => self.is_quoted = written.starts_with(['\'', '"']),
+            Value::Typed => self.value = Value::Text(written.to_owned()),
+            Value::List(items) => items.iter_mut().for_each(|item| item.take_spelling(file)),
+            Value::Map(entries) => entries.iter_mut().for_each(|entry| entry.value.take_spelling(file)),
+        }
     }
 
     pub fn text(&self) -> Checked<&str> {
-        match &*self.value {
-            _ if self.is_empty() => fault(self.line, "a value is missing; for an empty one, write ''"),
-            Value::Text { text, is_quoted: false } if text.starts_with(['“', '„', '‘', '«']) => {
-                fault(self.line, "the value has typographic quotes; use ' or \"")
-            }
-            Value::Text { text, .. } => Ok(text),
-            Value::List(_) | Value::Map(_) => fault(self.line, "expected one value, not a list or keys"),
+        match &self.value {
+            Value::Null => fault(self.line, "a value is missing; for an empty one write '', and put null in quotes"),
+            Value::Text(text) => Ok(text),
+            Value::Typed | Value::List(_) | Value::Map(_) => fault(self.line, "expected one value, not a list or keys"),
         }
     }
 
@@ -164,29 +125,45 @@ impl Node {
 
     /// One value counts as a list of one.
     pub fn items(&self) -> &[Node] {
-        match &*self.value {
-            _ if self.is_empty() => &[],
+        match &self.value {
+            Value::Null => &[],
             Value::List(items) => items,
-            Value::Text { .. } | Value::Map(_) => std::slice::from_ref(self),
+            Value::Text(_) | Value::Typed | Value::Map(_) => std::slice::from_ref(self),
         }
     }
 
     /// A list of names. A certificate's name has commas, and also `=`.
     pub fn names<T, E: ToString>(&self, parse: impl Fn(&str) -> Result<T, E>) -> Checked<Vec<T>> {
-        let name = |item: &Node| match &*item.value {
-            Value::Text { text, is_quoted: false } if text.contains([',', ';', ' ']) && !text.contains('=') => {
+        if let Some([_, part]) = self.items().array_windows().find(|[name, next]| next.continues(name)) {
+            return fault(part.line, "a comma splits this name; put each certificate's name in quotes");
+        }
+        let name = |item: &Node| match item.unquoted() {
+            Some(text) if text.contains([',', ';', ' ']) && !text.contains('=') => {
                 fault(item.line, "write several names as [a, b], and a name with a space in quotes")
             }
-            Value::Text { .. } | Value::List(_) | Value::Map(_) => item.parsed(&parse),
+            Some(_) | None => item.parsed(&parse),
         };
         self.items().iter().map(name).collect()
     }
 
+    /// Whether this is the second part of `[CN=ann,OU=dev]`. In contrast, `[CN=ann, CN=bob]` is two names.
+    fn continues(&self, before: &Node) -> bool {
+        let [Some(_), Some(own)] = [before, self].map(|node| Some(node.unquoted()?.split_once('=')?.0)) else {
+            return false;
+        };
+        let starts_name = own.contains(':') || (own == "CN" && self.span.start != before.span.end + 1);
+        self.line == before.line && !starts_name
+    }
+
+    fn unquoted(&self) -> Option<&str> {
+        self.text().ok().filter(|_| !self.is_quoted)
+    }
+
     pub fn entries(&self) -> Checked<&[Entry]> {
-        match &*self.value {
-            _ if self.is_empty() => Ok(&[]),
+        match &self.value {
+            Value::Null => Ok(&[]),
             Value::Map(entries) => Ok(entries),
-            Value::Text { .. } => {
+            Value::Text(_) | Value::Typed => {
                 fault(self.line, "expected lines of the form `key: value`, with a space after the colon")
             }
             Value::List(_) => fault(self.line, "expected lines of the form `key: value`, not a list"),
@@ -222,6 +199,68 @@ pub(super) fn optional<T, E: ToString>(
     node.map(|node| node.parsed(parse)).transpose()
 }
 
-const NO_ANCHOR: usize = 0;
-const NODES_MAX: usize = 10_000_000;
+impl<'de> Deserialize<'de> for Node {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Node, D::Error> {
+        let Spanned { value, defined, .. } = Spanned::<Value>::deserialize(deserializer)?;
+        let [start, length] =
+            [defined.span().byte_offset(), defined.span().byte_len()].map(|n| n.unwrap_or(0) as usize);
+        Ok(Node { line: defined.line() as usize, span: start..start + length, is_quoted: false, value })
+    }
+}
+
+impl<'de> Deserialize<'de> for Value {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Value, D::Error> {
+        deserializer.deserialize_any(ValueVisitor)
+    }
+}
+
+struct ValueVisitor;
+
+macro_rules! visit_typed {
+    ($($method:ident $type:ty),*) => {$(
+        fn $method<E: de::Error>(self, _: $type) -> Result<Value, E> {
+            Ok(Value::Typed)
+        }
+    )*};
+}
+
+impl<'de> Visitor<'de> for ValueVisitor {
+    type Value = Value;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a value")
+    }
+
+    visit_typed!(visit_bool bool, visit_i64 i64, visit_u64 u64, visit_i128 i128, visit_u128 u128, visit_f64 f64);
+
+    fn visit_unit<E: de::Error>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Value, E> {
+        Ok(Value::Text(text.to_owned()))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Value, A::Error> {
+        Deserialize::deserialize(de::value::SeqAccessDeserializer::new(items)).map(Value::List)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
+        let mut entries = Vec::new();
+        while let Some((key, mut value)) = map.next_entry::<Spanned<String>, Node>()? {
+            let line = key.defined.line() as usize;
+            // The parser places an empty value at the next token.
+            if matches!(value.value, Value::Null) {
+                value.line = line;
+            }
+            entries.push(Entry { key: key.value, line, value });
+        }
+        Ok(Value::Map(entries))
+    }
+}
+
+/// Of a file, and of its scalars with aliases expanded.
+pub(super) const BYTES_MAX: usize = 64 << 20;
+/// A scalar is one event, and a list or map two.
+const EVENTS_MAX: usize = 10_000_000;
 const KEY_BYTES_MAX: usize = 64;
