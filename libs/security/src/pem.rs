@@ -1,10 +1,11 @@
 //! PEM files as tools and editors write them. A file is read whole or refused.
 //!
-//! rustls's reader silently skips a section that is indented, or that follows a byte order mark or another section's last line.
-//! `cat` of two files produces the last two.
+//! The readers of rustls and of the `pem` crate silently skip a section with a damaged marker, so this module pairs the markers.
 
-use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use std::sync::LazyLock;
+
+use pem::{EncodeConfig, LineEnding, Pem};
+use regex::Regex;
 use rustls::pki_types::PrivateKeyDer;
 
 use crate::chain::Certificate;
@@ -18,76 +19,66 @@ pub(crate) struct Contents {
     pub encrypted_keys: Vec<Vec<u8>>,
 }
 
-struct Section<'a> {
-    label: &'a str,
-    first_line: usize,
-    body: String,
-}
-
 impl Contents {
     /// Ignores text between sections, lines that start with `#`, and sections of other kinds.
     ///
     /// # Errors
     /// Names the line of a damaged section, and never quotes it.
     pub fn parse(bytes: &[u8]) -> Result<Contents, String> {
-        let text = decode(bytes).replace("\r\n", "\n").replace('\r', "\n");
+        // A byte that is not Unicode may stand only in ignored text. In a section, its replacement is no base64.
+        let text = encoding_rs::UTF_8.decode(bytes).0.replace("\r\n", "\n").replace('\r', "\n");
+        let significant = Vec::from_iter(bytes.iter().copied().filter(|byte| *byte != 0));
+        if significant.windows(BEGIN.len()).filter(|part| *part == BEGIN.as_bytes()).count()
+            != text.matches(BEGIN).count()
+        {
+            return Err("the file mixes encodings, or is UTF-16 without a byte-order mark; save it as UTF-8".to_owned());
+        }
+        let line_at = |position: usize| text[..position].matches('\n').count() + 1;
         let mut contents = Contents::default();
-        let mut open: Option<Section<'_>> = None;
-        let mut is_commented_out = false;
-        for (number, line) in (1..).zip(text.lines()) {
-            let mut rest = trim(line);
-            if rest.starts_with('#') {
-                is_commented_out |= rest.contains(BEGIN);
-                continue;
-            }
-            while !rest.is_empty() {
-                if let Some(mut section) = open.take() {
-                    let (body, marker) = rest.split_at(rest.find(DASHES).unwrap_or(rest.len()));
-                    section.body.extend(body.split_whitespace());
-                    if marker.is_empty() {
-                        open = Some(section);
-                        break;
-                    }
-                    let after = marker.strip_prefix(&format!("{END}{}{DASHES}", section.label));
-                    rest = trim(after.ok_or_else(|| damaged(section.first_line))?);
-                    contents.add(&section)?;
-                } else if let Some((label, after)) = rest.strip_prefix(BEGIN).and_then(|rest| rest.split_once(DASHES)) {
-                    open = Some(Section { label, first_line: number, body: String::new() });
-                    (rest, is_commented_out) = (after, false);
-                } else if has_marker(rest, "BEGIN") || (has_marker(rest, "END") && !is_commented_out) {
-                    return Err(damaged(number));
-                } else {
-                    break;
+        let (mut open, mut is_commented_out) = (None, false);
+        for marker in MARKER.find_iter(&text) {
+            match (open, marker.as_str()) {
+                (_, comment) if is_comment(comment) => is_commented_out |= comment.contains(BEGIN),
+                (None, begin) if begin.ends_with("BEGIN") => (open, is_commented_out) = (Some(marker.start()), false),
+                (None, _) if is_commented_out => {}
+                (None, _) => return Err(damaged(line_at(marker.start()))),
+                (Some(start), _) => {
+                    contents.add(&text[start..marker.end()], || line_at(start))?;
+                    open = None;
                 }
             }
         }
         let last_line = text.rsplit('\n').next().unwrap_or_default();
         match open {
-            Some(section) => Err(damaged(section.first_line)),
-            None if !last_line.is_empty() && BEGIN.starts_with(last_line) => Err(damaged(text.lines().count())),
+            Some(start) => Err(damaged(line_at(start))),
+            None if !last_line.is_empty() && BEGIN.starts_with(last_line) => Err(damaged(line_at(text.len()))),
             None => Ok(contents),
         }
     }
 
-    fn add(&mut self, section: &Section<'_>) -> Result<(), String> {
-        let line = section.first_line;
-        let der = || STANDARD_NO_PAD.decode(section.body.trim_end_matches('=')).map_err(|_| damaged(line));
+    fn add(&mut self, section: &str, line: impl Fn() -> usize) -> Result<(), String> {
+        // An encrypted key in OpenSSL's older format. Only it has headers, which end at an empty line.
+        if section.contains("Proc-Type:") && section.ends_with("PRIVATE KEY-----") {
+            return Ok(());
+        }
+        let section = pem::parse(String::from_iter(section.lines().filter(|line| !is_comment(line))));
+        let section = section.map_err(|_| damaged(line()))?;
+        let der = section.contents().to_vec();
         let not_a_certificate = || {
             format!(
-                "the PEM section at line {line} is not a plain X.509 certificate; restore it, or convert it with \
-                 `openssl x509 -clrtrust` or `openssl pkcs7 -print_certs`"
+                "the PEM section at line {} is not a plain X.509 certificate; restore it, or convert it with \
+                 `openssl x509 -clrtrust` or `openssl pkcs7 -print_certs`",
+                line()
             )
         };
-        match section.label {
+        match section.tag() {
             "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE" | "PKCS7" => {
-                self.certificates.push(Certificate::parse(der()?.into()).ok_or_else(not_a_certificate)?);
+                self.certificates.push(Certificate::parse(der.into()).ok_or_else(not_a_certificate)?);
             }
-            // An encrypted key in OpenSSL's older format.
-            _ if section.body.starts_with("Proc-Type:") => {}
-            "PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs8(der()?.into())),
-            "ENCRYPTED PRIVATE KEY" => self.encrypted_keys.extend(der().ok()),
-            "RSA PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs1(der()?.into())),
-            "EC PRIVATE KEY" => self.keys.push(PrivateKeyDer::Sec1(der()?.into())),
+            "PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs8(der.into())),
+            "ENCRYPTED PRIVATE KEY" => self.encrypted_keys.push(der),
+            "RSA PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs1(der.into())),
+            "EC PRIVATE KEY" => self.keys.push(PrivateKeyDer::Sec1(der.into())),
             _ => {}
         }
         Ok(())
@@ -95,26 +86,12 @@ impl Contents {
 }
 
 pub(crate) fn encode(label: &str, der: &[u8]) -> String {
-    let lines: Vec<String> = der.chunks(48).map(|line| STANDARD.encode(line)).collect();
-    format!("{BEGIN}{label}{DASHES}\n{}\n{END}{label}{DASHES}\n", lines.join("\n"))
+    pem::encode_config(&Pem::new(label, der), EncodeConfig::new().set_line_ending(LineEnding::LF))
 }
 
-/// PowerShell's `>` writes UTF-16. Markers and base64 are ASCII, so dropping the zero bytes decodes it in either byte order, also
-/// where it is only a part of the file.
-fn decode(bytes: &[u8]) -> String {
-    let bytes: Vec<u8> = bytes.iter().copied().filter(|byte| !matches!(byte, 0 | 0xfe | 0xff)).collect();
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
-fn trim(text: &str) -> &str {
-    text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}')
-}
-
-/// Word processors replace hyphens with dashes.
-fn has_marker(line: &str, word: &str) -> bool {
-    line.match_indices(word).any(|(at, _)| {
-        line[..at].trim_end().chars().rev().take_while(|c| matches!(c, '-' | '\u{2013}' | '\u{2014}')).count() >= 2
-    })
+/// `cat` leaves the byte-order mark of a later file at the start of a line.
+fn is_comment(line: &str) -> bool {
+    line.trim_start_matches('\u{feff}').trim_start().starts_with('#')
 }
 
 fn damaged(line: usize) -> String {
@@ -122,5 +99,7 @@ fn damaged(line: usize) -> String {
 }
 
 const BEGIN: &str = "-----BEGIN ";
-const END: &str = "-----END ";
-const DASHES: &str = "-----";
+/// A comment, the start of a section, or its end. A word processor turns hyphens into other dashes.
+static MARKER: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"(?m)^\x{feff}*[^\S\n]*#.*|\p{Pd}{2,} *(BEGIN|END[^\n-]*-{0,5})").expect("the pattern is valid")
+});

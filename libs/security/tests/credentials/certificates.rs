@@ -180,11 +180,17 @@ fn every_certificate_of_a_joined_or_edited_file_is_read() {
         ("indented", format!("{a}  {}", b.replace('\n', " \n  ")).into_bytes()),
         ("one line", both.replace('\n', " ").into_bytes()),
         ("UTF-16", utf16(format!("\u{feff}{both}"))),
+        ("Windows-1252 between", [a.as_bytes(), b"friendlyName: caf\xe9\n", b.as_bytes()].concat()),
+        ("empty lines", both.replace('\n', "\r\r\n").into_bytes()),
         ("other label", format!("{a}{}", b.replace("CERTIFICATE", "TRUSTED CERTIFICATE")).into_bytes()),
         ("text between", format!("Alias name: FRONT-END CA\n---\n{a}\n*****\n{b}done").into_bytes()),
         ("commented out", format!("{a}#{}\n{b}#{other}", other.replace('\n', "\n# ")).into_bytes()),
     ] {
         assert_eq!(Trust::load(&company.file(bytes)).map(|trust| trust.to_pem()), Ok(both.clone()), "{form}");
+    }
+    let [narrow, wide] = [a.into_bytes(), utf16(format!("\u{feff}{b}"))];
+    for mixed in [[&narrow[..], &wide].concat(), [&wide[..], &narrow].concat()] {
+        assert!(Trust::load(&company.file(mixed)).is_err_and(|error| error.to_string().contains("mixes encodings")));
     }
 }
 
