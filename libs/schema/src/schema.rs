@@ -124,6 +124,10 @@ impl Schema {
                 return Err(Error::InvalidSchema(format!("the schema has {count} {what}; the limit is {limit}")));
             }
         }
+        let text = without_byte_order_mark(text);
+        let references = &Vec::from_iter(
+            references.iter().map(|source| Source::new(source.name, without_byte_order_mark(source.text))),
+        );
         Ok(Schema(match format {
             Format::Avro => Parsed::Avro(Box::new(AvroSchema::parse(text, references)?)),
             Format::Protobuf => Parsed::Protobuf(Box::new(ProtobufSchema::parse(text, references)?)),
@@ -258,4 +262,9 @@ impl fmt::Debug for Schema {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "Schema({})", self.format())
     }
+}
+
+/// A client that reads a schema from a file may send the mark as part of the text.
+pub(crate) fn without_byte_order_mark(text: &str) -> &str {
+    text.trim_start_matches('\u{feff}')
 }

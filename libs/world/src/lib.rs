@@ -20,6 +20,7 @@ mod shortage;
 #[cfg(target_os = "linux")]
 pub mod socket_owner;
 pub mod sync;
+pub mod text;
 pub mod whole_file;
 
 pub use clock::Clock;

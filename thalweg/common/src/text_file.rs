@@ -14,18 +14,21 @@ pub fn read(path: &Path) -> io::Result<String> {
 
 /// Reads UTF-8, or UTF-16 with a byte-order mark. The mark is removed.
 pub fn read_at_most(path: &Path, bytes_max: u64) -> io::Result<String> {
-    decode(&read_bytes(path, bytes_max)?).ok_or_else(|| invalid("the file is not UTF-8 text; save it as UTF-8"))
+    let mut bytes = Vec::new();
+    File::open(super::file_argument::stored(path, bytes_max)?)?.take(bytes_max + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > bytes_max {
+        return Err(invalid(&format!("the file is larger than the limit of {bytes_max} bytes")));
+    }
+    let text = thalweg_world::text::decode(&bytes);
+    Ok(text.ok_or_else(|| invalid("the file is not UTF-8 text; save it as UTF-8"))?.into_owned())
 }
 
-/// Reads a Java properties file. Text that is not Unicode is read as Latin-1, as Java does.
+/// Reads a Java properties file.
 pub fn read_properties(path: &Path) -> io::Result<BTreeMap<String, String>> {
-    let bytes = read_bytes(path, BYTES_MAX)?;
-    let text = decode(&bytes).unwrap_or_else(|| bytes.iter().copied().map(char::from).collect());
+    let text = read(path)?;
     let lines: Vec<&str> = text.lines().collect();
-    // The mark selects UTF-8 in the parser.
-    let marked = format!("\u{feff}{text}");
     let mut pairs = BTreeMap::new();
-    for line in java_properties::PropertiesIter::new(marked.as_bytes()) {
+    for line in java_properties::PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8) {
         let line = line.map_err(|error| invalid(&error.to_string()))?;
         let java_properties::LineContent::KVPair(key, value) = line.content() else { continue };
         let written = lines.get(line.line_number().saturating_sub(1)).copied().unwrap_or_default();
@@ -47,28 +50,6 @@ fn is_stray_word(line: &str, key: &str) -> bool {
     !is_name && line.trim().trim_end_matches("==") == key
 }
 
-fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(super::file_argument::stored(path, bytes_max)?)?.take(bytes_max + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > bytes_max {
-        return Err(invalid(&format!("the file is larger than the limit of {bytes_max} bytes")));
-    }
-    Ok(bytes)
-}
-
-/// The text of [`read_at_most`], for input that is not a file.
-pub fn decode(bytes: &[u8]) -> Option<String> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, []) = bytes.as_chunks::<2>() else { return None };
-        char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>().ok()
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => Some(str::from_utf8(bytes).ok()?.trim_start_matches('\u{feff}').to_owned()),
-    }
-}
-
 fn invalid(message: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
@@ -88,11 +69,12 @@ mod tests {
             text.as_bytes()[3..].to_vec(),
             text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-            b"# c\na.b:caf\xe9, x".to_vec(),
         ] {
             std::fs::write(&file, bytes).unwrap();
             assert_eq!(read_properties(file.path()).unwrap(), [("a.b".into(), "caf\u{e9}, x".into())].into());
         }
+        std::fs::write(&file, b"a.b=caf\xe9").unwrap();
+        assert!(read_properties(file.path()).unwrap_err().to_string().contains("save it as UTF-8"));
     }
 
     #[test]

@@ -23,7 +23,7 @@ impl Jwks {
         let bearer =
             bearer.map_err(|cause| format!("{}: {cause}", keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_TOKEN_LOCATION))?;
         let document = settings.jwks.fetch_with(bearer.as_ref()).map_err(|error| explain(settings, &error))?;
-        Jwks::parse(String::from_utf8_lossy(&document).into_owned(), now)
+        Jwks::parse(thalweg_world::text::decode(&document).ok_or("not JSON: it is not UTF-8")?.into_owned(), now)
     }
 
     pub fn parse(text: String, loaded_at: Timestamp) -> Result<Jwks, String> {

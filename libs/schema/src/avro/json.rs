@@ -137,8 +137,7 @@ fn string_length(text: &str) -> usize {
 }
 
 /// Replaces comments, which Java allows in schemas, by spaces. Lines and columns stay the same for error messages.
-pub(super) fn without_comments(text: &str) -> String {
-    let mut rest = text.trim_start_matches('\u{feff}');
+pub(super) fn without_comments(mut rest: &str) -> String {
     let mut out = String::with_capacity(rest.len());
     while let Some(start) = rest.find(['"', '/']) {
         out.push_str(&rest[..start]);

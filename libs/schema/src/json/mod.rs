@@ -21,6 +21,7 @@ use self::tree::{Tree, excerpt};
 use self::validate::{Validator, Verdict};
 use crate::columns::hint::Hint;
 use crate::json_budget::JsonBudget;
+use crate::schema::without_byte_order_mark;
 use crate::{Error, Incompatibility, Result, Source, Type, Value};
 
 /// For the validation of one record, which gets two more for each of its bytes.
@@ -35,7 +36,6 @@ pub(crate) struct JsonSchema {
 
 impl JsonSchema {
     pub(crate) fn parse(text: &str, references: &[Source<'_>]) -> Result<JsonSchema> {
-        let text = without_byte_order_mark(text);
         let mut budget = JsonBudget::new();
         budget.spend(text).map_err(Error::InvalidSchema)?;
         let invalid = |reason| Error::InvalidSchema(format!("the schema {reason}"));
@@ -48,7 +48,7 @@ impl JsonSchema {
             if index == documents.len() {
                 budget.spend(source.text).map_err(Error::InvalidSchema)?;
                 let invalid = |reason| Error::InvalidSchema(format!("the reference {} {reason}", excerpt(source.name)));
-                documents.push((Vec::new(), Tree::parse(without_byte_order_mark(source.text)).map_err(invalid)?));
+                documents.push((Vec::new(), Tree::parse(source.text).map_err(invalid)?));
             }
             documents[index].0.push(source.name);
         }
@@ -109,10 +109,6 @@ impl JsonSchema {
         let validator = self.validator.get_or_init(|| Validator::new(&self.graph)).as_ref()?;
         validator.validate(&self.graph, node, value, budget)
     }
-}
-
-fn without_byte_order_mark(text: &str) -> &str {
-    text.strip_prefix('\u{feff}').unwrap_or(text)
 }
 
 fn record(payload: &[u8]) -> Result<Tree<'_>> {

@@ -26,7 +26,6 @@ pub(super) fn parse(text: &str, words_left: &mut usize) -> Result<Parsed> {
     if text.len() > SCHEMA_BYTES_MAX {
         return Err(invalid(format!("the schema has {} bytes; the limit is {SCHEMA_BYTES_MAX}", text.len())));
     }
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     if text.trim().is_empty() {
         return Err(invalid("the schema is empty"));
     }

@@ -79,7 +79,8 @@ impl Endpoint {
                     return Err(self.error("expected a regular file of at most 1 MiB"));
                 }
                 let bytes = fs::read(path).map_err(|error| self.error(error))?;
-                Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
+                let text = thalweg_world::text::decode(&bytes).ok_or_else(|| self.error("expected UTF-8 text"))?;
+                Ok(text.into_owned().into_bytes())
             }
             Location::Web { uri, ca } => {
                 let mut request = Request::get(uri).header(ACCEPT, KEY_MEDIA_TYPES);

@@ -42,8 +42,8 @@ impl KeySet {
     /// # Errors
     /// The text is not a JWKS.
     pub fn parse(json: &[u8]) -> Result<KeySet, String> {
-        let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
-        let document: Value = serde_json::from_slice(json).map_err(|error| format!("not JSON: {error}"))?;
+        let json = thalweg_world::text::decode(json).ok_or("not JSON: it is not UTF-8")?;
+        let document: Value = serde_json::from_str(&json).map_err(|error| format!("not JSON: {error}"))?;
         let Some(entries) = document["keys"].as_array() else {
             return Err(match document.get("jwks_uri") {
                 Some(url) => format!("not a JWKS, but the provider's configuration; use its jwks_uri, {}", quoted(url)),

@@ -59,7 +59,7 @@ impl NewPassword {
 fn read_password(source: impl Read) -> Result<String, Failure> {
     let mut bytes = Vec::new();
     source.take(4 * PASSWORD_BYTES_MAX as u64).read_to_end(&mut bytes)?;
-    let text = thalweg_common::text_file::decode(&bytes).unwrap_or_default();
+    let text = thalweg_world::text::decode(&bytes).unwrap_or_default();
     let password = text.trim_end_matches(['\r', '\n']);
     user::check_password(password)?;
     outer_spaces_warning(password).into_iter().for_each(output::note);
