@@ -9,6 +9,7 @@ mod error;
 mod frame;
 mod json;
 mod json_budget;
+mod json_tree;
 pub mod limits;
 pub mod naming;
 mod protobuf;

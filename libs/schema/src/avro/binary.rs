@@ -1,6 +1,6 @@
 //! The primitives of Avro's binary encoding, and the error of decoding and encoding.
 
-use super::json::{quoted, shortened};
+use crate::json_tree::{excerpt, quoted};
 
 /// Boxed, so that results stay small.
 pub(super) struct Fault(Box<Cause>);
@@ -31,7 +31,7 @@ impl Fault {
 
     #[cold]
     pub(super) fn in_entry(mut self, key: &str) -> Fault {
-        self.0.steps.push(format!("[{}]", quoted(&shortened(key))));
+        self.0.steps.push(format!("[{}]", quoted(&excerpt(key))));
         self
     }
 

@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use super::json::{self, Json, quoted};
 use super::model::{Model, full_name, split_name};
 use super::parse::primitive;
 use crate::decimal::Decimal;
+use crate::json_tree::{Kind, Tree, quoted};
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Numbers {
@@ -21,7 +21,7 @@ pub(super) enum Numbers {
 
 /// `text` is the text from which `model` was parsed.
 pub(super) fn print(text: &str, model: &Model, numbers: Numbers) -> String {
-    let tree = json::parse(text).expect("the text was parsed before");
+    let tree = Tree::parse(text).expect("the text was parsed before");
     let imported = model.nodes[..model.imported_count].iter().filter_map(|node| node.name());
     Printer { defined: imported.map(|name| name.full.to_string()).collect(), numbers }.node(&tree, "")
 }
@@ -35,8 +35,8 @@ struct Printer {
 type Members<'j> = BTreeMap<&'j str, String>;
 
 impl Printer {
-    fn node(&mut self, json: &Json<'_>, namespace: &str) -> String {
-        if let Json::Array(branches) = json {
+    fn node(&mut self, json: &Tree<'_>, namespace: &str) -> String {
+        if let Kind::Array(branches) = &json.kind {
             return array(branches.iter().map(|branch| self.node(branch, namespace)));
         }
         let keyword = json.as_str().or(json.text_of("type")).unwrap_or_default();
@@ -56,7 +56,7 @@ impl Printer {
     }
 
     fn reference(&self, name: &str, namespace: &str) -> String {
-        if primitive(name, &Json::Null).is_some() {
+        if primitive(name, &Tree::NULL).is_some() {
             return name.to_owned();
         }
         let full = Some(full_name(name, namespace)).filter(|full| self.defined.contains(full));
@@ -67,7 +67,7 @@ impl Printer {
         if is_keyword || (local != full && self.defined.contains(&local)) { format!(".{full}") } else { full }
     }
 
-    fn definition(&mut self, keyword: &str, json: &Json<'_>, outer: &str) -> String {
+    fn definition(&mut self, keyword: &str, json: &Tree<'_>, outer: &str) -> String {
         let full = full_name(json.text_of("name").unwrap_or_default(), json.text_of("namespace").unwrap_or(outer));
         let (namespace, _) = split_name(&full);
         self.defined.insert(full.clone());
@@ -78,7 +78,7 @@ impl Printer {
             alias => alias,
         });
         members.insert("aliases", printed_aliases);
-        if let ("record" | "error", Some(fields)) = (keyword, json.member("fields").and_then(Json::as_array)) {
+        if let ("record" | "error", Some(fields)) = (keyword, json.member("fields").and_then(Tree::as_array)) {
             members.insert("fields", array(fields.iter().map(|field| self.field(field, namespace))));
         }
         if keyword == "enum" && json.member("default").is_none() {
@@ -88,7 +88,7 @@ impl Printer {
         object(members)
     }
 
-    fn field(&mut self, json: &Json<'_>, namespace: &str) -> String {
+    fn field(&mut self, json: &Tree<'_>, namespace: &str) -> String {
         let mut members = Members::from([("aliases", aliases(json, str::to_owned))]);
         members.extend(json.member("type").map(|inner| ("type", self.node(inner, namespace))));
         let order = json.text_of("order").map(str::to_ascii_lowercase).filter(|order| order != "ascending");
@@ -98,31 +98,31 @@ impl Printer {
     }
 
     /// Adds the members of `json` that `members` lacks, and drops those that say nothing.
-    fn add_properties<'j>(&self, json: &'j Json<'_>, members: &mut Members<'j>) {
-        let Json::Object(properties) = json else { return };
+    fn add_properties<'j>(&self, json: &'j Tree<'_>, members: &mut Members<'j>) {
+        let Kind::Object(properties) = &json.kind else { return };
         let is_decimal = json.text_of("logicalType") == Some("decimal");
         for (key, value) in properties.iter().rev() {
-            members.entry(key).or_insert_with(|| match (key.as_ref(), value) {
-                ("doc", Json::Null) | ("__fastavro_parsed" | "__named_schemas", _) => OMITTED,
-                ("doc", Json::String(doc)) if doc.is_empty() => OMITTED,
-                ("scale", Json::Number("0")) if is_decimal => OMITTED,
+            members.entry(key).or_insert_with(|| match (key.as_ref(), &value.kind) {
+                ("doc", Kind::Null) | ("__fastavro_parsed" | "__named_schemas", _) => OMITTED,
+                ("doc", Kind::String(doc)) if doc.is_empty() => OMITTED,
+                ("scale", Kind::Number) if is_decimal && value.text == "0" => OMITTED,
                 _ => self.value(value),
             });
         }
         members.retain(|_, printed| *printed != OMITTED);
     }
 
-    fn value(&self, json: &Json<'_>) -> String {
-        match json {
-            Json::Null => "null".to_owned(),
-            Json::Bool(value) => value.to_string(),
-            Json::Number(digits) => match Decimal::parse(digits) {
+    fn value(&self, json: &Tree<'_>) -> String {
+        match &json.kind {
+            Kind::Null => "null".to_owned(),
+            Kind::Bool(value) => value.to_string(),
+            Kind::Number => match Decimal::parse(json.text) {
                 Some(number) if self.numbers == Numbers::ByValue => number.into_canonical(),
-                _ => (*digits).to_owned(),
+                _ => json.text.to_owned(),
             },
-            Json::String(text) => quoted(text),
-            Json::Array(items) => array(items.iter().map(|item| self.value(item))),
-            Json::Object(properties) => {
+            Kind::String(text) => quoted(text),
+            Kind::Array(items) => array(items.iter().map(|item| self.value(item))),
+            Kind::Object(properties) => {
                 let mut members = Members::new();
                 members.extend(properties.iter().map(|(key, value)| (key.as_ref(), self.value(value))));
                 object(members)
@@ -131,9 +131,9 @@ impl Printer {
     }
 }
 
-fn aliases(json: &Json<'_>, expand: impl Fn(&str) -> String) -> String {
-    let written = json.member("aliases").and_then(Json::as_array).unwrap_or_default();
-    let sorted: BTreeSet<String> = written.iter().filter_map(Json::as_str).map(expand).collect();
+fn aliases(json: &Tree<'_>, expand: impl Fn(&str) -> String) -> String {
+    let written = json.member("aliases").and_then(Tree::as_array).unwrap_or_default();
+    let sorted: BTreeSet<String> = written.iter().filter_map(Tree::as_str).map(expand).collect();
     if sorted.is_empty() { OMITTED } else { array(sorted.iter().map(|alias| quoted(alias))) }
 }
 

@@ -7,15 +7,15 @@ use base64::prelude::BASE64_STANDARD;
 
 use super::binary::{Fault, put_bytes, put_count, put_long};
 use super::decimal::{self, DIGITS_MAX};
-use super::json::{Json, quoted, shortened};
 use super::logical::{self, DURATION_PARTS};
 use super::model::{Content, FieldDefault, Id, Model, Node, Record, RecordField, Temporal, Union, split_name};
 use crate::decimal::Decimal;
+use crate::json_tree::{Kind, Tree, excerpt, quoted};
 
 type Encoded<T = ()> = Result<T, Fault>;
 
 /// `text_bytes` is the length of the JSON's text.
-pub(super) fn record(model: &Model, json: &Json<'_>, text_bytes: usize) -> Encoded<Vec<u8>> {
+pub(super) fn record(model: &Model, json: &Tree<'_>, text_bytes: usize) -> Encoded<Vec<u8>> {
     let mut encoder = Encoder::new(model, false, STEPS_MIN + STEPS_PER_BYTE * text_bytes);
     encoder.value(model.root, json)?;
     Ok(encoder.out)
@@ -41,14 +41,14 @@ impl<'a> Encoder<'a> {
         Encoder { model, is_default, out: Vec::new(), steps_left, misfits: HashSet::new() }
     }
 
-    pub(super) fn value(&mut self, id: Id, json: &Json<'_>) -> Encoded {
+    pub(super) fn value(&mut self, id: Id, json: &Tree<'_>) -> Encoded {
         let model = self.model;
         let node = &model[id];
         self.spend(1 + if matches!(node, Node::Union(_)) { 0 } else { scalar_text(json).map_or(0, str::len) })?;
         let misfit = || Fault::new(format!("expected {}, found {}", expectation(model, node), json.describe()));
-        match (node, json) {
-            (Node::Null, Json::Null) => {}
-            (Node::Boolean, Json::Bool(value)) => self.out.push(u8::from(*value)),
+        match (node, &json.kind) {
+            (Node::Null, Kind::Null) => {}
+            (Node::Boolean, Kind::Bool(value)) => self.out.push(u8::from(*value)),
             (Node::Int(temporal), _) => {
                 let value = self.integer(json, *temporal).filter(|&value| i32::try_from(value).is_ok());
                 put_long(&mut self.out, value.ok_or_else(misfit)?);
@@ -59,7 +59,7 @@ impl<'a> Encoder<'a> {
             }
             (Node::Float, _) => self.out.extend(self.real::<f32>(json).ok_or_else(misfit)?.to_le_bytes()),
             (Node::Double, _) => self.out.extend(self.real::<f64>(json).ok_or_else(misfit)?.to_le_bytes()),
-            (Node::String, Json::String(text)) => put_bytes(&mut self.out, text.as_bytes()),
+            (Node::String, Kind::String(text)) => put_bytes(&mut self.out, text.as_bytes()),
             (Node::Bytes(content), _) => {
                 let bytes = self.content(json, *content, 0)?.ok_or_else(misfit)?;
                 put_bytes(&mut self.out, &bytes);
@@ -68,17 +68,17 @@ impl<'a> Encoder<'a> {
                 let bytes = self.content(json, fixed.content, fixed.size)?.filter(|bytes| bytes.len() == fixed.size);
                 self.out.extend(bytes.ok_or_else(misfit)?);
             }
-            (Node::Enum(enumeration), Json::String(symbol)) => {
+            (Node::Enum(enumeration), Kind::String(symbol)) => {
                 put_count(&mut self.out, enumeration.position(symbol).ok_or_else(misfit)?);
             }
-            (Node::Array(item), Json::Array(values)) => {
+            (Node::Array(item), Kind::Array(values)) => {
                 put_count(&mut self.out, values.len());
                 for (position, value) in values.iter().enumerate() {
                     self.value(*item, value).map_err(|fault| fault.in_item(position))?;
                 }
                 self.out.extend((!values.is_empty()).then_some(0));
             }
-            (Node::Map(item), Json::Object(entries)) => {
+            (Node::Map(item), Kind::Object(entries)) => {
                 put_count(&mut self.out, entries.len());
                 for (key, value) in entries {
                     self.spend(key.len())?;
@@ -87,14 +87,14 @@ impl<'a> Encoder<'a> {
                 }
                 self.out.extend((!entries.is_empty()).then_some(0));
             }
-            (Node::Record(record), Json::Object(members)) => self.record(record, members)?,
+            (Node::Record(record), Kind::Object(members)) => self.record(record, members)?,
             (Node::Union(union), _) => return self.union(union, json).map_err(|fault| fault.unwrap_or_else(misfit)),
             _ => return Err(misfit()),
         }
         Ok(())
     }
 
-    fn record(&mut self, record: &Record, members: &[(impl AsRef<str>, Json<'_>)]) -> Encoded {
+    fn record(&mut self, record: &Record, members: &[(impl AsRef<str>, Tree<'_>)]) -> Encoded {
         let mut given = Vec::new();
         for (key, value) in members {
             self.spend(1)?;
@@ -103,7 +103,7 @@ impl<'a> Encoder<'a> {
                 None if self.is_default => {}
                 None => {
                     let reason = format!("the record {} has no such field", record.name.short());
-                    return Err(Fault::new(reason).in_field(&shortened(key.as_ref())));
+                    return Err(Fault::new(reason).in_field(&excerpt(key.as_ref())));
                 }
             }
         }
@@ -129,7 +129,7 @@ impl<'a> Encoder<'a> {
                 Ok(())
             }
             (_, Node::Union(union)) if union.null_position.is_some() && !self.is_default => {
-                self.value(field.node, &Json::Null)
+                self.value(field.node, &Tree::NULL)
             }
             (FieldDefault::Absent, _) => Err(Fault::new("the field is missing, and it has no default")),
             (FieldDefault::Invalid, _) => {
@@ -139,9 +139,9 @@ impl<'a> Encoder<'a> {
     }
 
     /// The error is that of the branch that fitted furthest, or `None` if no branch stands out.
-    fn union(&mut self, union: &Union, json: &Json<'_>) -> Result<(), Option<Fault>> {
+    fn union(&mut self, union: &Union, json: &Tree<'_>) -> Result<(), Option<Fault>> {
         let model = self.model;
-        if let (Json::Null, Some(position)) = (json, union.null_position) {
+        if let (Kind::Null, Some(position)) = (&json.kind, union.null_position) {
             put_count(&mut self.out, position);
             return Ok(());
         }
@@ -174,8 +174,8 @@ impl<'a> Encoder<'a> {
     }
 
     /// Reads `{"branch": value}`. The name may lack its namespace.
-    fn named_branch<'j>(&mut self, union: &Union, json: &'j Json<'j>) -> Encoded<Option<(usize, &'j Json<'j>)>> {
-        let Json::Object(members) = json else { return Ok(None) };
+    fn named_branch<'j>(&mut self, union: &Union, json: &'j Tree<'j>) -> Encoded<Option<(usize, &'j Tree<'j>)>> {
+        let Kind::Object(members) = &json.kind else { return Ok(None) };
         let ([(key, value)], false) = (members.as_slice(), self.is_default) else { return Ok(None) };
         let model = self.model;
         let name_at = |position: usize| model[union.branches[position]].branch_name();
@@ -187,7 +187,7 @@ impl<'a> Encoder<'a> {
         Ok(found.next().filter(|_| found.next().is_none()).map(|position| (position, value)))
     }
 
-    fn branch(&mut self, id: Id, json: &Json<'_>) -> Encoded {
+    fn branch(&mut self, id: Id, json: &Tree<'_>) -> Encoded {
         let key = (std::ptr::from_ref(json).addr(), id);
         if self.misfits.contains(&key) {
             self.spend(1)?;
@@ -201,19 +201,19 @@ impl<'a> Encoder<'a> {
         encoded
     }
 
-    fn integer(&self, json: &Json<'_>, temporal: Option<Temporal>) -> Option<i64> {
-        match json {
-            Json::Number(digits) => digits.parse().ok().or_else(|| Decimal::parse(digits)?.to_i64()),
-            Json::String(text) if !self.is_default => temporal?.parse(text),
+    fn integer(&self, json: &Tree<'_>, temporal: Option<Temporal>) -> Option<i64> {
+        match &json.kind {
+            Kind::Number => json.text.parse().ok().or_else(|| Decimal::parse(json.text)?.to_i64()),
+            Kind::String(text) if !self.is_default => temporal?.parse(text),
             _ => None,
         }
     }
 
-    fn real<T: std::str::FromStr + Into<f64> + Copy>(&self, json: &Json<'_>) -> Option<T> {
-        match json {
-            Json::Number(digits) => digits.parse().ok().filter(|&value: &T| value.into().is_finite()),
+    fn real<T: std::str::FromStr + Into<f64> + Copy>(&self, json: &Tree<'_>) -> Option<T> {
+        match &json.kind {
+            Kind::Number => json.text.parse().ok().filter(|&value: &T| value.into().is_finite()),
             // Java also takes a quoted number as a default.
-            Json::String(text) if self.is_default || ["NaN", "Infinity", "-Infinity"].contains(&text.as_ref()) => {
+            Kind::String(text) if self.is_default || ["NaN", "Infinity", "-Infinity"].contains(&text.as_ref()) => {
                 text.parse().ok()
             }
             _ => None,
@@ -221,7 +221,7 @@ impl<'a> Encoder<'a> {
     }
 
     /// `None` if the JSON has another form. A decimal is extended to `size` bytes.
-    fn content(&mut self, json: &Json<'_>, content: Content, size: usize) -> Encoded<Option<Vec<u8>>> {
+    fn content(&mut self, json: &Tree<'_>, content: Content, size: usize) -> Encoded<Option<Vec<u8>>> {
         if self.is_default {
             return Ok(json.as_str().and_then(|text| text.chars().map(|letter| u8::try_from(letter).ok()).collect()));
         }
@@ -244,7 +244,8 @@ impl<'a> Encoder<'a> {
                 put_long(&mut bytes, number.scale());
                 Some(bytes)
             }
-            Content::Duration if matches!(json, Json::Object(members) if members.len() == DURATION_PARTS.len()) => {
+            Content::Duration if matches!(&json.kind, Kind::Object(members) if members.len() == DURATION_PARTS.len()) =>
+            {
                 let part = |key: &&str| Some(u32::try_from(self.integer(json.member(key)?, None)?).ok()?.to_le_bytes());
                 DURATION_PARTS.iter().map(part).collect::<Option<Vec<_>>>().map(Vec::into_flattened)
             }
@@ -270,8 +271,8 @@ fn turn_of(node: &Node) -> u8 {
     }
 }
 
-fn scalar_text<'j>(json: &'j Json<'_>) -> Option<&'j str> {
-    if let Json::Number(digits) = json { Some(digits) } else { json.as_str() }
+fn scalar_text<'j>(json: &'j Tree<'_>) -> Option<&'j str> {
+    if let Kind::Number = json.kind { Some(json.text) } else { json.as_str() }
 }
 
 fn expectation(model: &Model, node: &Node) -> String {

@@ -6,11 +6,11 @@ use jiff::fmt::temporal::Pieces;
 
 use super::binary::{Fault, Input};
 use super::decimal::DIGITS_MAX;
-use super::json::Json;
 use super::model::{Content, Temporal, Unit};
 use crate::decimal::Decimal;
+use crate::json_tree::{Kind, Tree};
 
-pub(super) fn of_int(json: &Json<'_>) -> Option<Temporal> {
+pub(super) fn of_int(json: &Tree<'_>) -> Option<Temporal> {
     match json.text_of("logicalType")? {
         "date" => Some(Temporal::Date),
         "time-millis" => Some(Temporal::Time(Unit::Millis)),
@@ -18,7 +18,7 @@ pub(super) fn of_int(json: &Json<'_>) -> Option<Temporal> {
     }
 }
 
-pub(super) fn of_long(json: &Json<'_>) -> Option<Temporal> {
+pub(super) fn of_long(json: &Tree<'_>) -> Option<Temporal> {
     let name = json.text_of("logicalType")?;
     let unit = match name.strip_prefix("local-").unwrap_or(name) {
         "timestamp-millis" => Unit::Millis,
@@ -32,7 +32,7 @@ pub(super) fn of_long(json: &Json<'_>) -> Option<Temporal> {
 /// Debezium marks dates and times only with `connect.name`. Looks into unions, arrays and maps.
 ///
 /// `read` gets that name, and the `scale` among the `connect.parameters`.
-pub(super) fn of_connect<T>(json: &Json<'_>, read: fn(&str, Option<&str>) -> Option<T>) -> Option<T> {
+pub(super) fn of_connect<T>(json: &Tree<'_>, read: fn(&str, Option<&str>) -> Option<T>) -> Option<T> {
     if let Some(branches) = json.as_array() {
         return branches.iter().find_map(|branch| of_connect(branch, read));
     }
@@ -45,7 +45,7 @@ pub(super) fn of_connect<T>(json: &Json<'_>, read: fn(&str, Option<&str>) -> Opt
 }
 
 /// `size` is that of a fixed.
-pub(super) fn of_bytes(json: &Json<'_>, size: Option<usize>) -> Content {
+pub(super) fn of_bytes(json: &Tree<'_>, size: Option<usize>) -> Content {
     match (json.text_of("logicalType"), size) {
         (Some("decimal"), _) => decimal(json, size).unwrap_or(Content::Opaque),
         (Some("big-decimal"), None) => Content::BigDecimal,
@@ -55,7 +55,7 @@ pub(super) fn of_bytes(json: &Json<'_>, size: Option<usize>) -> Content {
     }
 }
 
-fn decimal(json: &Json<'_>, size: Option<usize>) -> Option<Content> {
+fn decimal(json: &Tree<'_>, size: Option<usize>) -> Option<Content> {
     let precision = count_of(json, "precision")?;
     let scale = if json.member("scale").is_some() { count_of(json, "scale")? } else { 0 };
     let fits = size.is_none_or(|size| f64::from(precision) <= (8.0 * size as f64 - 1.0) * std::f64::consts::LOG10_2);
@@ -64,8 +64,8 @@ fn decimal(json: &Json<'_>, size: Option<usize>) -> Option<Content> {
 }
 
 /// A member that is an int and not negative.
-pub(super) fn count_of(json: &Json<'_>, key: &str) -> Option<u32> {
-    let Json::Number(digits) = json.member(key)? else { return None };
+pub(super) fn count_of(json: &Tree<'_>, key: &str) -> Option<u32> {
+    let Tree { text: digits, kind: Kind::Number } = json.member(key)? else { return None };
     i32::try_from(Decimal::parse(digits)?.to_i64()?).ok()?.try_into().ok()
 }
 

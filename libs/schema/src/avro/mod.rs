@@ -24,6 +24,7 @@ use self::canonical::Numbers;
 use self::decode::Decoder;
 use self::model::Model;
 use crate::columns::hint::Hint;
+use crate::json_tree::Tree;
 use crate::{Error, Incompatibility, Result, Source, Type, Value};
 
 pub(crate) struct AvroSchema {
@@ -71,7 +72,7 @@ impl AvroSchema {
     }
 
     pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>> {
-        let record = json::parse(json).map_err(|reason| Error::InvalidRecord(format!("the record {reason}")))?;
+        let record = Tree::parse(json).map_err(|reason| Error::InvalidRecord(format!("the record {reason}")))?;
         let mut payload =
             encode::record(&self.model, &record, json.len()).map_err(|fault| self.invalid_record(&fault))?;
         if self.model.is_bare_bytes() {

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::encode::Encoder;
-use super::json::{self, Json, quoted, shortened};
+use super::json::without_comments;
 use super::logical;
 use super::model::{
     Enum, FieldDefault, Fixed, Id, Lookup, Model, Name, Node, Record, RecordField, Union, full_name, split_name,
@@ -11,6 +11,7 @@ use super::model::{
 use crate::Source;
 use crate::columns::conversion::Conversion;
 use crate::json_budget::JsonBudget;
+use crate::json_tree::{Kind, Tree, compact, excerpt, quoted};
 use crate::limits::SOURCE_BYTES_MAX;
 use crate::scale::Scale;
 
@@ -27,14 +28,14 @@ pub(super) fn parse(text: &str, references: &[Source<'_>]) -> Parsed<(String, Mo
         budget: JsonBudget::new(),
     };
     for source in references {
-        let parsed = parser.text(&json::without_comments(source.text));
-        parsed.map_err(|reason| format!("in the reference {}: {reason}", shortened(source.name)))?;
+        let parsed = parser.text(&without_comments(source.text));
+        parsed.map_err(|reason| format!("in the reference {}: {reason}", excerpt(source.name)))?;
     }
     parser.model.imported_count = parser.model.nodes.len();
-    let text = json::without_comments(text);
+    let text = without_comments(text);
     parser.model.root = parser.text(&text)?;
     parser.model.nodes.shrink_to_fit();
-    Ok((json::compact(&text), parser.model))
+    Ok((compact(&text).into_owned(), parser.model))
 }
 
 struct Parser {
@@ -53,7 +54,7 @@ struct Parser {
 struct Scope<'j> {
     defined: HashSet<Id>,
     /// Record, position of the field, and default. Inner records come first, because outer defaults use theirs.
-    defaults: Vec<(Id, usize, &'j Json<'j>)>,
+    defaults: Vec<(Id, usize, &'j Tree<'j>)>,
     /// The field being parsed, as `Record.field`. After an error it is the field at fault.
     field: String,
 }
@@ -61,7 +62,7 @@ struct Scope<'j> {
 impl Parser {
     fn text(&mut self, text: &str) -> Parsed<Id> {
         self.budget.spend(text)?;
-        let tree = json::parse(text).map_err(|reason| format!("the schema {reason}"))?;
+        let tree = Tree::parse(text).map_err(|reason| format!("the schema {reason}"))?;
         let mut scope = Scope::default();
         let root = self.node(&tree, "", &mut scope).map_err(|reason| match scope.field.as_str() {
             "" => reason,
@@ -74,7 +75,7 @@ impl Parser {
         Ok(root)
     }
 
-    fn set_default(&mut self, id: Id, position: usize, value: &Json<'_>) -> Parsed<()> {
+    fn set_default(&mut self, id: Id, position: usize, value: &Tree<'_>) -> Parsed<()> {
         let Node::Record(record) = &self.model[id] else { return Ok(()) };
         let field = &record.fields[position];
         let mut encoder = Encoder::for_default(&self.model, self.default_steps_left);
@@ -90,11 +91,11 @@ impl Parser {
         Ok(())
     }
 
-    fn node<'j>(&mut self, json: &'j Json<'j>, namespace: &str, scope: &mut Scope<'j>) -> Parsed<Id> {
-        let keyword = match json {
-            Json::String(name) => return self.by_name(name, json, namespace),
-            Json::Array(branches) => return self.union(branches, namespace, scope),
-            Json::Object(_) => json.text_of("type").ok_or("a type that is an object needs a string as its \"type\"")?,
+    fn node<'j>(&mut self, json: &'j Tree<'j>, namespace: &str, scope: &mut Scope<'j>) -> Parsed<Id> {
+        let keyword = match &json.kind {
+            Kind::String(name) => return self.by_name(name, json, namespace),
+            Kind::Array(branches) => return self.union(branches, namespace, scope),
+            Kind::Object(_) => json.text_of("type").ok_or("a type that is an object needs a string as its \"type\"")?,
             _ => return Err(format!("a type is a name, an object or an array, not {}", json.describe())),
         };
         let node = match keyword {
@@ -106,7 +107,7 @@ impl Parser {
         Ok(self.share(node))
     }
 
-    fn by_name(&mut self, name: &str, json: &Json<'_>, namespace: &str) -> Parsed<Id> {
+    fn by_name(&mut self, name: &str, json: &Tree<'_>, namespace: &str) -> Parsed<Id> {
         if let Some(node) = primitive(name, json) {
             return Ok(self.share(node));
         }
@@ -120,7 +121,7 @@ impl Parser {
         })
     }
 
-    fn union<'j>(&mut self, items: &'j [Json<'j>], namespace: &str, scope: &mut Scope<'j>) -> Parsed<Id> {
+    fn union<'j>(&mut self, items: &'j [Tree<'j>], namespace: &str, scope: &mut Scope<'j>) -> Parsed<Id> {
         if items.iter().any(|item| item.as_array().is_some()) {
             return Err("a union cannot directly contain a union".to_owned());
         }
@@ -132,7 +133,7 @@ impl Parser {
     }
 
     /// Several texts may define one name, if they agree on its encoding. The last definition holds.
-    fn definition<'j>(&mut self, keyword: &str, json: &'j Json<'j>, outer: &str, scope: &mut Scope<'j>) -> Parsed<Id> {
+    fn definition<'j>(&mut self, keyword: &str, json: &'j Tree<'j>, outer: &str, scope: &mut Scope<'j>) -> Parsed<Id> {
         let name = self.name(json, outer)?;
         let full = name.full.to_string();
         let earlier = self.named.get(&full).copied();
@@ -157,7 +158,7 @@ impl Parser {
         Ok(id)
     }
 
-    fn name(&mut self, json: &Json<'_>, outer: &str) -> Parsed<Name> {
+    fn name(&mut self, json: &Tree<'_>, outer: &str) -> Parsed<Name> {
         let name = json.text_of("name").ok_or("a record, enum or fixed needs a string as its \"name\"")?;
         let full = self.full_name(name, json.text_of("namespace").unwrap_or(outer))?;
         let (namespace, short) = split_name(&full);
@@ -167,16 +168,16 @@ impl Parser {
         if !namespace.chars().all(is_allowed) {
             return Err(format!("the namespace {} may contain only names and dots", quoted(namespace)));
         }
-        if primitive(&full, &Json::Null).is_some() {
+        if primitive(&full, &Tree::NULL).is_some() {
             return Err(format!("{full} is a primitive type, so it cannot be the name of another"));
         }
         let aliases = strings(json, "aliases")?.into_iter().map(|alias| Ok(self.full_name(&alias, namespace)?.into()));
         Ok(Name { aliases: aliases.collect::<Parsed<_>>()?, full: full.into() })
     }
 
-    fn record<'j>(&mut self, id: Id, name: Name, json: &'j Json<'j>, scope: &mut Scope<'j>) -> Parsed<Node> {
+    fn record<'j>(&mut self, id: Id, name: Name, json: &'j Tree<'j>, scope: &mut Scope<'j>) -> Parsed<Node> {
         let (namespace, short) = split_name(&name.full);
-        let items = json.member("fields").and_then(Json::as_array);
+        let items = json.member("fields").and_then(Tree::as_array);
         let items = items.ok_or_else(|| format!("the record {short} needs an array as its \"fields\""))?;
         let outer_field = std::mem::take(&mut scope.field);
         let mut fields = Vec::with_capacity(items.len());
@@ -205,7 +206,7 @@ impl Parser {
         let by_name = Lookup::new(fields.len(), |position| &fields[position].name)
             .map_err(|field| format!("the record {short} has two fields named {field}"))?;
         let defaults = items.iter().enumerate();
-        scope.defaults.extend(defaults.filter_map(|(at, item)| Some((id, at, item.member_or_null("default")?))));
+        scope.defaults.extend(defaults.filter_map(|(at, item)| Some((id, at, item.get("default")?))));
         Ok(Node::Record(Box::new(Record { name, fields: fields.into(), by_name })))
     }
 
@@ -236,7 +237,7 @@ impl Parser {
 }
 
 /// `json` supplies the logical type.
-pub(super) fn primitive(name: &str, json: &Json<'_>) -> Option<Node> {
+pub(super) fn primitive(name: &str, json: &Tree<'_>) -> Option<Node> {
     Some(match name {
         "null" => Node::Null,
         "boolean" => Node::Boolean,
@@ -250,7 +251,7 @@ pub(super) fn primitive(name: &str, json: &Json<'_>) -> Option<Node> {
     })
 }
 
-fn enumeration(name: Name, json: &Json<'_>) -> Parsed<Node> {
+fn enumeration(name: Name, json: &Tree<'_>) -> Parsed<Node> {
     required(json, "an enum", "symbols")?;
     let symbols = strings(json, "symbols")?;
     symbols.iter().try_for_each(|symbol| check_name("symbol", symbol))?;
@@ -264,7 +265,7 @@ fn enumeration(name: Name, json: &Json<'_>) -> Parsed<Node> {
     Ok(Node::Enum(Box::new(enumeration)))
 }
 
-fn fixed(name: Name, json: &Json<'_>) -> Parsed<Node> {
+fn fixed(name: Name, json: &Tree<'_>) -> Parsed<Node> {
     let size = logical::count_of(json, "size").map(|size| size as usize);
     let size = size.ok_or_else(|| format!("the fixed {} needs a number of bytes as its \"size\"", name.short()))?;
     Ok(Node::Fixed(Box::new(Fixed { name, size, content: logical::of_bytes(json, Some(size)) })))
@@ -282,12 +283,12 @@ fn is_encoded_alike(one: &Node, other: &Node) -> bool {
     }
 }
 
-fn required<'j>(json: &'j Json<'j>, what: &str, key: &str) -> Parsed<&'j Json<'j>> {
+fn required<'j>(json: &'j Tree<'j>, what: &str, key: &str) -> Parsed<&'j Tree<'j>> {
     json.member(key).ok_or_else(|| format!("{what} needs \"{key}\""))
 }
 
 /// Empty if the key is absent.
-fn strings(json: &Json<'_>, key: &str) -> Parsed<Box<[Box<str>]>> {
+fn strings(json: &Tree<'_>, key: &str) -> Parsed<Box<[Box<str>]>> {
     let Some(value) = json.member(key) else { return Ok(Box::default()) };
     let strings = value.as_array().and_then(|items| items.iter().map(|item| item.as_str().map(Box::from)).collect());
     let strings: Box<[Box<str>]> = strings.ok_or_else(|| format!("\"{key}\" must be an array of strings"))?;
@@ -308,7 +309,7 @@ fn check_name(what: &str, name: &str) -> Parsed<()> {
 
 fn check_length(name: &str) -> Parsed<()> {
     if name.len() > NAME_BYTES_MAX {
-        return Err(format!("the name {} is longer than {NAME_BYTES_MAX} bytes", quoted(&shortened(name))));
+        return Err(format!("the name {} is longer than {NAME_BYTES_MAX} bytes", quoted(&excerpt(name))));
     }
     Ok(())
 }

@@ -9,8 +9,8 @@ use super::graph::{
 use super::number::Number;
 use super::pattern;
 use super::resolve::{Draft, Place, Resolver, Target};
-use super::tree::{Kind, Tree, excerpt};
 use crate::columns::conversion::Conversion;
+use crate::json_tree::{Kind, Tree, excerpt};
 use crate::limits::DEPTH_MAX;
 use crate::scale::Scale;
 

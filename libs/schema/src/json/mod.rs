@@ -1,6 +1,7 @@
 //! JSON Schema, drafts 4 to 2020-12. A payload is the JSON text of a record.
 
 mod build;
+mod canonical;
 mod compatibility;
 mod graph;
 mod number;
@@ -9,7 +10,6 @@ mod resolve;
 mod shape;
 #[cfg(test)]
 mod tests;
-mod tree;
 mod validate;
 
 use std::collections::HashMap;
@@ -17,10 +17,10 @@ use std::sync::OnceLock;
 
 use self::graph::{Budget, Graph, NodeId};
 use self::shape::Shape;
-use self::tree::{Tree, excerpt};
 use self::validate::{Validator, Verdict};
 use crate::columns::hint::Hint;
 use crate::json_budget::JsonBudget;
+use crate::json_tree::{Tree, excerpt};
 use crate::schema::without_byte_order_mark;
 use crate::{Error, Incompatibility, Result, Source, Type, Value};
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use super::tree::{Kind, Tree, excerpt};
+use crate::json_tree::{Kind, Tree, excerpt};
 
 /// The base of a schema without `$id`.
 const DEFAULT_BASE: &str = "https://schema.invalid/";

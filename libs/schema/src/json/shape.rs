@@ -8,9 +8,9 @@ use super::graph::{
     Rule, RuleId, STRING,
 };
 use super::number::{Number, exact_double};
-use super::tree::{Kind, Tree, excerpt, quoted};
 use crate::columns::conversion::Conversion;
 use crate::columns::hint::{Hint, Meaning};
+use crate::json_tree::{Kind, Tree, excerpt, quoted};
 use crate::limits::DEPTH_MAX;
 use crate::{Field, Type, Value};
 

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use super::build::{bound_keyword, count_keywords};
 use super::graph::{ARRAY, Assertion, Budget, Graph, NodeId, Properties, Rule, type_names};
 use super::number::Number;
-use super::tree::{Kind, Tree, excerpt};
+use crate::json_tree::{Kind, Tree, excerpt};
 
 const LOCATION: &str = "https://schema.invalid/graph";
 /// Subschemas and their uses. boon's compile time is quadratic in the number that it compiles at once.

@@ -33,7 +33,7 @@ fn an_invalid_schema_is_refused_with_its_field() {
         ("", "the schema is not JSON"),
         ("{\n'type' 'int'}", "line 2 column 8"),
         ("'int' /* open", "the schema is not JSON"),
-        ("'\\ud800'", "invalid Unicode"),
+        ("'\\ud800'", "not Unicode"),
         ("7", "a type is a name, an object or an array, not 7"),
         ("{'type':{'type':'int'}}", "needs a string as its 'type'"),
         ("{'type':'array'}", "an array needs 'items'"),

@@ -6,7 +6,7 @@ use super::rules::report_added;
 use super::{Comparison, Work, Written};
 use crate::json::graph::{ALL_TYPES, ARRAY, Assertion, Count, NodeId, OBJECT, Properties, Rule, STRING, Types};
 use crate::json::pattern::are_disjoint;
-use crate::json::tree::{excerpt, quoted};
+use crate::json_tree::{excerpt, quoted};
 
 impl<'a> Comparison<'a> {
     pub(super) fn required(&mut self, written: &Written) -> BTreeSet<&'a str> {

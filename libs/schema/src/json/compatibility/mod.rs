@@ -14,9 +14,9 @@ use std::rc::Rc;
 use super::graph::{
     ALL_TYPES, Assertion, BOOLEAN, Budget, Graph, NULL, NodeId, Rule, RuleId, Types, type_names, type_of,
 };
-use super::tree::{Tree, excerpt};
 use super::{JsonSchema, place_name};
 use crate::Incompatibility;
+use crate::json_tree::{Tree, excerpt};
 use crate::limits::{DEPTH_MAX, INCOMPATIBILITIES_MAX};
 use crate::scale::Scale;
 

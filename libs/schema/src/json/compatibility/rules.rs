@@ -4,7 +4,7 @@ use super::{Comparison, Goal, Work, Written, report_types, too_complex};
 use crate::json::build::{bound_keyword, count_keywords};
 use crate::json::graph::{ARRAY, Assertion, Bound, Budget, FRACTION, NodeId, OBJECT, Rule, RuleId, Types};
 use crate::json::number::Number;
-use crate::json::tree::excerpt;
+use crate::json_tree::excerpt;
 use crate::limits::DEPTH_MAX;
 
 impl Comparison<'_> {

@@ -22,7 +22,7 @@ fn nested(levels: usize) -> String {
 #[test]
 fn nesting_is_limited() {
     let schema = |levels| r#"{"type":"array","items":"#.repeat(levels) + "true" + &"}".repeat(levels);
-    assert!(refusal(&schema(50_000)).contains("levels of nesting"));
+    assert!(refusal(&schema(50_000)).contains("nested more than 100 levels"));
     let deepest = JsonSchema::parse(&schema(DEPTH_MAX), &[]).unwrap();
     // Each depth near the change to a thread with its own stack.
     for levels in (20..30).chain([DEPTH_MAX]) {

@@ -5,15 +5,14 @@ use std::collections::BTreeMap;
 
 use serde::de::IgnoredAny;
 
-use super::number::Number;
 use crate::limits::DEPTH_MAX;
 
-pub(super) struct Tree<'a> {
-    pub(super) text: &'a str,
-    pub(super) kind: Kind<'a>,
+pub(crate) struct Tree<'a> {
+    pub(crate) text: &'a str,
+    pub(crate) kind: Kind<'a>,
 }
 
-pub(super) enum Kind<'a> {
+pub(crate) enum Kind<'a> {
     Null,
     Bool(bool),
     Number,
@@ -23,97 +22,66 @@ pub(super) enum Kind<'a> {
 }
 
 impl<'a> Tree<'a> {
+    pub(crate) const NULL: Tree<'static> = Tree { text: "null", kind: Kind::Null };
+
     /// The error completes a sentence such as "the schema ...".
-    pub(super) fn parse(text: &'a str) -> Result<Tree<'a>, String> {
+    pub(crate) fn parse(text: &'a str) -> Result<Tree<'a>, String> {
         serde_json::from_str::<IgnoredAny>(text).map_err(|error| format!("is not JSON: {error}"))?;
         Splitter { text, at: 0 }.value(0)
     }
 
     /// The last of repeated keys counts.
-    pub(super) fn get(&self, key: &str) -> Option<&Tree<'a>> {
+    pub(crate) fn get(&self, key: &str) -> Option<&Tree<'a>> {
         self.members().iter().rfind(|(name, _)| name == key).map(|(_, value)| value)
     }
 
-    pub(super) fn members(&self) -> &[(Cow<'a, str>, Tree<'a>)] {
+    pub(crate) fn members(&self) -> &[(Cow<'a, str>, Tree<'a>)] {
         if let Kind::Object(members) = &self.kind { members } else { &[] }
     }
 
-    pub(super) fn sorted_members(&self) -> BTreeMap<&str, &Tree<'a>> {
+    pub(crate) fn sorted_members(&self) -> BTreeMap<&str, &Tree<'a>> {
         let mut sorted = BTreeMap::new();
         sorted.extend(self.members().iter().map(|(name, value)| (&**name, value)));
         sorted
     }
 
-    pub(super) fn items(&self) -> &[Tree<'a>] {
+    pub(crate) fn items(&self) -> &[Tree<'a>] {
         if let Kind::Array(items) = &self.kind { items } else { &[] }
     }
 
-    pub(super) fn as_str(&self) -> Option<&str> {
+    pub(crate) fn as_str(&self) -> Option<&str> {
         if let Kind::String(string) = &self.kind { Some(string) } else { None }
     }
 
-    pub(super) fn as_number(&self) -> Option<Number> {
-        if let Kind::Number = self.kind { Number::parse(self.text) } else { None }
-    }
-
-    pub(super) fn is_true(&self) -> bool {
+    pub(crate) fn is_true(&self) -> bool {
         matches!(self.kind, Kind::Bool(true))
     }
 
-    /// The text without white space between its tokens.
-    pub(super) fn compact(&self) -> Cow<'a, str> {
-        if !self.text.bytes().any(|byte| byte.is_ascii_whitespace()) {
-            return Cow::Borrowed(self.text);
-        }
-        let (mut in_string, mut is_escaped) = (false, false);
-        let kept = self.text.chars().filter(|&character| {
-            in_string ^= character == '"' && !is_escaped;
-            is_escaped = character == '\\' && !is_escaped;
-            in_string || !character.is_ascii_whitespace()
-        });
-        Cow::Owned(kept.collect())
-    }
-
-    /// The same text for equal values: sorted keys, and one spelling of each string and number.
-    pub(super) fn canonical(&self) -> String {
-        let mut out = String::new();
-        self.write_canonical(&mut out);
-        out
-    }
-
-    fn write_canonical(&self, out: &mut String) {
-        match &self.kind {
-            Kind::Null | Kind::Bool(_) => out.push_str(self.text),
-            Kind::Number => out.push_str(&self.as_number().map_or(self.text.to_owned(), |number| number.to_string())),
-            Kind::String(string) => out.push_str(&quoted(string)),
-            Kind::Array(items) => {
-                out.push('[');
-                for (index, item) in items.iter().enumerate() {
-                    out.push_str(if index > 0 { "," } else { "" });
-                    item.write_canonical(out);
-                }
-                out.push(']');
-            }
-            Kind::Object(_) => {
-                out.push('{');
-                for (index, (name, value)) in self.sorted_members().into_iter().enumerate() {
-                    out.push_str(if index > 0 { "," } else { "" });
-                    out.push_str(&quoted(name));
-                    out.push(':');
-                    value.write_canonical(out);
-                }
-                out.push('}');
-            }
-        }
+    pub(crate) fn compact(&self) -> Cow<'a, str> {
+        compact(self.text)
     }
 }
 
-pub(super) fn quoted(string: &str) -> String {
+/// Valid JSON without the white space between its tokens.
+pub(crate) fn compact(text: &str) -> Cow<'_, str> {
+    if !text.bytes().any(|byte| byte.is_ascii_whitespace()) {
+        return Cow::Borrowed(text);
+    }
+    let (mut in_string, mut is_escaped) = (false, false);
+    let kept = text.chars().filter(|&character| {
+        in_string ^= character == '"' && !is_escaped;
+        is_escaped = character == '\\' && !is_escaped;
+        in_string || !character.is_ascii_whitespace()
+    });
+    Cow::Owned(kept.collect())
+}
+
+pub(crate) fn quoted(string: &str) -> String {
     serde_json::Value::from(string).to_string()
 }
 
 /// The start of a text from outside, for a message.
-pub(super) fn excerpt(text: &str) -> Cow<'_, str> {
+pub(crate) fn excerpt(text: &str) -> Cow<'_, str> {
     match text.char_indices().nth(200) {
         Some((end, _)) => Cow::Owned(format!("{}...", &text[..end])),
         None => Cow::Borrowed(text),
@@ -144,7 +112,7 @@ impl<'a> Splitter<'a> {
         let start = self.at;
         let kind = match first {
             Some(b'[' | b'{') if depth >= DEPTH_MAX => {
-                return Err(format!("has more than {DEPTH_MAX} levels of nesting"));
+                return Err(format!("is nested more than {DEPTH_MAX} levels deep"));
             }
             Some(b'[') => {
                 self.at += 1;
