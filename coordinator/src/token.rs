@@ -8,6 +8,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 use thalweg_model::TopicId;
 
@@ -55,11 +56,10 @@ impl JoinToken {
     }
 
     fn without_check(&self) -> String {
-        let hex = |bytes: &[u8]| -> String { bytes.iter().map(|byte| format!("{byte:02x}")).collect() };
-        let body = format!("{}.{}.{}", self.cluster_id, self.id, hex(&self.secret));
+        let body = format!("{}.{}.{}", self.cluster_id, self.id, HEXLOWER.encode(&self.secret));
         match &self.pin {
             None => format!("{PREFIX}.{body}"),
-            Some(pin) => format!("{PINNED_PREFIX}.{body}.{}", hex(pin)),
+            Some(pin) => format!("{PINNED_PREFIX}.{body}.{}", HEXLOWER.encode(pin)),
         }
     }
 }
@@ -93,10 +93,9 @@ impl FromStr for JoinToken {
         if format!("{:08x}", crc32c::crc32c(signed.as_bytes())) != check {
             return Err(TokenError::Checksum);
         }
-        let secret = from_hex(secret).and_then(|bytes| bytes.try_into().ok()).ok_or(TokenError::Form)?;
-        let pin = pin.map(|pin| from_hex(pin).and_then(|bytes| bytes.try_into().ok()).ok_or(TokenError::Form));
-        let pin = pin.transpose()?;
-        let is_well_formed = from_hex(id).is_some_and(|id| id.len() == 4) && TopicId::from_base64(cluster_id).is_some();
+        let secret = from_hex(secret)?;
+        let pin = pin.map(from_hex).transpose()?;
+        let is_well_formed = from_hex::<4>(id).is_ok() && TopicId::from_base64(cluster_id).is_some();
         is_well_formed
             .then(|| JoinToken { cluster_id: cluster_id.to_owned(), id: id.to_owned(), secret, pin })
             .ok_or(TokenError::Form)
@@ -104,15 +103,8 @@ impl FromStr for JoinToken {
 }
 
 /// Lower case only, as it is written.
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
-    let digits: Vec<u8> = text.as_bytes().iter().map(digit).collect::<Option<_>>()?;
-    let (pairs, rest) = digits.as_chunks();
-    rest.is_empty().then(|| pairs.iter().map(|[high, low]| high << 4 | low).collect())
+fn from_hex<const N: usize>(text: &str) -> Result<[u8; N], TokenError> {
+    HEXLOWER.decode(text.as_bytes()).ok().and_then(|bytes| bytes.try_into().ok()).ok_or(TokenError::Form)
 }
 
 const PREFIX: &str = "thalweg1";

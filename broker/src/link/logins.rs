@@ -80,8 +80,7 @@ impl Logins {
 }
 
 fn file_name(link: &v1::LinkRecord) -> String {
-    let id: String = link.link_id.iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("{PREFIX}{id}.{}", link.login_version)
+    format!("{PREFIX}{}.{}", data_encoding::HEXLOWER.encode(&link.link_id), link.login_version)
 }
 
 fn remove_others(dir: &Path, kept: &[String]) {

@@ -3,6 +3,9 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use uuid::Uuid;
+use uuid::fmt::Hyphenated;
+
 use crate::Frame;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -113,15 +116,13 @@ impl Side {
 impl Guid {
     /// Takes the form of a UUID.
     pub fn parse(text: &str) -> Option<Guid> {
-        let guid = Guid(u128::from_str_radix(&text.replace('-', ""), 16).ok()?.to_be_bytes());
-        guid.to_string().eq_ignore_ascii_case(text).then_some(guid)
+        Some(Guid(text.parse::<Hyphenated>().ok()?.into_uuid().into_bytes()))
     }
 }
 
 impl fmt::Display for Guid {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hex = format!("{:032x}", u128::from_be_bytes(self.0));
-        write!(formatter, "{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+        write!(formatter, "{}", Uuid::from_bytes(self.0))
     }
 }
 

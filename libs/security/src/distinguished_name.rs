@@ -35,7 +35,7 @@ fn attribute(set: &mut &[u8]) -> Option<String> {
     let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
     let value = match keyword.and_then(|_| text(tag, value)) {
         Some(text) => escape(&text),
-        None => encoded.iter().fold("#".to_owned(), |hex, byte| hex + &format!("{byte:02x}")),
+        None => format!("#{}", data_encoding::HEXLOWER.encode(encoded)),
     };
     Some(format!("{}={value}", keyword.unwrap_or(&oid)))
 }

@@ -3,6 +3,8 @@
 use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::temporal::Pieces;
+use uuid::Uuid;
+use uuid::fmt::Hyphenated;
 
 use super::binary::{Fault, Input};
 use super::decimal::DIGITS_MAX;
@@ -131,17 +133,13 @@ pub(super) fn duration(bytes: &[u8]) -> impl Iterator<Item = u32> {
     bytes.as_chunks().0.iter().map(|&part| u32::from_le_bytes(part))
 }
 
+/// `bytes` are those of a fixed of size 16.
 pub(super) fn print_uuid(bytes: &[u8]) -> String {
-    let mut text = format!("{:032x}", bytes.iter().fold(0u128, |value, &byte| value << 8 | u128::from(byte)));
-    for position in [20, 16, 12, 8] {
-        text.insert(position, '-');
-    }
-    text
+    Uuid::from_slice(bytes).unwrap_or_default().to_string()
 }
 
 pub(super) fn parse_uuid(text: &str) -> Option<[u8; 16]> {
-    let bytes = u128::from_str_radix(&text.replace('-', ""), 16).ok()?.to_be_bytes();
-    print_uuid(&bytes).eq_ignore_ascii_case(text).then_some(bytes)
+    Some(text.parse::<Hyphenated>().ok()?.into_uuid().into_bytes())
 }
 
 pub(super) const DURATION_PARTS: [&str; 3] = ["months", "days", "milliseconds"];
