@@ -1,4 +1,4 @@
-//! The error of an operation: a message, and the exit code that classifies it.
+//! The error of an operation: a message, and the kind that classifies it.
 
 use std::io;
 
@@ -10,37 +10,61 @@ use thalweg_schema_registry::client::Error as RegistryError;
 
 use crate::commands::Commands;
 
-/// A message for people and an exit code for scripts.
+/// A message for people and a kind for programs.
 #[derive(Debug)]
 pub struct Failure {
-    code: u8,
+    kind: FailureKind,
     error_code: Option<ErrorCode>,
     /// Empty for an end that needs no words.
     message: String,
 }
 
+/// The discriminant is the exit code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    /// The reader of our output has seen enough.
+    OutputClosed = 0,
+    Failed = 1,
+    /// The command line is wrong.
+    Usage = 2,
+    NotFound = 3,
+    /// No node that could carry out the command answers.
+    NoCluster = 4,
+    /// A condition does not hold, and waiting will not change that.
+    Never = 5,
+    /// The user stopped it before its end; the code is the shell's for SIGINT.
+    Interrupted = 130,
+}
+
+impl FailureKind {
+    pub fn exit_code(self) -> u8 {
+        self as u8
+    }
+}
+
 impl Failure {
-    pub fn failed(message: impl Into<String>) -> Failure {
-        Failure { code: 1, error_code: None, message: message.into() }
+    fn new(kind: FailureKind, message: impl Into<String>) -> Failure {
+        Failure { kind, error_code: None, message: message.into() }
     }
 
-    /// The command line is wrong.
+    pub fn failed(message: impl Into<String>) -> Failure {
+        Failure::new(FailureKind::Failed, message)
+    }
+
     pub fn usage(message: impl Into<String>) -> Failure {
-        Failure { code: 2, error_code: None, message: message.into() }
+        Failure::new(FailureKind::Usage, message)
     }
 
     pub fn not_found(message: impl Into<String>) -> Failure {
-        Failure { code: 3, error_code: None, message: message.into() }
+        Failure::new(FailureKind::NotFound, message)
     }
 
-    /// No node that could carry out the command answers.
     pub fn no_cluster(message: impl Into<String>) -> Failure {
-        Failure { code: 4, error_code: None, message: message.into() }
+        Failure::new(FailureKind::NoCluster, message)
     }
 
-    /// A condition does not hold, and waiting will not change that.
     pub fn never(message: impl Into<String>) -> Failure {
-        Failure { code: 5, error_code: None, message: message.into() }
+        Failure::new(FailureKind::Never, message)
     }
 
     /// Nothing answers at `addresses`. `tried` says for how long they were tried, and where they came from.
@@ -72,16 +96,11 @@ impl Failure {
             }
         };
         let cause = without_type_names(&cause.to_string());
-        Failure {
-            code: 4,
-            error_code: None,
-            message: format!("no broker answers at {addresses} ({tried}): {cause}; {remedy}"),
-        }
+        Failure::no_cluster(format!("no broker answers at {addresses} ({tried}): {cause}; {remedy}"))
     }
 
-    /// The user stopped it before its end; the code is the shell's for SIGINT.
     pub fn interrupted(message: impl Into<String>) -> Failure {
-        Failure { code: 130, error_code: None, message: message.into() }
+        Failure::new(FailureKind::Interrupted, message)
     }
 
     /// Says where it happened.
@@ -95,8 +114,8 @@ impl Failure {
         Failure { error_code: Some(code), ..self }
     }
 
-    pub fn code(&self) -> u8 {
-        self.code
+    pub fn kind(&self) -> FailureKind {
+        self.kind
     }
 
     /// The broker's error, if that is the cause.
@@ -193,8 +212,7 @@ impl From<RegistryError> for Failure {
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         match error.kind() {
-            // The reader of our output has seen enough.
-            io::ErrorKind::BrokenPipe => Failure { code: 0, error_code: None, message: String::new() },
+            io::ErrorKind::BrokenPipe => Failure::new(FailureKind::OutputClosed, ""),
             _ => Failure::failed(error.to_string()),
         }
     }

@@ -160,7 +160,7 @@ pub fn main() -> ExitCode {
             if !failure.message().is_empty() {
                 note(&format!("thalweg: {}", failure.message()));
             }
-            ExitCode::from(failure.code())
+            ExitCode::from(failure.kind().exit_code())
         }
     };
     stdio::drain();

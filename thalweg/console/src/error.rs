@@ -4,7 +4,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
-use thalweg_admin::failure::{Failure, is_denial};
+use thalweg_admin::failure::{Failure, FailureKind, is_denial};
 use thalweg_client::{ClientError, ErrorCode};
 use thalweg_schema_registry::client::Error as RegistryError;
 
@@ -36,13 +36,13 @@ impl ApiError {
 
 impl From<Failure> for ApiError {
     fn from(failure: Failure) -> ApiError {
-        let status = match (failure.error_code(), failure.code()) {
+        let status = match (failure.error_code(), failure.kind()) {
             (Some(ErrorCode::SaslAuthenticationFailed), _) => StatusCode::UNAUTHORIZED,
             (Some(ErrorCode::SecurityDisabled), _) => StatusCode::NOT_IMPLEMENTED,
             (Some(code), _) if is_denial(code) => StatusCode::FORBIDDEN,
-            (_, 2) => StatusCode::BAD_REQUEST,
-            (_, 3) => StatusCode::NOT_FOUND,
-            (_, 4) => StatusCode::SERVICE_UNAVAILABLE,
+            (_, FailureKind::Usage) => StatusCode::BAD_REQUEST,
+            (_, FailureKind::NotFound) => StatusCode::NOT_FOUND,
+            (_, FailureKind::NoCluster) => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::CONFLICT,
         };
         ApiError::new(status, failure.message())

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use thalweg_client::admin::quota::QuotaKey;
-use thalweg_client::admin::{Admin, ConfigResource, TopicCreated};
+use thalweg_client::admin::{Admin, ConfigChange, ConfigResource, TopicCreated};
 use thalweg_client::{Client, ClientError, NewTopic};
 use thalweg_common::password_file::{outer_spaces_warning, password_in};
 use thalweg_common::text::shell_word;
@@ -20,7 +20,7 @@ use super::step::{ChangeView, Step, config_changes};
 use super::{Definitions, Password, Settings, Topic, refusal, rights};
 use crate::commands::Commands;
 use crate::configs::{ignored_warning, unit_warning};
-use crate::failure::{Failure, is_denial};
+use crate::failure::{Failure, FailureKind, is_denial};
 use crate::topic::losses::{self, LossView};
 use crate::{Notes, acl, broker, limit, user};
 
@@ -98,8 +98,8 @@ impl<'a> Plan<'a> {
         for (step, result) in plan.steps.iter().zip(examined) {
             match result {
                 Ok(losses) => plan.changes.push(ChangeView { losses, ..step.view() }),
-                Err(failure) if failure.code() == Failure::no_cluster("").code() => return Err(failure),
-                Err(failure) => errors.push(wanted.located(&step.subject(), failure.message())),
+                Err(failure) if failure.kind() == FailureKind::NoCluster => return Err(failure),
+                Err(failure) => errors.push(wanted.located(&culprit(step), failure.message())),
             }
         }
         if errors.is_empty() { Ok(plan) } else { Err(Failure::failed(refusal(&errors))) }
@@ -224,8 +224,9 @@ impl<'a> Plan<'a> {
 
     fn stopped(&self, made_count: usize, step: &Step, failure: Failure) -> Failure {
         let (total, subject) = (self.steps.len(), step.subject());
-        let failure = if failure.message().contains(&subject) { failure } else { failure.at(&subject) };
-        failure.at(&format!("stopped after {made_count} of {total} changes, and another run continues with the rest"))
+        failure.at(&format!(
+            "stopped at {subject} after {made_count} of {total} changes, and another run continues with the rest"
+        ))
     }
 
     /// `steps` are one step, or ACLs that are all added or all deleted.
@@ -314,6 +315,15 @@ async fn configure(
         client.admin().alter_configs(resource, &changes, validate_only).await?;
     }
     Ok(())
+}
+
+/// The setting that a refused step gives a new value, if there is only one, and else the step's subject.
+fn culprit(step: &Step) -> String {
+    let Step::Configure { before, after, .. } = step else { return step.subject() };
+    match config_changes(before, after).as_slice() {
+        [ConfigChange::Set(key, _)] => format!("{} {key}", step.subject()),
+        _ => step.subject(),
+    }
 }
 
 fn warnings(step: &Step) -> Notes {

@@ -91,12 +91,9 @@ impl Managed {
 }
 
 impl Definitions {
-    /// Puts the place of `subject` before `message`. A setting that the message names has a more exact one.
+    /// Puts the place of `subject` before `message`.
     fn located(&self, subject: &str, message: &str) -> String {
-        let start = format!("{subject} ");
-        let settings = self.places.range(start.clone()..).map_while(|(key, at)| Some((key.strip_prefix(&start)?, at)));
-        let named = settings.filter(|(key, _)| message.contains(key)).max_by_key(|(key, _)| key.len());
-        match named.map(|(_, place)| place).or(self.places.get(subject)) {
+        match self.places.get(subject) {
             Some(place) => format!("{place}: {message}"),
             None => message.to_owned(),
         }

@@ -162,7 +162,9 @@ impl Reader {
 
     fn cluster(&mut self, node: &Node) -> Checked<()> {
         let [config] = node.fields(["config"])?;
-        self.found.places.insert("cluster".to_owned(), self.place(node.line));
+        // Several files may each give some of the settings.
+        let place = self.place(node.line);
+        self.found.places.entry("cluster".to_owned()).and_modify(|all| *all += &format!(", {place}")).or_insert(place);
         let settings = self.settings("cluster", config, |_| None)?;
         self.found.cluster.extend(settings);
         Ok(())

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use thalweg_admin::bundle::Bundle;
-use thalweg_admin::failure::Failure;
+use thalweg_admin::failure::{Failure, FailureKind};
 use thalweg_common::format::bytes;
 use thalweg_common::redact::redact;
 use thalweg_common::{file_argument, time};
@@ -59,7 +59,7 @@ impl WriteBundle {
         let (mut bundle, tls) = (Bundle::default(), self.connect.admin_tls()?);
         match self.connect.connection.open().await {
             Ok(client) => bundle.add_brokers(&client.admin()).await,
-            Err(failure) if failure.code() == Failure::usage("").code() => return Err(failure),
+            Err(failure) if failure.kind() == FailureKind::Usage => return Err(failure),
             Err(failure) => bundle.missing.push(format!("brokers: {}", failure.message())),
         }
         bundle.add_coordinators(&self.connect.coordinators, tls.as_ref()).await;

@@ -16,7 +16,7 @@ use std::io::Write;
 use std::path::Path;
 
 use clap::{ArgMatches, Args, FromArgMatches};
-use thalweg_admin::failure::Failure;
+use thalweg_admin::failure::{Failure, FailureKind};
 use thalweg_common::text::printable_lines;
 
 use crate::parser::usage::without_secrets;
@@ -63,10 +63,12 @@ impl<'a> Script<'a> {
                 _ => Err(Failure::failed(format!("Thalweg does not have {}; {}", self.name, self.advice()))),
             }
         };
-        let kept_codes = [0, Failure::interrupted("").code()];
-        outcome.await.map_err(|failure| {
-            if kept_codes.contains(&failure.code()) { failure } else { Failure::failed(failure.message()) }
-        })
+        let kept = [FailureKind::OutputClosed, FailureKind::Interrupted];
+        outcome.await.map_err(
+            |failure| {
+                if kept.contains(&failure.kind()) { failure } else { Failure::failed(failure.message()) }
+            },
+        )
     }
 
     fn parse<T: Args + FromArgMatches>(&self) -> Result<T, Failure> {

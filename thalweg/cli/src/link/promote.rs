@@ -7,7 +7,7 @@ use clap::Args;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use thalweg_admin::Notes;
-use thalweg_admin::failure::Failure;
+use thalweg_admin::failure::{Failure, FailureKind};
 use thalweg_admin::link::losses::Losses;
 use thalweg_admin::link::status::{LinkStatus, TopicStatus};
 use thalweg_admin::link::{order, warning_line};
@@ -150,7 +150,7 @@ impl Promotion<'_> {
             let asked_at = Instant::now();
             let status = match LinkStatus::fetch(&self.client, self.name, &mut Notes::new()).await {
                 Ok(status) => status,
-                Err(failure) if failure.code() == Failure::not_found("").code() || heard_at.elapsed() > SILENCE_MAX => {
+                Err(failure) if failure.kind() == FailureKind::NotFound || heard_at.elapsed() > SILENCE_MAX => {
                     return Err(failure);
                 }
                 // A broker may be restarting.

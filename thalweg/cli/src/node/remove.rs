@@ -6,7 +6,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use thalweg_admin::broker::removal::names::{Coordinator, Inventory, NodeName, Selection};
 use thalweg_admin::broker::removal::{brokers, continue_drain, preview};
-use thalweg_admin::failure::{Failure, is_denial};
+use thalweg_admin::failure::{Failure, FailureKind, is_denial};
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::PlanStep;
 use thalweg_common::format::bytes;
@@ -111,7 +111,7 @@ async fn carry_out(admin: &Admin, coordinators: &Coordinators, request: &RemoveN
 /// Repeats the attempt only while no coordinator leads; a refusal is returned at once.
 async fn after_election<T>(attempt: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
     let settled = async || match attempt().await {
-        Err(failure) if failure.code() == Failure::no_cluster("").code() => Err(failure),
+        Err(failure) if failure.kind() == FailureKind::NoCluster => Err(failure),
         result => Ok(result),
     };
     retrying(SURVEY_PATIENCE, settled).await?

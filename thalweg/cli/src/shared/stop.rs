@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use thalweg_admin::failure::Failure;
+use thalweg_admin::failure::FailureKind;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// SIGINT and SIGTERM, from when it listens.
@@ -59,7 +59,7 @@ async fn exit_at_second_signal() -> io::Result<()> {
     stop.asked().await;
     tokio::time::sleep(EXIT_DELAY).await;
     // Without a message, because stderr may be what blocks.
-    std::process::exit(i32::from(Failure::interrupted("").code()))
+    std::process::exit(i32::from(FailureKind::Interrupted.exit_code()))
 }
 
 /// The time that a verb has to end by itself after the second signal.

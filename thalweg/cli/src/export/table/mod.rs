@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use thalweg_admin::failure::Failure;
+use thalweg_admin::failure::{Failure, FailureKind};
 use thalweg_client::ClientError;
 use thalweg_client::consumer::topic_partition;
 use thalweg_common::text::printable;
@@ -160,7 +160,7 @@ fn login() -> Result<Option<Login>, Failure> {
 }
 
 fn is_transient(failure: &Failure) -> bool {
-    failure.code() == Failure::no_cluster("").code()
+    failure.kind() == FailureKind::NoCluster
 }
 
 fn of_client(error: ClientError) -> Failure {

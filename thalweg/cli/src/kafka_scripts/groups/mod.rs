@@ -6,7 +6,7 @@ mod reset;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
-use thalweg_admin::failure::Failure;
+use thalweg_admin::failure::{Failure, FailureKind};
 use thalweg_admin::group;
 use thalweg_admin::selection::{Selection, existing};
 use thalweg_client::Client;
@@ -86,7 +86,7 @@ impl Groups {
         for id in &ids {
             match self.run_for(&client, id, &mut moved).await {
                 Ok(()) => done.push(format!("'{id}'")),
-                Err(failure) if failure.code() == 0 => return Err(failure),
+                Err(failure) if failure.kind() == FailureKind::OutputClosed => return Err(failure),
                 Err(failure) => failed.push(failure),
             }
         }

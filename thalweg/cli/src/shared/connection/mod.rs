@@ -408,6 +408,6 @@ mod tests {
 
     #[test]
     fn a_profile_that_does_not_exist_is_not_replaced_by_another() {
-        assert_eq!(target(None, Some("wrok"), [None, None]).unwrap_err().code(), 3);
+        assert_eq!(target(None, Some("wrok"), [None, None]).unwrap_err().kind().exit_code(), 3);
     }
 }

@@ -127,7 +127,7 @@ mod tests {
         assert_eq!(select(&["t".into()]).unwrap(), [a, b]);
         assert_eq!(select(&["t-1".into()]).unwrap(), [other]);
         assert!(select(&[]).unwrap_err().message().contains("topics t,t-1; choose with --source-topic"));
-        assert_eq!(select(&["u".into()]).unwrap_err().code(), 3);
+        assert_eq!(select(&["u".into()]).unwrap_err().kind().exit_code(), 3);
     }
 
     #[test]
