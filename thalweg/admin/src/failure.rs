@@ -197,11 +197,11 @@ impl From<RegistryError> for Failure {
             RegistryError::Refused { code: 404 | 405, .. } => {
                 Failure::no_cluster(format!("{text}; check that the URL is that of a schema registry"))
             }
-            _ if error.has_unknown_issuer() => Failure::no_cluster(format!(
+            RegistryError::Unreachable { has_unknown_issuer: true, .. } => Failure::no_cluster(format!(
                 "{text}; name its CA with --schema-registry-ca (or --from-ca for an import's source), or add \
                  --schema-registry-cluster-login if it is the cluster's own registry"
             )),
-            RegistryError::Unreachable(_) | RegistryError::Refused { status: 502..=504, .. } => {
+            RegistryError::Unreachable { .. } | RegistryError::Refused { status: 502..=504, .. } => {
                 Failure::no_cluster(text)
             }
             _ => Failure::failed(text),

@@ -22,7 +22,7 @@ use tower_service::Service;
 
 use super::proxy::bare_host;
 use super::socket::Stream;
-use super::{AGENT, Error, ErrorKind, Settings};
+use super::{AGENT, Error, Settings};
 
 #[derive(Clone)]
 pub(super) struct Connector(Arc<Shared>);
@@ -49,16 +49,16 @@ impl Connector {
         &self.0.settings
     }
 
-    async fn open(&self, server: &Uri) -> Result<Stream, String> {
+    async fn open(&self, server: &Uri) -> Result<Stream, Error> {
         let proxies = &self.settings().proxies;
         let stream = match proxies.for_uri(server) {
             Some(proxy) => {
                 let name = proxy.uri().authority().map_or("", |authority| authority.as_str());
-                self.through(&proxy, server).await.map_err(|cause| format!("the proxy {name}: {cause}"))?
+                self.through(&proxy, server).await.map_err(|cause| format!("the proxy {name}: {cause}"))
             }
-            None => self.dial(server).await.map_err(|cause| cause + proxies.advice(server))?,
+            None => self.dial(server).await.map_err(|cause| cause + proxies.advice(server)),
         };
-        self.secure(stream, server).await
+        self.secure(stream.map_err(Error::connect)?, server).await
     }
 
     async fn dial(&self, peer: &Uri) -> Result<Stream, String> {
@@ -77,7 +77,8 @@ impl Connector {
     }
 
     async fn through(&self, proxy: &Intercept, server: &Uri) -> Result<Stream, String> {
-        let mut stream = self.secure(self.dial(proxy.uri()).await?, proxy.uri()).await?;
+        let mut stream =
+            self.secure(self.dial(proxy.uri()).await?, proxy.uri()).await.map_err(|cause| cause.to_string())?;
         if !is_https(server) {
             stream.is_proxied = true;
             return Ok(stream);
@@ -87,15 +88,16 @@ impl Connector {
     }
 
     /// Adds TLS if the URL of `peer` asks for it.
-    async fn secure(&self, stream: Stream, peer: &Uri) -> Result<Stream, String> {
+    async fn secure(&self, stream: Stream, peer: &Uri) -> Result<Stream, Error> {
         if !is_https(peer) {
             return Ok(stream);
         }
-        let name = ServerName::try_from(bare_host(peer).to_owned()).map_err(|cause| cause.to_string())?;
-        let tls = self.0.tls.get_or_try_init(|| load(self.settings().trust.clone())).await?;
+        let name = ServerName::try_from(bare_host(peer).to_owned()).map_err(Error::connect)?;
+        let tls = self.0.tls.get_or_try_init(|| load(self.settings().trust.clone())).await.map_err(Error::connect)?;
         let (meter, limit) = (stream.meter.clone(), self.handshake_timeout());
-        let secured = timeout(limit, tls.connect(name, stream)).await.map_err(|_| late("the TLS handshake", limit))?;
-        Ok(Stream::layered(secured.map_err(|cause| cause.to_string())?, meter))
+        let secured = timeout(limit, tls.connect(name, stream)).await;
+        let secured = secured.map_err(|_| Error::connect(late("the TLS handshake", limit)))?;
+        Ok(Stream::layered(secured.map_err(Error::of_handshake)?, meter))
     }
 
     fn handshake_timeout(&self) -> Duration {
@@ -114,10 +116,7 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, server: Uri) -> Self::Future {
         let connector = self.clone();
-        Box::pin(async move {
-            let stream = connector.open(&server).await;
-            stream.map(TokioIo::new).map_err(|cause| Error::new(ErrorKind::Connect, cause))
-        })
+        Box::pin(async move { connector.open(&server).await.map(TokioIo::new) })
     }
 }
 

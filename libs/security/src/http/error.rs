@@ -3,11 +3,15 @@
 use std::error::Error as StdError;
 use std::{fmt, io};
 
+use rustls::CertificateError;
+
 /// Names the innermost cause, and neither the URL nor a header.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
     pub kind: ErrorKind,
+    /// The server's certificate comes from a CA that is not trusted.
+    pub has_unknown_issuer: bool,
     message: String,
 }
 
@@ -28,7 +32,7 @@ pub enum ErrorKind {
 
 impl Error {
     pub fn new(kind: ErrorKind, message: impl fmt::Display) -> Error {
-        Error { kind, message: message.to_string() }
+        Error { kind, has_unknown_issuer: false, message: message.to_string() }
     }
 
     pub fn too_long(bytes_max: usize) -> Error {
@@ -39,10 +43,23 @@ impl Error {
         Error::new(ErrorKind::Invalid, message)
     }
 
+    pub(super) fn connect<M: fmt::Display>(message: M) -> Error {
+        Error::new(ErrorKind::Connect, message)
+    }
+
+    pub(super) fn of_handshake(cause: io::Error) -> Error {
+        let tls = cause.get_ref().and_then(|inner| inner.downcast_ref());
+        let has_unknown_issuer =
+            matches!(tls, Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)));
+        Error { has_unknown_issuer, ..Error::connect(cause) }
+    }
+
     pub(super) fn of(cause: &(dyn StdError + 'static)) -> Error {
         let chain = || std::iter::successors(Some(cause), |&error| error.source());
         let kind = chain().find_map(kind_of).unwrap_or(ErrorKind::Invalid);
-        Error::new(kind, chain().last().unwrap_or(cause))
+        let has_unknown_issuer =
+            chain().filter_map(|one| one.downcast_ref::<Error>()).any(|own| own.has_unknown_issuer);
+        Error { has_unknown_issuer, ..Error::new(kind, chain().last().unwrap_or(cause)) }
     }
 }
 

@@ -67,7 +67,7 @@ impl RegistryOptions {
             return Ok(clients.remove(0));
         }
         let answer = async |client: Client| match client.cluster_id().await {
-            Err(error @ Error::Unreachable(_)) => Err(error),
+            Err(error @ Error::Unreachable { .. }) => Err(error),
             _ => Ok(client),
         };
         Ok(select_ok(clients.into_iter().map(|client| Box::pin(answer(client)))).await?.0)

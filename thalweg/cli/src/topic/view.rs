@@ -91,7 +91,8 @@ impl View {
         if !options.decode.is_empty() {
             let client = registry.open(connection).await?;
             // Before a share group counts a delivery attempt. Not every registry has this route.
-            if let Err(error @ (Error::Unreachable(_) | Error::Refused { status: 401, .. })) = client.cluster_id().await
+            if let Err(error @ (Error::Unreachable { .. } | Error::Refused { status: 401, .. })) =
+                client.cluster_id().await
             {
                 return Err(error.into());
             }

@@ -7,8 +7,8 @@ pub enum Error {
     #[error("{message}")]
     Refused { status: u16, code: u32, message: String },
     /// No usable answer came.
-    #[error("{0}")]
-    Unreachable(String),
+    #[error("{message}")]
+    Unreachable { message: String, has_unknown_issuer: bool },
     /// An address, a name or a schema cannot be used.
     #[error("{0}")]
     Invalid(String),
@@ -18,13 +18,6 @@ impl Error {
     /// The registry has no such subject, version, id or setting. A server that is no registry does not count.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Error::Refused { code: 40401..=40499, .. })
-    }
-
-    /// The server's certificate comes from a CA that is not trusted.
-    pub fn has_unknown_issuer(&self) -> bool {
-        // The released variant holds only a text, so rustls supplies its own words to compare with.
-        let cause = rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer).to_string();
-        matches!(self, Error::Unreachable(text) if text.contains(&cause))
     }
 
     /// The schema is unknown, invalid or not permitted. After any other error, the registry cannot be used at all.

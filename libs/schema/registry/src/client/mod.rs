@@ -10,6 +10,7 @@ use axum::http::Method;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use thalweg_security::http::{Error as HttpError, ErrorKind};
 use url::Url;
 
 pub use self::error::Error;
@@ -83,12 +84,15 @@ impl Client {
         if !query.is_empty() {
             url.query_pairs_mut().extend_pairs(query);
         }
-        let unreachable = |cause: String| Error::Unreachable(format!("{} gave no usable answer: {cause}", self.name));
+        let unreachable = |cause: HttpError| Error::Unreachable {
+            message: format!("{} gave no usable answer: {cause}", self.name),
+            has_unknown_issuer: cause.has_unknown_issuer,
+        };
         let reply = self.transport.send(method, url, body.map(Value::to_string)).await.map_err(unreachable)?;
         let status = reply.status;
         if status.is_success() {
             return serde_json::from_slice(&reply.body)
-                .map_err(|error| unreachable(format!("unexpected JSON: {error}")));
+                .map_err(|error| unreachable(HttpError::new(ErrorKind::Invalid, format!("unexpected JSON: {error}"))));
         }
         let (code, message) = match serde_json::from_slice::<Refusal>(&reply.body) {
             // It is not shortened, because it can list many incompatible fields.

@@ -9,7 +9,7 @@ use axum::http::{HeaderValue, Method, Request, StatusCode, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use thalweg_security::Secret;
-use thalweg_security::http::{Client, Credentials, Reply, Settings, Trust};
+use thalweg_security::http::{Client, Credentials, Error, ErrorKind, Reply, Settings, Trust};
 use thalweg_security::oauth::TokenSource;
 use tower::ServiceExt;
 use url::Url;
@@ -54,7 +54,7 @@ impl Transport {
 
     /// # Errors
     /// The cause, if no whole response came.
-    pub(super) async fn send(&self, method: Method, url: Url, body: Option<String>) -> Result<Reply, String> {
+    pub(super) async fn send(&self, method: Method, url: Url, body: Option<String>) -> Result<Reply, Error> {
         let target = match self {
             Transport::Http(_) => &url[..url::Position::AfterQuery],
             Transport::Local { .. } => &url[url::Position::BeforePath..],
@@ -68,13 +68,13 @@ impl Transport {
         match self {
             Transport::Http(remote) => {
                 let request = request.header(header::ACCEPT, MEDIA_TYPE).header(ACCEPT_UNKNOWN, "true");
-                remote.send(request.body(body).map_err(text)?).await
+                remote.send(request.body(body).map_err(invalid)?).await
             }
             Transport::Local { router, caller } => {
-                let request = request.extension(Arc::clone(caller)).body(Body::from(body)).map_err(text)?;
+                let request = request.extension(Arc::clone(caller)).body(Body::from(body)).map_err(invalid)?;
                 let Ok(response) = router.clone().oneshot(request).await;
                 let status = response.status();
-                let body = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await.map_err(text)?;
+                let body = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await.map_err(invalid)?;
                 Ok(Reply { status, body: body.into(), credentials: Credentials::default() })
             }
         }
@@ -82,7 +82,7 @@ impl Transport {
 }
 
 impl Remote {
-    async fn send(&self, request: Request<String>) -> Result<Reply, String> {
+    async fn send(&self, request: Request<String>) -> Result<Reply, Error> {
         match (&self.options.login, &self.options.tokens) {
             (Some((user, password)), _) => {
                 let pair = STANDARD.encode(format!("{user}:{}", password.expose()));
@@ -94,7 +94,7 @@ impl Remote {
     }
 
     /// Repeats the request once with another token, because a server can refuse one before its end.
-    async fn send_with_token(&self, request: Request<String>, tokens: &TokenSource) -> Result<Reply, String> {
+    async fn send_with_token(&self, request: Request<String>, tokens: &TokenSource) -> Result<Reply, Error> {
         let bearer = |token: &Secret| Some(format!("Bearer {}", token.expose()));
         let token = next_token(tokens.clone(), None).await?;
         let reply = self.attempt(request.clone(), bearer(&token)).await?;
@@ -105,28 +105,30 @@ impl Remote {
         self.attempt(request, bearer(&token)).await
     }
 
-    async fn attempt(&self, mut request: Request<String>, authorization: Option<String>) -> Result<Reply, String> {
+    async fn attempt(&self, mut request: Request<String>, authorization: Option<String>) -> Result<Reply, Error> {
         if let Some(authorization) = authorization {
-            request.headers_mut().insert(header::AUTHORIZATION, HeaderValue::try_from(authorization).map_err(text)?);
+            request.headers_mut().insert(header::AUTHORIZATION, HeaderValue::try_from(authorization).map_err(invalid)?);
         }
         let limit = self.options.timeout;
         let reply = tokio::time::timeout(limit, self.client.fetch(request, limit, RESPONSE_BYTES_MAX)).await;
-        reply.map_err(|_| format!("the request timed out after {:.0} s", limit.as_secs_f64()))?.map_err(text)
+        reply.map_err(|_| {
+            Error::new(ErrorKind::Stalled, format!("the request timed out after {:.0} s", limit.as_secs_f64()))
+        })?
     }
 }
 
-async fn next_token(tokens: TokenSource, refused: Option<Secret>) -> Result<Secret, String> {
+async fn next_token(tokens: TokenSource, refused: Option<Secret>) -> Result<Secret, Error> {
     let fetched = tokio::task::spawn_blocking(move || {
         if let Some(refused) = &refused {
             tokens.discard(refused);
         }
         tokens.token()
     });
-    fetched.await.map_err(text)?.map_err(text)
+    fetched.await.map_err(invalid)?.map_err(|cause| Error::new(ErrorKind::Connect, cause))
 }
 
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
+fn invalid(cause: impl std::fmt::Display) -> Error {
+    Error::new(ErrorKind::Invalid, cause)
 }
 
 const ACCEPT_UNKNOWN: &str = "confluent-accept-unknown-properties";

@@ -121,7 +121,7 @@ async fn call<T: DeserializeOwned>(
         let result = client.call(method.clone(), path, query, body).await;
         let retries_max = match &result {
             Err(Error::Refused { status: 429, .. }) => RATE_LIMIT_RETRIES,
-            Err(Error::Unreachable(_) | Error::Refused { status: 500.., .. }) => RETRIES,
+            Err(Error::Unreachable { .. } | Error::Refused { status: 500.., .. }) => RETRIES,
             _ => 0,
         };
         if retries >= retries_max {
