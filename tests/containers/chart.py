@@ -10,6 +10,7 @@ from tests.containers.kubernetes import kubectl
 from tests.containers.load import Load
 from tests.containers.release import PARTITIONS, Release, evict, evictions_allowed, pod_ids, thalweg
 from tests.containers.steps import ROOT, attempt, call, check, wait_for
+from tests.releases.builds import PREVIOUS
 
 OTHER_ID = 1_000_680_000
 
@@ -111,10 +112,10 @@ def voters() -> None:
 
 
 def upgrade() -> None:
-    """From the chart and image of release 0.2.0 with 5 nodes, and then down to 3."""
-    release = Release(with_old_image=True)
+    """From the chart and image of the previous release with 5 nodes, and then down to 3."""
+    release = Release(PREVIOUS)
     kubernetes.resolve_cluster_names()
-    release.use_chart_of(engine.deploy_files())
+    release.use_chart_of(engine.deploy_files(PREVIOUS))
     release.apply(replicas=5, image={"tag": "old"})
     load = release.start_load()
     release.use_chart_of(ROOT)
@@ -127,6 +128,24 @@ def upgrade() -> None:
     load.advance()
     release.apply(replicas=3)
     release.expect_nodes(3)
+    load.advance()
+    load.verify()
+
+
+def migration() -> None:
+    """From the chart and image of release 0.2.0, through a stop of all nodes."""
+    release = Release(engine.OLDER)
+    kubernetes.resolve_cluster_names()
+    release.use_chart_of(engine.deploy_files(engine.OLDER))
+    release.apply(image={"tag": "old"})
+    load = release.start_load()
+    release.use_chart_of(ROOT)
+    release.apply(image={"tag": "new"}, maintenance=True, networkPolicy={"enabled": True})
+    release.edit(maintenance=False)
+    release.run("helm upgrade thalweg deploy/helm/thalweg -f values.yaml")
+    release.run("kubectl delete pod -l app.kubernetes.io/instance=thalweg")
+    release.expect_nodes(3)
+    release.run("kubectl exec thalweg-1 -- thalweg cluster upgrade finalize")
     load.advance()
     load.verify()
 
@@ -318,5 +337,5 @@ def _is_uploaded(load: Load) -> bool:
 
 SCENARIOS: dict[str, Callable[[], None]] = {
     f"kube-{scenario.__name__.replace('_', '-')}": scenario
-    for scenario in (install, pool, voters, upgrade, outside, secured, ca_key, dependency, restore, bucket)
+    for scenario in (install, pool, voters, upgrade, migration, outside, secured, ca_key, dependency, restore, bucket)
 }

@@ -12,6 +12,7 @@ from typing import Any
 from tests.containers import engine
 from tests.containers.load import Load
 from tests.containers.steps import attempt, call, check, documented, say, wait_for
+from tests.releases.builds import PREVIOUS
 
 COORDINATORS = ["coordinator-1", "coordinator-2", "coordinator-3"]
 BROKERS = ["broker-1", "broker-2", "broker-3"]
@@ -112,8 +113,21 @@ def secured() -> None:
 
 
 def upgrade() -> None:
-    """compose.yaml: a rolling upgrade of a cluster of release 0.2.0, whose broker ids differ from the containers' names."""
-    with project("compose.yaml", is_old=True):
+    """compose.yaml: a rolling upgrade from the previous release."""
+    with project("compose.yaml", PREVIOUS):
+        compose("up", "-d", "--no-build", "--wait")
+        until_healthy("broker-1")
+        load = start_load("broker-1")
+        use_current("compose.yaml")
+        documented(ROLLING_UPGRADE, timeout=600)
+        documented("docker compose exec broker-1 thalweg cluster upgrade finalize")
+        recover("broker-1", load)
+        load.verify()
+
+
+def migration() -> None:
+    """compose.yaml: a stop of all nodes of release 0.2.0, whose broker ids differ from the containers' names."""
+    with project("compose.yaml", engine.OLDER):
         compose("up", "-d", "--no-build", *COORDINATORS, "token")
         for service in ("broker-2", "broker-3", "broker-1"):
             compose("up", "-d", "--no-build", "--wait", service)
@@ -121,9 +135,9 @@ def upgrade() -> None:
         load = start_load("broker-1")
 
         use_current("compose.yaml")
-        documented(ROLLING_UPGRADE, timeout=600)
-        documented("docker compose exec broker-1 thalweg cluster upgrade finalize")
+        documented("docker compose down")
         recover("broker-1", load)
+        documented("docker compose exec broker-1 thalweg cluster upgrade finalize")
         check_broker_ids([3, 1, 2])
         checked = thalweg_json("broker-1", "broker", "safe-to-restart", "broker-1")["broker"]
         check(checked == 3, f"safe-to-restart checks the broker in broker-1, not broker {checked}")
@@ -137,9 +151,9 @@ def upgrade() -> None:
         verify_from("broker-1", 3, load)
 
 
-def upgrade_dev() -> None:
+def migration_dev() -> None:
     """compose.dev.yaml: the volume of release 0.2.0, whose project had another name."""
-    with project("compose.dev.yaml", is_old=True):
+    with project("compose.dev.yaml", engine.OLDER):
         compose("up", "-d", "--no-build", "--wait")
         load = start_load("thalweg")
         use_current("compose.dev.yaml")
@@ -152,10 +166,10 @@ def upgrade_dev() -> None:
 
 
 def upgrade_secured() -> None:
-    """compose.secure.yaml: a rolling upgrade of a cluster of release 0.2.0."""
-    with project("compose.secure.yaml", is_old=True):
+    """compose.secure.yaml: a rolling upgrade from the previous release."""
+    with project("compose.secure.yaml", PREVIOUS):
         compose("up", "-d", "--no-build", "--wait", *SECURED_NODES)
-        until_healthy("node-1", is_old=True)
+        until_healthy("node-1")
         load = start_load("node-1", create_user())
         use_current("compose.secure.yaml")
         for service in SECURED_NODES:
@@ -167,12 +181,12 @@ def upgrade_secured() -> None:
 
 
 @contextmanager
-def project(file: str, is_old: bool = False) -> Iterator[None]:
-    """Runs the engine with the image and the file of this tree, or of release 0.2.0."""
+def project(file: str, old_commit: str | None = None) -> Iterator[None]:
+    """Runs the engine with the image and the file of this tree, or of an earlier release."""
     with engine.running():
-        if is_old:
-            engine.build_image(engine.release_binary(), source=engine.deploy_files())
-            os.environ["COMPOSE_FILE"] = str(engine.deploy_files() / "deploy" / file)
+        if old_commit:
+            engine.build_image(engine.release_binary(), source=engine.deploy_files(old_commit))
+            os.environ["COMPOSE_FILE"] = str(engine.deploy_files(old_commit) / "deploy" / file)
         else:
             use_current(file)
         try:
@@ -298,6 +312,7 @@ SCENARIOS = {
     "compose-lost-volumes": lost_volumes,
     "compose-secured": secured,
     "compose-upgrade-cluster": upgrade,
-    "compose-upgrade-dev": upgrade_dev,
     "compose-upgrade-secured": upgrade_secured,
+    "compose-migration-cluster": migration,
+    "compose-migration-dev": migration_dev,
 }

@@ -8,8 +8,12 @@ from pathlib import Path
 
 from tests.containers import machine, tools
 from tests.containers.steps import ROOT, attempt, call, say, wait_for
+from tests.releases.builds import PREVIOUS
 
-RELEASE = "147c77e"
+# Release 0.2.0, whose clusters need a stop of all nodes.
+OLDER = "147c77e"
+# The release that a scenario starts from, by a word in its name.
+RELEASES = {"upgrade": PREVIOUS, "migration": OLDER}
 
 
 @contextmanager
@@ -46,11 +50,11 @@ def current_binary() -> Path:
 
 
 def release_binary() -> Path:
-    """The binary of RELEASE, for the scenarios whose names contain `upgrade`."""
+    """The binary of the release that this scenario starts from."""
     return Path(os.environ["THALWEG_OLD_BIN"])
 
 
-def deploy_files(commit: str = RELEASE) -> Path:
+def deploy_files(commit: str) -> Path:
     """A tree that holds the folder `deploy` of an earlier commit."""
     tree = machine.state() / commit
     if not tree.exists():

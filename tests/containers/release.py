@@ -16,11 +16,11 @@ HELM_TIMEOUT_S = 660
 
 
 class Release:
-    def __init__(self, with_old_image: bool = False) -> None:
-        """Starts Kubernetes with the image thalweg:new, and thalweg:old if asked."""
+    def __init__(self, old_commit: str | None = None) -> None:
+        """Starts Kubernetes with the image thalweg:new, and thalweg:old of that release."""
         images = {"thalweg:new": (engine.current_binary(), ROOT)}
-        if with_old_image:
-            images["thalweg:old"] = (engine.release_binary(), engine.deploy_files())
+        if old_commit:
+            images["thalweg:old"] = (engine.release_binary(), engine.deploy_files(old_commit))
         kubernetes.start(images)
         self.directory = machine.state() / "work"
         self.directory.mkdir()

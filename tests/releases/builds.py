@@ -1,4 +1,7 @@
-"""Builds earlier releases from this repository's history, once, into the user's cache."""
+"""Builds earlier releases from this repository's history, once, into the user's cache.
+
+    tests/python -m tests.releases.builds COMMIT...
+"""
 
 import os
 import re
@@ -10,8 +13,8 @@ from pathlib import Path
 
 from tests.chaos import sandbox
 
-# The commit of each release, oldest first, and its highest feature level.
-RELEASES = {"a486749": 7, "147c77e": 11, "40f7143": 12, "935f664": 13, "b8d919b5": 14, "97cc81f6": 15, "a2e943c1": 16}
+# The commit of the previous release, and its highest feature level.
+PREVIOUS, PREVIOUS_LEVEL = "a2e943c1", 16
 # What makes Cargo link the RocksDB of the user's cache.
 ROCKSDB_FILES = (".cargo", "deploy/rocksdb", "coordinator/rocks/build.rs")
 
@@ -57,3 +60,8 @@ def copy_dependencies(target: Path) -> None:
     for package in built.glob("*"):
         if not package.name.startswith("thalweg"):
             shutil.copytree(package, target / "debug/build" / package.name, symlinks=True)
+
+
+if __name__ == "__main__":
+    for commit in sys.argv[1:]:
+        print(build_release(commit))

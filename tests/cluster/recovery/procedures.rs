@@ -293,6 +293,9 @@ fn only_catalogs(page: &mut Section, nodes: &mut Nodes) {
     nodes.settings = vec!["allow.everyone.if.no.acl.found=true"];
     recover(nodes);
     nodes.until("a level without users", |nodes| nodes.json(&status)["level"] == 9);
+    let finalize = format!("cluster upgrade finalize --level 16 --coordinators {}", nodes.grpc[&1]);
+    nodes.until("the lock", |nodes| nodes.cli().run(&finalize).err.contains("restart brokers 1,2,3 without"));
+    assert_eq!(level(nodes), 9);
     nodes.settings.clear();
     ALL.into_iter().for_each(|id| nodes.kill(id));
     ALL.into_iter().for_each(|id| nodes.start(id));

@@ -72,6 +72,17 @@ impl Released {
         until_value("healthy partitions", unhealthy, |ran| ran.out.trim() == "[]");
     }
 
+    /// Does not wait for them.
+    pub fn start_first(&mut self, count: usize) {
+        self.nodes = array(&self.expected["nodes"])[..count].iter().map(|flags| self.spawn(flags)).collect();
+    }
+
+    /// The gRPC address of the first node.
+    pub fn coordinator(&self) -> &str {
+        let mut flags = array(&self.expected["nodes"][0]).iter();
+        flags.find_map(|flag| string(flag).strip_prefix("--coordinator-listen=")).expect("the archive names it")
+    }
+
     fn spawn(&self, flags: &Value) -> Child {
         let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("a log file");
         let mut command = tethered(binary().canonicalize().expect("the binary exists"));
@@ -108,7 +119,8 @@ impl Released {
     }
 
     pub fn level(&self) -> u64 {
-        self.json(&self.as_admin("cluster upgrade status"))["level"].as_u64().expect("a number")
+        let line = format!("cluster upgrade status --coordinators {}", self.coordinator());
+        self.json(&self.as_admin(&line))["level"].as_u64().expect("a number")
     }
 
     /// Adds the flags that a command needs for the gRPC port of this cluster.

@@ -4,13 +4,12 @@
 
 mod checks;
 mod cluster;
+mod migration;
 mod standby;
 
 use cluster::{Release, Released, array, string};
-use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest, TransactionalId};
+use thalweg_tests::Cli;
 use thalweg_tests::log::{PATIENT_SETTINGS, warnings_during_change};
-use thalweg_tests::node::free_addr;
-use thalweg_tests::{Cli, Conn, registry, until_value};
 
 const FIRST: Release = Release { commit: "a486749", level: 7 };
 const SECOND: Release = Release { commit: "147c77e", level: 11 };
@@ -179,7 +178,7 @@ fn three_killed_nodes_of_97cc81f6_open() {
     opens_whole(SIXTH, "three-nodes-killed");
 }
 
-/// Method: a rolling restart at the release's level, and then `finalize`.
+/// Method: a rolling restart after the migration, and then `finalize`.
 #[test]
 fn an_upgrade_from_97cc81f6_logs_no_warning() {
     let mut cluster = Released::unpack(SIXTH, "three-nodes-stopped");
@@ -261,42 +260,19 @@ fn old_timestamps_age_from_their_arrival_only_after_finalize() {
     assert_eq!(["before", "after"].map(is_old), [Some(true), Some(false)]);
 }
 
-/// Goal: the decisions of level 16 wait for `finalize`, so that the release can return.
 #[test]
-fn a_topic_of_97cc81f6_passes_its_leader_epochs_on_after_finalize() {
+fn a_topic_of_97cc81f6_passes_its_leader_epochs_on() {
     let mut cluster = Released::unpack(SIXTH, "one-node-stopped");
     cluster.start();
     let epoch = |topic: &str| {
         let described = cluster.json(&format!("topic describe {topic}"));
         described[0]["partitions"][0]["leader_epoch"].as_i64().expect("a number")
     };
-    let epochs_around_recreation = |topic: &str| {
-        let old = epoch(topic);
-        cluster.cli.ok(&format!("topic delete {topic} --yes"));
-        cluster.cli.ok(&format!("topic create {topic} -p 1"));
-        (old, epoch(topic))
-    };
-
-    assert!(matches!(epochs_around_recreation("trimmed"), (1.., 0)));
-    cluster.until_ok("cluster upgrade finalize");
-    let (old, new) = epochs_around_recreation("empty");
+    let old = epoch("empty");
+    cluster.cli.ok("topic delete empty --yes");
+    cluster.cli.ok("topic create empty -p 1");
+    let new = epoch("empty");
     assert!(old > 0 && new == old + 1, "{old}, {new}");
-}
-
-#[test]
-fn a_deny_for_a_group_waits_until_no_broker_of_97cc81f6_can_ignore_it() {
-    let mut cluster = Released::unpack(SIXTH, "one-node-stopped");
-    // With ACLs, a registry would need TLS.
-    cluster.expected.as_object_mut().unwrap().remove("link_source");
-    cluster.expected["nodes"][0].as_array_mut().unwrap().retain(|flag| !string(flag).starts_with("--schema-registry"));
-    cluster.flags.extend(["--set=authorizer.enable=true", "--set=super.users=User:ANONYMOUS"].map(str::to_owned));
-    cluster.start();
-    let add = "acl add --principal Group:guests --operation read --topic t";
-    cluster.until_ok(add);
-    assert!(cluster.cli.run(&format!("{add} --deny")).err.contains("thalweg cluster upgrade finalize"));
-
-    cluster.until_ok("cluster upgrade finalize");
-    cluster.until_ok(&format!("{add} --deny"));
 }
 
 /// Method: each node of an open cluster gets a further listener, with logins.
@@ -314,19 +290,6 @@ fn nodes_with_logins_and_no_identity_start_and_must_choose_before_finalize() {
     (0..3).for_each(|position| cluster.restart(position));
     cluster.until_ok("cluster upgrade finalize");
     assert!(cluster.level() >= 17);
-}
-
-#[test]
-fn a_limit_waits_until_no_node_of_97cc81f6_can_ignore_it() {
-    let mut cluster = Released::unpack(SIXTH, "three-nodes-stopped");
-    cluster.start();
-    let set = "limit set shop --prefix shop. --partitions 1";
-    cluster.until_ok("limit list");
-    assert!(cluster.cli.run(set).err.contains("thalweg cluster upgrade finalize"));
-
-    cluster.until_ok("cluster upgrade finalize");
-    cluster.until_ok(set);
-    assert!(cluster.cli.run("topic create shop.a -p 2").err.contains("limit 'shop'"));
 }
 
 #[test]
@@ -365,67 +328,11 @@ fn a_reset_of_a2e943c1_can_be_undone() {
     assert_eq!(cluster.json("group describe accounts")[0]["partitions"][0]["committed_offset"], 20);
 }
 
-#[test]
-fn transactions_are_refused_with_the_remedy_until_finalize() {
-    let mut cluster = Released::unpack(FIRST, "one-node-stopped");
-    cluster.start();
-    let mut conn = Conn::open(string(&cluster.expected["broker"]));
-    let request = FindCoordinatorRequest::default().with_key("id".into()).with_key_type(1);
-    for (version, code) in [(2, 53), (3, 35)] {
-        let response = conn.call(version, &request);
-        assert_eq!(response.error_code, code);
-        assert!(response.error_message.is_some_and(|message| message.contains("thalweg cluster upgrade finalize")));
-    }
-    cluster.until_ok("cluster upgrade finalize");
-    until_value("a response without an error", || conn.call(3, &request).error_message, Option::is_none);
-}
-
-#[test]
-fn new_producers_get_no_id_of_an_imported_log_below_level_12() {
-    for transactional_id in [None, Some(TransactionalId("id".into()))] {
-        let mut cluster = Released::unpack(FIRST, "one-node-stopped");
-        cluster.start();
-        cluster.until_ok("cluster upgrade finalize --level 11");
-        let mut conn = Conn::open(string(&cluster.expected["broker"]));
-        let request =
-            InitProducerIdRequest::default().with_transactional_id(transactional_id).with_transaction_timeout_ms(1000);
-        let response = until_value("a producer id", || conn.call(4, &request), |response| response.error_code == 0);
-        assert!(response.producer_id.0 >= 1 << 30, "{response:?}");
-    }
-}
-
-#[test]
-fn compaction_waits_for_finalize() {
-    let mut cluster = Released::unpack(FIRST, "one-node-stopped");
-    cluster.start();
-    let cli = &cluster.cli;
-    cli.ok("topic create keyed -p 1 -c cleanup.policy=compact");
-    cli.ok_with("topic produce keyed -k a", b"1\n2\n");
-    assert!(cli.run("topic compact keyed").err.contains("thalweg cluster upgrade finalize"));
-    assert!(cli.ok("topic why-kept keyed").out.contains("thalweg cluster upgrade finalize"));
-    assert_eq!(cli.ok("topic consume keyed -e").out, "1\n2\n");
-    cluster.until_ok("cluster upgrade finalize");
-    cluster.until_ok("topic compact keyed");
-    assert_eq!(cli.ok("topic consume keyed -e").out, "2\n");
-}
-
-#[test]
-fn the_schema_registry_is_empty_until_finalize() {
-    let (mut cluster, address) = (Released::unpack(FIRST, "one-node-stopped"), free_addr());
-    cluster.flags.push(format!("--schema-registry={address}"));
-    cluster.start();
-    assert_eq!(registry::until_served(&address, "GET /subjects", ""), (200, serde_json::json!([])));
-    let refusal = registry::call(&address, "POST /subjects/s/versions", "", &registry::record("R")).1;
-    assert!(string(&refusal["message"]).contains("thalweg cluster upgrade finalize"), "{refusal}");
-    cluster.until_ok("cluster upgrade finalize");
-    assert_eq!(registry::register(&address, "s", "R"), 1);
-}
-
-/// Checks the contents at the release's level, and again after new records, `finalize` and a kill of all nodes.
+/// Checks the contents at the level of the migration, and again after new records, `finalize` and a kill of all nodes.
 fn opens_whole(release: Release, archive: &str) {
     let mut cluster = Released::unpack(release, archive);
     cluster.start();
-    assert_eq!(cluster.level(), release.level);
+    assert_eq!(cluster.level(), u64::from(thalweg_proto::SERVING_LEVEL_MIN));
     cluster.check();
     cluster.drain_a_queue();
 
