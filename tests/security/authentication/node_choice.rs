@@ -161,6 +161,42 @@ fn a_lone_node_serves_its_metrics_only_to_its_machine() {
     }
 }
 
+/// Method: the other machine has a node of its own, on the same loopback port.
+#[test]
+fn a_remote_command_says_why_it_cannot_reach_a_lone_nodes_coordinator() {
+    let Some(mut lab) = thalweg_tests::netns::Lab::new(&["10.231.8"]) else { return };
+    lab.machine("node", &[(0, "10.231.8.1")]);
+    lab.machine("other", &[(0, "10.231.8.2")]);
+    let folder = tempfile::tempdir().unwrap();
+    let run = |line: &str| {
+        let ran = lab.on("other", binary()).env("HOME", folder.path()).args(line.split(' ')).output().unwrap();
+        (ran.status.success(), String::from_utf8(ran.stderr).unwrap())
+    };
+    let start = |machine: &str, listen: &str, broker: &str| {
+        let mut command = lab.on(machine, binary());
+        command
+            .args(["start", "--listen", listen, "--log-level", "error", "--data-dir"])
+            .arg(folder.path().join(machine));
+        let node = command.stdout(std::process::Stdio::null()).spawn().unwrap();
+        until("the node is ready", || run(&format!("topic list -b {broker}")).0);
+        node
+    };
+    let assert_explained = |cause: &str| {
+        for verb in ["coordinator list", "cluster backup -"] {
+            let (is_done, said) = run(&format!("{verb} -b 10.231.8.1:9092"));
+            assert!(!is_done && said.contains(cause) && said.contains("run the command on that machine"), "{said}");
+        }
+    };
+
+    let remote = start("node", "PLAINTEXT://0.0.0.0:9092,SASL_PLAINTEXT://0.0.0.0:9094", "10.231.8.1:9092");
+    assert_explained("Connection refused");
+    let local = start("other", "127.0.0.1:9092", "127.0.0.1:9092");
+    assert_explained("belongs to another cluster");
+    for mut node in [remote, local] {
+        node.kill().and_then(|()| node.wait()).unwrap();
+    }
+}
+
 /// Method: the second node is only a broker. The cluster is at the highest level, so a restart is checked too.
 #[test]
 fn several_nodes_need_a_choice_at_every_start() {

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::error::Error;
 use std::future::Future;
 use std::iter::successors;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -52,7 +53,10 @@ pub struct Coordinators {
 enum Source {
     Named,
     /// The brokers, asked at these addresses.
-    Brokers(String),
+    Brokers {
+        addresses: String,
+        cluster_id: Option<String>,
+    },
     /// The default address, because no broker answered at its own default. Holds that error message.
     Default(String),
 }
@@ -94,7 +98,8 @@ impl Connect {
             Ok(members) if members.is_empty() => "it reports no addresses".to_owned(),
             Ok(members) => {
                 let addresses = members.into_iter().map(|member| member.address).collect();
-                return Ok(Coordinators { addresses, source: Source::Brokers(brokers), tls, patience });
+                let source = Source::Brokers { addresses: brokers, cluster_id: metadata.cluster_id.clone() };
+                return Ok(Coordinators { addresses, source, tls, patience });
             }
             Err(ClientError::UnsupportedApi { .. }) => "its version is too old".to_owned(),
             Err(error) if error.code().is_some_and(is_denial) => {
@@ -243,7 +248,7 @@ impl Coordinators {
                 .map_err(|_| Failure::usage(format!("'{address}' is not host:port")))?;
             probes.push(async move {
                 let channel = thalweg_node_tls::channel(endpoint.connect_timeout(CONNECT_TIMEOUT), self.tls());
-                match probe(channel.clone()).await {
+                match probe(channel.clone(), self.cluster_id()).await {
                     Ok(()) => Ok((address.clone(), channel)),
                     Err(status) => Err((address.clone(), status)),
                 }
@@ -252,13 +257,28 @@ impl Coordinators {
         Ok(first_success(probes, HANDSHAKE_HEAD_START).await)
     }
 
-    fn nobody(&self, answers: &str) -> String {
+    fn cluster_id(&self) -> Option<&str> {
         match &self.source {
+            Source::Brokers { cluster_id, .. } => cluster_id.as_deref(),
+            Source::Named | Source::Default(_) => None,
+        }
+    }
+
+    fn nobody(&self, answers: &str) -> String {
+        let is_loopback = |address: &str| address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+        match &self.source {
+            Source::Brokers { addresses: broker, .. } if matches!(&self.addresses[..], [only] if is_loopback(only)) => {
+                format!(
+                    "no coordinator leader responds ({answers}); the coordinator of {broker} listens only on the loopback address \
+                 of its own machine, as a lone node with logins and without node identity always does: run the command on that \
+                 machine or in that container, as the node's user or root"
+                )
+            }
             Source::Named => format!(
                 "no coordinator leader responds ({answers}); name others with --coordinators, omit it to discover \
                  them through a broker (-b), or wait for an election"
             ),
-            Source::Brokers(brokers) => format!(
+            Source::Brokers { addresses: brokers, .. } => format!(
                 "no coordinator leader responds ({answers}); these are the addresses that the brokers at {brokers} name: \
                  check that they can be reached from this machine, name others with --coordinators, or wait for an election"
             ),
@@ -272,12 +292,17 @@ impl Coordinators {
 
 /// Checks that a coordinator answers, if only with a refusal. The kernel accepts connections for a frozen process, and a change
 /// that was sent there has an unknown outcome.
-async fn probe(channel: Channel) -> Result<(), Status> {
+///
+/// A loopback address that a remote broker names can lead to another cluster on this machine, which `cluster_id` rules out.
+async fn probe(channel: Channel, cluster_id: Option<&str>) -> Result<(), Status> {
     let mut client = AdminClient::new(channel);
     match tokio::time::timeout(PROBE_TIMEOUT, client.describe_coordinators(DescribeCoordinatorsRequest {})).await {
         Err(_) => Err(Status::deadline_exceeded(format!("no answer in {} s", PROBE_TIMEOUT.as_secs()))),
         // Only an error of the transport has a source.
         Ok(Err(status)) if status.source().is_some() => Err(status),
+        Ok(Ok(answer)) if cluster_id.is_some_and(|id| ![id, ""].contains(&answer.get_ref().cluster_id.as_str())) => {
+            Err(Status::failed_precondition("it belongs to another cluster"))
+        }
         Ok(_) => Ok(()),
     }
 }
