@@ -85,6 +85,34 @@ fn a_remount_and_a_bind_mount_of_the_same_directory_change_nothing() {
     assert_eq!(read_from(&mut node.conn(), "new", 0), ["b"]);
 }
 
+/// Method: the test's own table covers /etc/fstab, within its mount namespace.
+#[test]
+fn a_node_does_not_begin_on_the_bare_path_of_a_disk_that_is_not_mounted() {
+    let Some(root) = small_disk(1024) else { return };
+    let (point, table) = (root.join("a disk"), root.join("fstab"));
+    let (old, new) = (point.join("old"), point.join("new"));
+    fs::create_dir(&point).unwrap();
+    let mut earlier = node_with_record(&old, "a");
+    earlier.kill();
+    let entry = |point: &Path| format!("LABEL=x {} ext4 nofail\n", point.display().to_string().replace(' ', "\\040"));
+    fs::write(&table, format!("# {}{}{}", entry(&root.join("other")), entry(&point), entry(&root.join("data/logs"))))
+        .unwrap();
+    run("mount", &["--bind".as_ref(), &table, "/etc/fstab".as_ref()]);
+
+    for (data_dir, missing) in [(new.clone(), point.clone()), (root.join("data"), root.join("data/logs"))] {
+        let Err(refusal) = Node::try_start_in(&data_dir, &[]) else { panic!("{data_dir:?} is in use") };
+        assert!(refusal.contains(&format!("mount point {}, where nothing", missing.display())), "{refusal}");
+    }
+    assert!(!new.exists() && !root.join("data/logs").exists());
+    earlier.restart();
+    assert_eq!(read_from(&mut earlier.conn(), "t", 0), ["a"]);
+    earlier.kill();
+    node_with_record(&root.join("other"), "b");
+
+    run("mount", &["-t".as_ref(), "tmpfs".as_ref(), "none".as_ref(), &point]);
+    node_with_record(&new, "c");
+}
+
 fn node_with_record(data_dir: &Path, value: &str) -> Node {
     let node = Node::try_start_in(data_dir, &[]).unwrap();
     assert_eq!(create_topic(&mut node.conn(), "t", 1, &[]).error_code, 0);

@@ -2,6 +2,7 @@
 
 pub mod coordinator;
 pub mod kafka;
+pub(crate) mod mounts;
 pub mod privacy;
 pub mod reserve;
 pub(crate) mod watch;
@@ -23,6 +24,7 @@ pub struct DataDirLock {
 
 /// From now on, all operations below `path` act on the directory that is locked (REPLICATION G12).
 pub fn lock_data_dir(path: &Path) -> Result<DataDirLock> {
+    mounts::check(path, LOCK_FILE)?;
     create_dir_durable(path).with_context(|| format!("cannot make the data directory {}", path.display()))?;
     let pin = PinnedDir::open(path).with_context(|| format!("cannot open the data directory {}", path.display()))?;
     if !pin.is_stable() {
@@ -30,7 +32,7 @@ pub fn lock_data_dir(path: &Path) -> Result<DataDirLock> {
             "/proc is not mounted, so the node cannot protect a disk that is mounted over its directories while it runs"
         );
     }
-    let lock_path: PathBuf = path.join(".lock");
+    let lock_path: PathBuf = path.join(LOCK_FILE);
     let lock = fs::open_with(&lock_path, File::options().create(true).truncate(false).write(true))
         .with_context(|| format!("cannot write to the data directory {}", path.display()))?;
     match lock.try_lock() {
@@ -42,6 +44,8 @@ pub fn lock_data_dir(path: &Path) -> Result<DataDirLock> {
         Err(TryLockError::Error(error)) => Err(error).with_context(|| format!("cannot lock {}", lock_path.display())),
     }
 }
+
+const LOCK_FILE: &str = ".lock";
 
 #[cfg(test)]
 mod tests {

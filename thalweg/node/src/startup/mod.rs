@@ -37,7 +37,7 @@ use crate::node::clock_watch::ClockWatch;
 use crate::node::config::{NodeConfig, Role, log_dirs};
 use crate::node::data_dir::coordinator::CoordinatorDir;
 use crate::node::data_dir::watch::PathWatch;
-use crate::node::data_dir::{lock_data_dir, privacy, reserve};
+use crate::node::data_dir::{lock_data_dir, mounts, privacy, reserve};
 use crate::node::http::metrics::Exposition;
 use crate::node::http::schemas::{Port, Schemas};
 use crate::node::http::security::HttpSettings;
@@ -90,6 +90,9 @@ pub fn run(config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(&Nod
 fn run_boxed(config: NodeConfig, stop_with: StopWith, when_ready: Box<dyn FnOnce(&Node) + '_>) -> Result<()> {
     Budget::raise();
     let _lock = lock_data_dir(&config.data_dir)?;
+    if config.has_role(Role::Broker) {
+        log_dirs(&config).iter().try_for_each(|dir| mounts::check(dir, "meta.properties"))?;
+    }
     privacy::close_existing(&config.data_dir, &log_dirs(&config));
     let properties = config.parsed_properties()?;
     memory::log_budget(&properties);
