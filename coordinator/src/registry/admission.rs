@@ -50,21 +50,25 @@ impl AccessReports {
     }
 
     fn admit_among(&self, brokers: &[&BrokerRecord], has_acls: bool, new: BrokerAccess) -> Result<(), KafkaError> {
-        if brokers.is_empty() || new.has_authorizer.is_some() {
+        if brokers.is_empty() || new.has_authorizer == Some(false) {
             return Ok(());
         }
 
         let enforcing =
             brokers.iter().filter(|broker| self.access(broker).is_some_and(|access| access.has_authorizer()));
-        if let Some(broker) = enforcing.min_by_key(|broker| broker.fenced) {
+        if let Some(broker) = enforcing.min_by_key(|broker| broker.fenced).filter(|_| !new.has_authorizer()) {
             let status = if broker.fenced { " (it is offline, and counts until it is removed)" } else { "" };
             return Err(refusal(&format!(
                 "broker {} enforces ACLs{status}, and this broker would ignore them",
                 broker.id
             )));
         }
+        // An authorizer is no substitute for logins, because an ACL for `User:*` covers anonymous clients.
         if !new.requires_login && brokers.iter().all(|broker| self.requires_login(broker)) {
             return Err(refusal("all other brokers require a login, and this broker would serve anonymous clients"));
+        }
+        if new.has_authorizer() {
+            return Ok(());
         }
 
         let is_awaited =
@@ -189,8 +193,8 @@ mod tests {
         {
             let other = broker(protocol, stored, true);
             let explicit = BrokerAccess { has_authorizer: Some(false), ..OPEN };
-            let found = [OPEN, LOGIN, explicit].map(|new| code(reports.admit_among(&[&other], false, new)));
-            assert_eq!(found, [expected, 0, 0], "{protocol}, {stored:?}");
+            let found = [OPEN, ACLS, LOGIN, explicit].map(|new| code(reports.admit_among(&[&other], false, new)));
+            assert_eq!(found, [expected, expected, 0, 0], "{protocol}, {stored:?}");
         }
     }
 }
