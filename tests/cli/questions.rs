@@ -45,7 +45,10 @@ fn a_declined_command_says_what_would_go_and_changes_nothing() {
         ("topic add-partitions t --by 2", "These groups read it: g."),
         ("topic alter t --set retention.ms=7", "older than 7 ms"),
         ("topic alter t --set retention.bytes=1KiB", "the last 1.0 KiB"),
-        ("topic alter t --append cleanup.policy=compact", "last record of each key"),
+        (
+            "topic alter t --append cleanup.policy=compact",
+            "records without a key, and all but the last record of each key",
+        ),
         ("topic alter t --set retention.groups=f", "keeps for g."),
         ("cluster config set log.retention.ms=1h", "older than 1 h"),
         ("group delete g", "its offsets in t"),

@@ -177,9 +177,11 @@ impl Setting {
             retention_groups::KEY => {
                 format!("the expired records that it keeps for {}", edited_list(&self.before, &self.after, false))
             }
-            _ if !added.contains("delete") => "all but the last record of each key".to_owned(),
+            _ if !added.contains("delete") => {
+                "records without a key, and all but the last record of each key".to_owned()
+            }
             _ if !added.contains("compact") => "records beyond retention, even the last of a key".to_owned(),
-            _ => "all but the last record of each key, and records beyond retention".to_owned(),
+            _ => "records without a key, all but the last record of each key, and records beyond retention".to_owned(),
         };
         LossView { record_count, ..self.view(subject, topics, &lost) }
     }
