@@ -15,8 +15,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".thalweg.v1.ConsumerMemberRecord.member")
         .boxed(".thalweg.v1.ChangeConsumerGroup.classic")
         .boxed(".thalweg.v1.StreamsMemberChange.member")
-        .boxed(".thalweg.v1.ConsumerHeartbeats.streams")
-        .boxed(".thalweg.v1.ConsumerHeartbeatResults.streams")
         .boxed(".thalweg.v1.Command.kind.change_link")
         .boxed(".thalweg.v1.LinkChange.kind.update")
         .bytes(".")

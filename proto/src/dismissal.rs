@@ -1,6 +1,6 @@
 //! The refusals that a node acts on: it restarts, or joins again.
 //!
-//! Released coordinators give these refusals the same codes as others, so each is encoded as a phrase in the message. The phrases
+//! Coordinators of release 0.7.0 give these refusals the same codes as others, so each is encoded as a phrase in the message. The phrases
 //! must never change; the advice around them may. A role decodes them where the answer arrives.
 
 use std::fmt;

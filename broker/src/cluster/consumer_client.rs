@@ -31,7 +31,7 @@ impl ConsumerCalls {
             let coordinators = Arc::clone(&shared);
             Box::pin(async move {
                 let send = |channel, request| async move { consumers(channel).heartbeat(request).await };
-                let request = v1::ConsumerHeartbeats { members, ..Default::default() };
+                let request = v1::ConsumerHeartbeats { members };
                 Ok(call(&coordinators, Lane::Batches, request, send).await?.members)
             })
         };

@@ -61,10 +61,6 @@ impl<'a> Changed<'a> {
             Some(record::Kind::Config(config)) => Some(config),
             _ => None,
         });
-        Changed::by_configs(state, configs)
-    }
-
-    pub(super) fn by_configs(state: &'a State, configs: impl Iterator<Item = &'a ConfigRecord>) -> Changed<'a> {
         let mut values = BTreeMap::new();
         for config in configs {
             values.insert((config.resource, config.name.as_str(), config.key.as_str()), config.value.as_ref());

@@ -46,6 +46,8 @@ pub struct Partition {
     /// The leader won an unclean election, and has not reported the end of its recovery yet. Until then it is the only
     /// member of the ISR.
     pub recovering: bool,
+    /// The replica to which the leader is asked to hand over (REPLICATION H1).
+    pub successor: Option<NodeId>,
 }
 
 /// The inputs of an election that are not part of the partition's own state.
@@ -91,6 +93,7 @@ impl Partition {
             adding: Vec::new(),
             removing: Vec::new(),
             recovering: false,
+            successor: None,
         }
     }
 
@@ -328,6 +331,7 @@ impl Partition {
         }
     }
 
+    /// The record of a change. It has no successor, because `handover::name_successors` decides on one anew for each change.
     pub fn to_record(&self, topic_id: &[u8], partition: i32) -> PartitionRecord {
         PartitionRecord {
             topic_id: bytes::Bytes::copy_from_slice(topic_id),
@@ -360,6 +364,7 @@ impl Partition {
             adding: ids(&record.adding),
             removing: ids(&record.removing),
             recovering: record.recovering,
+            successor: record.successor.map(NodeId),
         }
     }
 }

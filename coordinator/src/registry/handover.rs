@@ -30,7 +30,7 @@ pub(super) fn request(
     successor: NodeId,
 ) -> Option<Record> {
     let stored = state.partition(topic, index)?;
-    if stored == partition && state.successor(topic, index) == Some(successor) {
+    if stored == partition && stored.successor == Some(successor) {
         return None;
     }
 
@@ -48,7 +48,7 @@ pub(super) fn name_successors(state: &State, context: &Context, records: &mut [R
     for record in records {
         let Some(Kind::Partition(record)) = &mut record.kind else { continue };
         let Ok(topic) = topic_id(&record.topic_id) else { continue };
-        let requested = state.successor(topic, record.partition);
+        let requested = state.partition(topic, record.partition).and_then(|stored| stored.successor);
         let may_need_successor = requested.is_some()
             || record.removing.contains(&record.leader)
             || slow::is_excluded(state, NodeId(record.leader));
@@ -78,7 +78,6 @@ pub(super) fn leader_after_move(partition: &Partition, rules: Rules<'_>) -> Opti
 pub(super) fn elect(
     state: &State,
     partition: &Partition,
-    requested: Option<NodeId>,
     candidates: &[NodeId],
     isr: Vec<NodeId>,
     rules: Rules<'_>,
@@ -91,8 +90,9 @@ pub(super) fn elect(
     if candidates.iter().any(|id| is_eligible(*id)) {
         next.set_isr(isr, rules.min_isr);
         next.settle(rules, Succession::Immediate);
-        next.leader =
-            preferred(state, &next, requested, rules).or_else(|| slow::successor(state, &next, rules)).or(next.leader);
+        next.leader = preferred(state, &next, partition.successor, rules)
+            .or_else(|| slow::successor(state, &next, rules))
+            .or(next.leader);
         next.count_changes_since(partition);
     }
     Partition { partition_epoch: PartitionEpoch(partition.partition_epoch.0.saturating_add(1)), ..next }

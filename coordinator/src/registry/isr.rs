@@ -154,7 +154,7 @@ fn hand_over(
     let eligible = |id| state.is_eligible(id);
     let rules = rules(state, context, topic, partition, &eligible);
     let (candidates, isr) = (Vec::from_iter(ids(wanted)), spared(partition.isr.clone(), None, rules));
-    handover::elect(state, partition, state.successor(topic, wanted.partition), &candidates, isr, rules)
+    handover::elect(state, partition, &candidates, isr, rules)
 }
 
 /// Decides on an ordinary proposal, which shrinks or expands the ISR or ends a recovery.

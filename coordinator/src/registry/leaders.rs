@@ -71,7 +71,8 @@ pub(crate) fn elect_leaders(state: &State, context: &Context, request: &ElectLea
 
 /// Whether an accepted preferred election still waits for its handover.
 pub(crate) fn is_pending(state: &State, elected: &ElectedPartition) -> bool {
-    state.topic(&elected.topic).is_some_and(|topic| state.successor(topic.id, elected.partition).is_some())
+    let partition = state.topic(&elected.topic).and_then(|topic| state.partition(topic.id, elected.partition));
+    partition.is_some_and(|partition| partition.successor.is_some())
 }
 
 /// The result of an accepted preferred election, after the wait for its handover.

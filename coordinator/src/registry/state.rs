@@ -275,7 +275,6 @@ impl State {
             Kind::Partition(partition) => {
                 let id = topic_id(&partition.topic_id)?;
                 self.partitions.insert(id, partition.partition, Partition::from_record(partition));
-                self.partitions.set_successor(id, partition.partition, partition.successor.map(NodeId));
             }
             Kind::AcceptedLoss(loss) => self.partitions.accept_loss(topic_id(&loss.topic_id)?, loss),
             Kind::Config(config) => self.replay_config(config)?,

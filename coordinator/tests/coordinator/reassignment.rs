@@ -108,7 +108,7 @@ impl World {
     }
 
     fn successor(&self) -> Option<i32> {
-        self.machine.state().successor(self.topic(), 0).map(|id| id.0)
+        self.partition().successor.map(|id| id.0)
     }
 
     /// The leader completes its handover, if it has been asked for one.

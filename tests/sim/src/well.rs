@@ -39,8 +39,7 @@ impl World {
         if registered.is_moving() {
             return fault(format!("it is still being moved: {registered:?}"));
         }
-        let part = self.parts.get(partition);
-        if let Some(successor) = self.coordinator.machine.state().successor(part.topic, part.index.0) {
+        if let Some(successor) = registered.successor {
             return fault(format!("it is still being handed over to broker {successor}"));
         }
         if self.checker.losses(partition).is_open() {

@@ -14,8 +14,6 @@ use crate::registry::persistent::{Map, Set, shrink, upsert};
 pub(super) struct PartitionTable {
     by_topic: Map<TopicId, Map<i32, Partition>>,
     accepted_losses: Map<TopicId, Map<i32, AcceptedLossRecord>>,
-    /// Part of each partition's record. [`Partition`] is a released type, and cannot gain the field.
-    successors: Map<(TopicId, i32), NodeId>,
     index: Index,
 }
 
@@ -50,11 +48,6 @@ impl State {
 
     pub fn partition(&self, topic: TopicId, index: i32) -> Option<&Partition> {
         self.partitions.by_topic.get(&topic)?.get(&index)
-    }
-
-    /// The replica to which the partition's leader is asked to hand over (REPLICATION H1).
-    pub fn successor(&self, topic: TopicId, index: i32) -> Option<NodeId> {
-        self.partitions.successors.get(&(topic, index)).copied()
     }
 
     /// The partitions with a replica on this broker, in the order of [`State::partitions`].
@@ -103,14 +96,6 @@ impl PartitionTable {
         });
     }
 
-    pub fn set_successor(&mut self, topic: TopicId, index: i32, successor: Option<NodeId>) {
-        if let Some(successor) = successor {
-            self.successors.insert_mut((topic, index), successor);
-        } else {
-            self.successors.remove_mut(&(topic, index));
-        }
-    }
-
     pub fn accept_loss(&mut self, topic: TopicId, loss: &AcceptedLossRecord) {
         upsert(&mut self.accepted_losses, &topic, |losses| losses.insert_mut(loss.partition, loss.clone()));
     }
@@ -133,7 +118,6 @@ impl PartitionTable {
         self.set_growing(topic, false);
         for (index, partition) in self.by_topic.get(&topic).into_iter().flatten() {
             self.index.update(topic, *index, partition, false);
-            self.successors.remove_mut(&(topic, *index));
         }
         self.by_topic.remove_mut(&topic);
         self.accepted_losses.remove_mut(&topic);
@@ -141,7 +125,7 @@ impl PartitionTable {
 
     pub fn records(&self) -> impl Iterator<Item = Kind> {
         let partitions = self.iter().map(|(topic, index, one)| {
-            let successor = self.successors.get(&(topic, index)).map(|id| id.0);
+            let successor = one.successor.map(|id| id.0);
             Kind::Partition(PartitionRecord { successor, ..one.to_record(&topic.0, index) })
         });
         partitions.chain(self.accepted_losses.values().flat_map(Map::values).cloned().map(Kind::AcceptedLoss))

@@ -341,9 +341,9 @@ impl Leader {
     /// Each leader that stops or has a successor completes its handover.
     pub(super) fn hand_over(&mut self) {
         let state = self.machine.state().clone();
-        for (topic, index, partition) in state.partitions() {
+        for (_, index, partition) in state.partitions() {
             let Some(leader) = partition.leader else { continue };
-            if state.successor(topic, index).is_some() || !state.is_eligible(leader) {
+            if partition.successor.is_some() || !state.is_eligible(leader) {
                 let others = partition.isr.iter().filter(|id| **id != leader).map(|id| id.0);
                 self.propose_isr(index, &Vec::from_iter(others));
             }

@@ -45,8 +45,8 @@ pub struct Shared {
     pub(crate) turns: super::turns::Turns,
     /// This node's `delete.topic.enable` is false. Set before the node serves.
     pub(crate) keeps_topics: AtomicBool,
-    /// Set by the process that hosts this coordinator. Wrapped because this type was released as unwind safe.
-    pub(crate) diagnostics: std::panic::AssertUnwindSafe<std::sync::OnceLock<Diagnostics>>,
+    /// Set by the process that hosts this coordinator.
+    pub(crate) diagnostics: std::sync::OnceLock<Diagnostics>,
 }
 
 type Diagnostics = Box<dyn Fn() -> futures_util::future::BoxFuture<'static, String> + Send + Sync>;

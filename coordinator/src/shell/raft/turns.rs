@@ -16,10 +16,6 @@ pub(crate) struct Turns {
     pub placement: Arc<Mutex<()>>,
 }
 
-// `Shared` and `MetricsSource` hold this type, and were released as unwind safe.
-impl std::panic::UnwindSafe for Turns {}
-impl std::panic::RefUnwindSafe for Turns {}
-
 impl Turns {
     /// Runs `change` with both turns. Once begun, it goes on even if the caller hangs up.
     pub async fn alone<T: Send + 'static, E: From<ProposeError> + Send + 'static>(

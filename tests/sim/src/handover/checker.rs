@@ -17,8 +17,8 @@ impl World {
             let Some((before, now)) = registered.zip(self.partition(partition).cloned()) else { continue };
             let Some(leader) = before.leader.filter(|leader| !is_failure_of(kind, *leader)) else { continue };
 
-            let (part, broker) = (self.parts.get(partition), (leader.0 - 1) as usize);
-            let is_requested = self.coordinator.machine.state().successor(part.topic, part.index.0).is_some();
+            let broker = (leader.0 - 1) as usize;
+            let is_requested = now.successor.is_some();
             if now.leader != before.leader {
                 self.check_successor(partition, &before, now.leader);
                 self.reach_step(Step::Elected, broker, partition);

@@ -113,7 +113,7 @@ pub fn move_that_removes_the_leader_names_a_successor() {
         ..Default::default()
     }));
 
-    assert_eq!(cluster.0.state().successor(cluster.topic_id(), 0), Some(NodeId(3)));
+    assert_eq!(cluster.partition().successor, Some(NodeId(3)));
 }
 
 pub fn generation_is_neither_repeated_nor_skipped() {

@@ -20,9 +20,7 @@ impl ConsumerGroups for Services {
         request: Request<ConsumerHeartbeats>,
     ) -> Result<Response<ConsumerHeartbeatResults>, Status> {
         match self.ask(Call::ConsumerHeartbeats(request.into_inner().members)).await? {
-            Reply::ConsumerHeartbeats(members) => {
-                Ok(Response::new(ConsumerHeartbeatResults { members, ..Default::default() }))
-            }
+            Reply::ConsumerHeartbeats(members) => Ok(Response::new(ConsumerHeartbeatResults { members })),
             _ => Err(mismatch("Heartbeat")),
         }
     }
