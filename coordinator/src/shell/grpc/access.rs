@@ -1,17 +1,14 @@
 //! Authorizes gRPC calls: the method before the request is read, and node ids in the handlers.
 
-use std::future::{Ready, ready};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use futures_util::future::Either;
 use thalweg_model::NodeId;
 use thalweg_node_tls::{Mode, NodeTls, REVOKED_KEY};
 use thalweg_proto::dismissal::{Dismissal, REVOKED_BY_REMOVAL};
 use thalweg_security::subject::{Role, Subject};
 use tonic::body::Body;
-use tonic::codegen::{Service, http};
+use tonic::codegen::http;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status};
 use tracing::info;
@@ -34,10 +31,6 @@ pub struct Caller {
     pub tls: Arc<NodeTls>,
     pub refusals: Arc<Refusals>,
 }
-
-/// Passes on only the calls that the permission table allows.
-#[derive(Clone)]
-pub struct Authorized<S>(pub S, pub Arc<Shared>);
 
 impl Caller {
     /// `None` for plain text, which reaches a handler only where authentication is off or optional.
@@ -104,31 +97,18 @@ impl Caller {
     }
 }
 
-impl<S: Service<http::Request<Body>, Response = http::Response<Body>>> Service<http::Request<Body>> for Authorized<S> {
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future = Either<S::Future, Ready<Result<S::Response, S::Error>>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.0.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let decision = match request.extensions().get::<Connection>().map(Connection::caller) {
-            Some(Some(caller)) => caller.authorize(request.uri().path(), &self.1).inspect_err(|status| {
-                if caller.is_routine(status) {
-                    caller.refusals.log_removed(caller.address, caller.principal().as_deref(), status.message());
-                } else {
-                    caller.audit_denial(status.message());
-                }
-            }),
-            Some(None) => Ok(()),
-            None => Err(Status::internal("the request has no connection")),
-        };
-        match decision {
-            Ok(()) => Either::Left(self.0.call(request)),
-            Err(status) => Either::Right(ready(Ok(status.into_http()))),
-        }
+/// Refuses a call that the permission table does not allow.
+pub(super) fn check(request: &http::Request<Body>, shared: &Shared) -> Result<(), Status> {
+    match request.extensions().get::<Connection>().map(Connection::caller) {
+        Some(Some(caller)) => caller.authorize(request.uri().path(), shared).inspect_err(|status| {
+            if caller.is_routine(status) {
+                caller.refusals.log_removed(caller.address, caller.principal().as_deref(), status.message());
+            } else {
+                caller.audit_denial(status.message());
+            }
+        }),
+        Some(None) => Ok(()),
+        None => Err(Status::internal("the request has no connection")),
     }
 }
 

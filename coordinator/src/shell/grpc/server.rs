@@ -36,10 +36,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use tracing::error;
 
-use super::access::Authorized;
+use super::guards::{Guarded, Guards};
 use super::port::Port;
-use super::private::Private;
-use super::same_cluster::SameCluster;
 use super::services::Services;
 use super::services::clocks::ClockService;
 use super::services::diagnoses::DiagnosisService;
@@ -57,8 +55,9 @@ pub async fn serve(
 ) {
     let limit = MESSAGE_BYTES_MAX;
     let (me, shared) = (Arc::clone(&peers.me), Arc::clone(&services.shared));
-    let (own, refusals) = (Arc::clone(&me), port.is_private.then(Arc::default));
-    let incoming = handshakes::incoming(port, tls, Arc::clone(&me));
+    let private_refusals = port.is_private.then(Default::default);
+    let guards = Arc::new(Guards { me: Arc::clone(&me), shared, private_refusals });
+    let incoming = handshakes::incoming(port, tls, me);
     let served = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -69,10 +68,7 @@ pub async fn serve(
         // Closes connections whose peer has vanished, and withdraws their waiting requests.
         .http2_keepalive_interval(Some(PING_INTERVAL))
         .http2_keepalive_timeout(Some(PING_INTERVAL))
-        .layer(tower::layer::layer_fn(move |inner| Authorized(inner, Arc::clone(&shared))))
-        .layer(tower::layer::layer_fn(move |inner| SameCluster { inner, me: Arc::clone(&me) }))
-        // Inside `SameCluster`, which must see the calls of a cluster that has lost this node.
-        .layer(tower::layer::layer_fn(move |inner| Private { inner, me: Arc::clone(&own), refusals: refusals.clone() }))
+        .layer(tower::layer::layer_fn(move |inner| Guarded { inner, guards: Arc::clone(&guards) }))
         .layer(tower::layer::layer_fn(Stamped))
         .add_service(RaftServer::new(peers).max_decoding_message_size(RAFT_BYTES_MAX))
         .add_service(RegistryServer::new(services.clone()).max_decoding_message_size(limit))
