@@ -18,7 +18,7 @@ pub mod token;
 pub use error::CoordinatorError;
 pub use metrics::CoordinatorMetrics;
 pub use settings::CoordinatorSettings;
-pub use shell::coordinator::{Coordinator, CoordinatorConfig, Host, Joined, MetricsSource};
+pub use shell::coordinator::{Coordinator, CoordinatorConfig, Joined, MetricsSource};
 pub use shell::membership::formation::CoordinatorPeer;
 pub use shell::raft::callers::Recall;
 pub use shell::raft::feed::FeedLimits;

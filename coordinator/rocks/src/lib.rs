@@ -33,28 +33,12 @@ pub struct RocksStore {
 }
 
 impl RocksStore {
-    /// Opens the directory, or makes it.
+    /// Opens the directory, or makes it. A sync mark outside `path` also reveals a directory that was removed or put back from an old
+    /// copy. The write buffers and the cache take about `memory_bytes` together.
     ///
     /// # Errors
     /// Another process has it open, it is damaged (`InvalidData`), or the disk failed; the message says which.
-    pub fn open(path: &Path) -> io::Result<RocksStore> {
-        RocksStore::open_with_mark(path, &path.join("synced"))
-    }
-
-    /// As [`RocksStore::open`], with the sync mark at `mark_path`. A mark outside `path` also reveals a directory that was
-    /// removed or put back from an old copy.
-    ///
-    /// # Errors
-    /// As [`RocksStore::open`].
-    pub fn open_with_mark(path: &Path, mark_path: &Path) -> io::Result<RocksStore> {
-        RocksStore::open_with_memory(path, mark_path, MEMORY_BYTES_DEFAULT)
-    }
-
-    /// As [`RocksStore::open_with_mark`], with write buffers and a cache of about `memory_bytes` together.
-    ///
-    /// # Errors
-    /// As [`RocksStore::open`].
-    pub fn open_with_memory(path: &Path, mark_path: &Path, memory_bytes: usize) -> io::Result<RocksStore> {
+    pub fn open(path: &Path, mark_path: &Path, memory_bytes: usize) -> io::Result<RocksStore> {
         let at = |cause: io::Error| io::Error::new(cause.kind(), format!("{}: {cause}", path.display()));
         // RocksDB syncs the files in its directory, but not the directory's own name. A coordinator that lost the
         // directory in a power cut would start empty, and could found a second cluster with others like it.
@@ -288,7 +272,6 @@ fn io_error(cause: &rocksdb::Error) -> io::Error {
 }
 
 const TABLE_FORMAT_VERSION: i32 = 7;
-const MEMORY_BYTES_DEFAULT: usize = 64 << 20;
 /// RocksDB starts a new `LOG` file at this size, and keeps the previous one.
 const INFO_LOG_BYTES_MAX: usize = 1 << 20;
 const DAMAGE_NOTE: &str = "damaged";

@@ -9,7 +9,7 @@ use thalweg_coordinator_rocks::RocksStore;
 #[test]
 fn small_write_buffers_are_flushed_early_and_the_log_of_that_rolls() {
     let dir = tempfile::tempdir().unwrap();
-    let store = RocksStore::open_with_memory(dir.path(), &dir.path().join("synced"), 1 << 20).unwrap();
+    let store = RocksStore::open(dir.path(), &dir.path().join("synced"), 1 << 20).unwrap();
     assert_eq!(store.memory_bytes(), Some(1 << 20));
     let has_rolled = || {
         let mut files = fs::read_dir(dir.path().join("db")).unwrap();

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, KvStore};
-use thalweg_coordinator_rocks::RocksStore;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::registry_client::RegistryClient;
 use thalweg_proto::v1::*;
@@ -37,7 +36,7 @@ async fn start(id: u64, dir: &Path) -> Node {
         settings: CoordinatorSettings { broker_lease_ms: 600_000, ..CoordinatorSettings::default() },
         ..CoordinatorConfig::default()
     };
-    let store: Arc<dyn KvStore> = Arc::new(RocksStore::open(&dir.join(id.to_string())).unwrap());
+    let store: Arc<dyn KvStore> = Arc::new(crate::open_store(&dir.join(id.to_string())).unwrap());
     let coordinator = runtime.spawn(Coordinator::start(config, store, Clock::real())).await.unwrap().unwrap();
     Node { coordinator, runtime }
 }

@@ -11,7 +11,7 @@ use thalweg_coordinator_rocks::{RocksStore, salvage};
 fn filled() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     for run in 0..3 {
-        let store = RocksStore::open(dir.path()).unwrap();
+        let store = crate::open_store(dir.path()).unwrap();
         (0..10).for_each(|number| put(&store, run * 10 + number));
         store.sync().unwrap();
     }
@@ -63,7 +63,7 @@ fn a_removed_shortened_or_flipped_file_is_refused_or_costs_nothing() {
             intact.iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
             variant.map_or_else(|| fs::remove_file(path), |bytes| fs::write(path, bytes)).unwrap();
             let before = files(dir.path());
-            match RocksStore::open(dir.path()) {
+            match crate::open_store(dir.path()) {
                 Ok(store) => assert!(is_complete(&store), "{name}, variant {number}"),
                 Err(cause) => {
                     assert_eq!(cause.kind(), ErrorKind::InvalidData, "{name}, variant {number}: {cause}");
@@ -77,12 +77,12 @@ fn a_removed_shortened_or_flipped_file_is_refused_or_costs_nothing() {
 #[test]
 fn damage_after_the_last_sync_is_a_torn_tail_even_with_intact_records_behind_it() {
     let dir = filled();
-    let store = RocksStore::open(dir.path()).unwrap();
+    let store = crate::open_store(dir.path()).unwrap();
     (30..40).for_each(|key| put(&store, key));
     drop(store);
     let (path, bytes) = wal(dir.path());
     fs::write(path, flipped(&bytes, bytes.len() / 2)).unwrap();
-    assert!(is_complete(&RocksStore::open(dir.path()).unwrap()));
+    assert!(is_complete(&crate::open_store(dir.path()).unwrap()));
 }
 
 #[test]
@@ -91,9 +91,9 @@ fn without_a_mark_only_an_incomplete_last_record_is_a_torn_tail() {
     fs::remove_file(dir.path().join("synced")).unwrap();
     let (path, bytes) = wal(dir.path());
     fs::write(&path, flipped(&bytes, bytes.len() / 2 + 20)).unwrap();
-    assert_eq!(RocksStore::open(dir.path()).err().map(|cause| cause.kind()), Some(ErrorKind::InvalidData));
+    assert_eq!(crate::open_store(dir.path()).err().map(|cause| cause.kind()), Some(ErrorKind::InvalidData));
     fs::write(&path, [&bytes[..], &bytes[..20]].concat()).unwrap();
-    assert!(is_complete(&RocksStore::open(dir.path()).unwrap()));
+    assert!(is_complete(&crate::open_store(dir.path()).unwrap()));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn salvage_refuses_a_shortened_manifest() {
 #[test]
 fn salvage_accepts_an_old_copy_of_the_whole_store() {
     let (old, new) = (filled(), filled());
-    drop(RocksStore::open(new.path()).unwrap());
+    drop(crate::open_store(new.path()).unwrap());
     assert!(is_complete(&salvage(old.path(), &new.path().join("synced")).unwrap()));
 }
 
@@ -124,21 +124,21 @@ fn salvage_accepts_an_old_copy_of_the_whole_store() {
 fn a_stale_mark_does_not_excuse_damage_in_a_later_log() {
     let dir = filled();
     let stale = fs::read(dir.path().join("synced")).unwrap();
-    let store = RocksStore::open(dir.path()).unwrap();
+    let store = crate::open_store(dir.path()).unwrap();
     (30..40).for_each(|key| put(&store, key));
     store.sync().unwrap();
     drop(store);
     fs::write(dir.path().join("synced"), stale).unwrap();
     let (path, bytes) = wal(dir.path());
     fs::write(path, flipped(&bytes, bytes.len() / 2 + 20)).unwrap();
-    assert_eq!(RocksStore::open(dir.path()).err().map(|cause| cause.kind()), Some(ErrorKind::InvalidData));
+    assert_eq!(crate::open_store(dir.path()).err().map(|cause| cause.kind()), Some(ErrorKind::InvalidData));
 }
 
 /// Method: open a store with a torn log, then put back that log and the mark from before the opening.
 #[test]
 fn a_second_power_cut_before_the_new_mark_is_no_damage() {
     let dir = filled();
-    let store = RocksStore::open(dir.path()).unwrap();
+    let store = crate::open_store(dir.path()).unwrap();
     (30..40).for_each(|key| put(&store, key));
     drop(store);
     let stale = fs::read(dir.path().join("synced")).unwrap();
@@ -146,6 +146,6 @@ fn a_second_power_cut_before_the_new_mark_is_no_damage() {
     for _ in 0..2 {
         fs::write(&path, flipped(&bytes, bytes.len() / 2 + 20)).unwrap();
         fs::write(dir.path().join("synced"), &stale).unwrap();
-        assert!(is_complete(&RocksStore::open(dir.path()).unwrap()));
+        assert!(is_complete(&crate::open_store(dir.path()).unwrap()));
     }
 }

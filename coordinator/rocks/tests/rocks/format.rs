@@ -3,7 +3,6 @@
 use std::fs;
 
 use thalweg_coordinator::store::{Batch, KvStore, Space};
-use thalweg_coordinator_rocks::RocksStore;
 
 /// Method: a table's footer starts with the checksum type, and ends with the format version and a magic number of 8 bytes.
 #[test]
@@ -13,9 +12,9 @@ fn the_tables_of_every_keyspace_have_the_released_format_and_checksum() {
     for space in Space::ALL {
         batch.put(space, [0], [0]);
     }
-    RocksStore::open(dir.path()).unwrap().write(batch).unwrap();
+    crate::open_store(dir.path()).unwrap().write(batch).unwrap();
     // Opening moves the write-ahead log into tables.
-    drop(RocksStore::open(dir.path()).unwrap());
+    drop(crate::open_store(dir.path()).unwrap());
 
     let files = fs::read_dir(dir.path().join("db")).unwrap().map(|file| file.unwrap().path());
     let tables = Vec::from_iter(files.filter(|path| path.extension().is_some_and(|ending| ending == "sst")));

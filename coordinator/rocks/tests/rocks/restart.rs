@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, KvStore};
-use thalweg_coordinator_rocks::RocksStore;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::group_client::GroupClient;
 use thalweg_proto::v1::registry_client::RegistryClient;
@@ -22,7 +21,7 @@ async fn start(dir: &Path) -> (Coordinator, Channel) {
         log_kept_entries: 10,
         ..CoordinatorConfig::default()
     };
-    let store: Arc<dyn KvStore> = Arc::new(RocksStore::open(dir).unwrap());
+    let store: Arc<dyn KvStore> = Arc::new(crate::open_store(dir).unwrap());
     let coordinator = Coordinator::start(config, store, Clock::real()).await.unwrap();
     let address = format!("http://{}", coordinator.local_addr());
     let channel = Channel::from_shared(address).unwrap().connect().await.unwrap();

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use thalweg_coordinator::store::{Batch, KvStore, ReopeningStore, Space, View, shortage_of};
-use thalweg_coordinator_rocks::RocksStore;
 
 #[test]
 fn a_lack_of_descriptors_loses_no_acknowledged_write() {
@@ -22,9 +21,9 @@ fn a_store_that_reopens_without_its_writes_fails_for_good() {
     let (empty, limit) = (dir.path().join("empty"), getrlimit(Resource::Nofile));
     let open = move || {
         setrlimit(Resource::Nofile, limit).unwrap();
-        Ok(Arc::new(RocksStore::open(&empty)?) as Arc<dyn KvStore>)
+        Ok(Arc::new(crate::open_store(&empty)?) as Arc<dyn KvStore>)
     };
-    let store = ReopeningStore::new(Arc::new(RocksStore::open(dir.path()).unwrap()), open, Default::default());
+    let store = ReopeningStore::new(Arc::new(crate::open_store(dir.path()).unwrap()), open, Default::default());
     setrlimit(Resource::Nofile, Rlimit { current: Some(3), ..limit }).unwrap();
     let written = (0..12).try_for_each(|key| {
         let mut batch = Batch::default();
@@ -46,7 +45,7 @@ fn writes_wait_for_descriptors_and_none_is_lost() {
         if counter.fetch_add(1, Ordering::Relaxed) == 2 {
             setrlimit(Resource::Nofile, limit).unwrap();
         }
-        Ok(Arc::new(RocksStore::open(&path)?) as Arc<dyn KvStore>)
+        Ok(Arc::new(crate::open_store(&path)?) as Arc<dyn KvStore>)
     };
     let store = ReopeningStore::new(open().unwrap(), open, Default::default());
     let unfinished = store.snapshots().create().unwrap();
@@ -60,7 +59,7 @@ fn writes_wait_for_descriptors_and_none_is_lost() {
     assert_eq!(open_count.load(Ordering::Relaxed), 3);
     store.snapshots().publish(unfinished).unwrap();
     drop(store);
-    let store = RocksStore::open(dir.path()).unwrap();
+    let store = crate::open_store(dir.path()).unwrap();
     assert!((0..12).all(|key| store.value(Space::Log, &[key]).unwrap() == Some(vec![key; 1 << 20])));
 
     let full = |action| std::io::Error::other(format!("IO error: While {action}: 4.log: No space left on device"));

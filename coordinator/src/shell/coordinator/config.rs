@@ -1,8 +1,10 @@
 //! The configuration of a coordinator node, and Raft's part of it.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 use openraft::SnapshotPolicy;
+use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::{BrokerAccess, Levels};
 
 use crate::error::CoordinatorError;
@@ -35,18 +37,11 @@ pub struct CoordinatorConfig {
     /// The levels of thalweg.version that this node reports as supported. With fewer than [`thalweg_proto::LEVELS`], it
     /// acts as an earlier version wherever nodes' levels matter.
     pub levels: Levels,
-}
-
-/// The values that a node was given when it joined.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Joined {
-    /// 22 characters.
-    pub cluster_id: String,
-}
-
-/// What the process that hosts a coordinator knows beyond [`CoordinatorConfig`].
-#[derive(Clone, Debug, Default)]
-pub struct Host {
+    pub timing: RaftTiming,
+    /// The node's identity, for its gRPC port and for calls to other coordinators.
+    pub tls: Option<Arc<NodeTls>>,
+    /// The leader spreads the votes over the racks.
+    pub rack: Option<String>,
     /// The coordinator fails instead of joining a cluster that refuses this broker.
     pub new_broker: Option<BrokerAccess>,
     /// `host:port` of any coordinator, which is asked when a known one is missing.
@@ -55,10 +50,18 @@ pub struct Host {
     pub candidates: Vec<IpAddr>,
     /// `delete.topic.enable` is false.
     pub keeps_topics: bool,
-    /// No cluster can call this node, so it need not listen for one before it founds its own.
-    pub is_isolated: bool,
+    /// A node that would found a cluster alone first listens for a while, and founds none if nodes of a cluster call it: it may be
+    /// their founder, on a new disk.
+    pub defers_founding: bool,
     /// The gRPC port is private, unless the metadata has other nodes.
     pub wants_private_port: bool,
+}
+
+/// The values that a node was given when it joined.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Joined {
+    /// 22 characters.
+    pub cluster_id: String,
 }
 
 impl Default for CoordinatorConfig {
@@ -74,14 +77,20 @@ impl Default for CoordinatorConfig {
             snapshot_every_entries: 20_000,
             log_kept_entries: 1_000,
             levels: Levels::ours(),
+            timing: RaftTiming::default(),
+            tls: None,
+            rack: None,
+            new_broker: None,
+            seed: None,
+            candidates: Vec::new(),
+            keeps_topics: false,
+            defers_founding: false,
+            wants_private_port: false,
         }
     }
 }
 
-pub(super) fn raft_config(
-    config: &CoordinatorConfig,
-    timing: RaftTiming,
-) -> Result<openraft::Config, CoordinatorError> {
+pub(super) fn raft_config(config: &CoordinatorConfig) -> Result<openraft::Config, CoordinatorError> {
     let wanted = openraft::Config {
         cluster_name: "thalweg".to_owned(),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_every_entries),
@@ -91,7 +100,7 @@ pub(super) fn raft_config(
         enable_leader_restore: Some(false),
         // A follower that was put back from an old copy gets its entries again; `VoteGuard` limits its vote meanwhile.
         allow_log_reversion: Some(true),
-        ..timers::raft_config(timing)
+        ..timers::raft_config(config.timing)
     };
     wanted.validate().map_err(|cause| CoordinatorError::Raft(cause.to_string()))
 }

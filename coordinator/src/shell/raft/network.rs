@@ -101,16 +101,8 @@ pub struct Peer {
 }
 
 impl Network {
-    pub fn new(me: Arc<Identity>) -> Network {
-        Network::with_timing(me, RaftTiming::default())
-    }
-
-    pub(crate) fn with_timing(me: Arc<Identity>, timing: RaftTiming) -> Network {
-        Network { me, timing, tls: None, shared: Arc::default() }
-    }
-
-    pub(crate) fn with_tls(self, tls: Option<Arc<NodeTls>>) -> Network {
-        Network { tls, ..self }
+    pub fn new(me: Arc<Identity>, timing: RaftTiming, tls: Option<Arc<NodeTls>>) -> Network {
+        Network { me, timing, tls, shared: Arc::default() }
     }
 
     /// Asks the node at `address` to identify itself.
@@ -586,7 +578,11 @@ mod tests {
 
     #[tokio::test]
     async fn channels_to_former_peers_are_bounded() {
-        let network = Network::new(Arc::new(Identity::claim(Arc::new(crate::store::MemStore::new()), 1).unwrap()));
+        let network = Network::new(
+            Arc::new(Identity::claim(Arc::new(crate::store::MemStore::new()), 1).unwrap()),
+            RaftTiming::default(),
+            None,
+        );
         for port in 1..=2 * CHANNELS_MAX {
             network.connection(&format!("127.0.0.1:{port}")).unwrap();
         }

@@ -116,7 +116,7 @@ impl CoordinatorDir {
 
 /// The store holds password hashes, so only the owner and the group keep access to its folder.
 fn open_private(path: &Path, mark: &Path, memory_bytes: usize) -> io::Result<RocksStore> {
-    let store = RocksStore::open_with_memory(path, mark, memory_bytes)?;
+    let store = RocksStore::open(path, mark, memory_bytes)?;
     super::privacy::close_all([path.to_owned()]);
     Ok(store)
 }

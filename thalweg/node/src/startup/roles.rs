@@ -8,9 +8,7 @@ use thalweg_broker::BrokerConfig;
 use thalweg_broker::config::key::Key;
 use thalweg_broker::config::{Properties, keys, security};
 use thalweg_coordinator::store::ReopeningStore;
-use thalweg_coordinator::{
-    Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Host, Joined, RaftTiming,
-};
+use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming};
 use thalweg_model::{NodeId, TopicId};
 use thalweg_proto::v1::BrokerAccess;
 use thalweg_world::Clock;
@@ -44,30 +42,27 @@ pub async fn start_coordinator(
     let (section, tls) = (&config.coordinator, config.tls.clone());
     let peers = section.parsed_peers()?;
     let has_broker = config.has_role(Role::Broker);
-    let rack = config.broker.rack.clone();
     let guess = section.advertised.is_none().then(|| reachable_at(section, &peers)).flatten();
-    let host = Host {
-        new_broker: new_broker(config, properties)?,
-        seed: config.join.join.clone(),
-        candidates: if guess.is_some() { candidates(section.listen) } else { Vec::new() },
-        keeps_topics: !properties.read(keys::DELETE_TOPIC_ENABLE),
-        is_isolated: config.from_kafka.is_isolated,
-        wants_private_port: node_choice::wants_private_port(config)?,
-    };
 
     let config = CoordinatorConfig {
         node_id: section.number(),
         listen: section.listen,
-        advertised: section.advertised.clone().or(guess),
+        advertised: section.advertised.clone().or(guess.clone()),
         peers,
         joined: config.joined.clone().map(|cluster_id| Joined { cluster_id }),
         settings: coordinator_settings(properties),
+        timing,
+        tls,
+        rack: config.broker.rack.clone(),
+        new_broker: new_broker(config, properties)?,
+        seed: config.join.join.clone(),
+        candidates: if guess.is_some() { candidates(section.listen) } else { Vec::new() },
+        keeps_topics: !properties.read(keys::DELETE_TOPIC_ENABLE),
+        defers_founding: !config.from_kafka.is_isolated,
+        wants_private_port: node_choice::wants_private_port(config)?,
         ..CoordinatorConfig::default()
     };
-    let coordinator = Coordinator::start_beside(host, config, timing, Arc::new(store), clock, tls).await?;
-    if let Some(rack) = rack {
-        coordinator.set_rack(rack);
-    }
+    let coordinator = Coordinator::start(config, Arc::new(store), clock).await?;
     if has_broker {
         coordinator.set_broker(None);
     }

@@ -29,7 +29,7 @@ fn a_new_coordinators_synced_writes_survive_the_first_cut_and_the_next() {
     on_a_disk(|root, disk| {
         let path = root.join("data/coordinator");
         for round in 0..6_u64 {
-            let store = RocksStore::open(&path).unwrap();
+            let store = RocksStore::open(&path, &path.join("synced"), 64 << 20).unwrap();
             for before in 0..round {
                 let found = store.value(Space::Meta, &before.to_be_bytes()).unwrap();
                 assert_eq!(found.as_deref(), Some(&b"promised"[..]), "round {round}: {before}");
