@@ -75,7 +75,7 @@ impl FromStr for Advertised {
 
 impl ListenerConfig {
     /// The address to advertise to a client at `peer` that connected to `local`.
-    pub fn told(&self, peer: IpAddr, local: SocketAddr) -> Advertised {
+    pub fn advertised_address(&self, peer: IpAddr, local: SocketAddr) -> Advertised {
         let rules = self.advertised_to.iter().map(|(network, advertised)| (Some(*network), advertised));
         let given = narrowest(rules, &[peer]).or(self.advertised.as_ref());
         given.cloned().unwrap_or_else(|| Advertised { host: local.ip().to_canonical().to_string(), port: local.port() })
@@ -139,8 +139,9 @@ mod tests {
             advertised_to: vec![("10.0.0.0/8".parse().unwrap(), "near.example:2".parse().unwrap())],
             ..bare.clone()
         };
-        let address_for =
-            |listener: &ListenerConfig, peer: &str| listener.told(peer.parse().unwrap(), local).to_string();
+        let address_for = |listener: &ListenerConfig, peer: &str| {
+            listener.advertised_address(peer.parse().unwrap(), local).to_string()
+        };
         assert_eq!(address_for(&bare, "10.9.9.9"), "10.0.0.2:9092");
         assert_eq!(address_for(&ruled, "10.9.9.9"), "near.example:2");
         assert_eq!(address_for(&ruled, "203.0.113.1"), "public.example:1");

@@ -13,10 +13,10 @@ use crate::machine::image::BrokerImage;
 
 impl ConnectionInfo {
     /// The broker's address for a client of this connection; `None` if the broker has no such listener.
-    pub fn told(&self, services: &Services, id: NodeId, broker: &BrokerImage) -> Option<Advertised> {
+    pub fn advertised_address(&self, services: &Services, id: NodeId, broker: &BrokerImage) -> Option<Advertised> {
         let ConnectionInfo { peer, local, listener } = self;
         if id == services.node_id() {
-            return Some(listener.told(peer.ip(), self.certified_local(services)));
+            return Some(listener.advertised_address(peer.ip(), self.certified_local(services)));
         }
 
         let arrival = Arrival { listener: &listener.name, from: &[peer.ip()], to: &[local.ip()] };
@@ -44,7 +44,7 @@ impl ConnectionInfo {
 impl RequestContext {
     /// Where clients of this request's listener reach a broker; `None` if it has no such listener.
     pub fn address_of(&self, services: &Services, id: NodeId, broker: &BrokerImage) -> Option<(String, u16)> {
-        let Advertised { host, port } = self.connection.told(services, id, broker)?;
+        let Advertised { host, port } = self.connection.advertised_address(services, id, broker)?;
         Some((host, port))
     }
 }

@@ -269,7 +269,7 @@ impl BrokerLifecycle {
             if changes.brokers {
                 // The ISRs depend on which brokers are alive.
                 let now = self.services.clock.mono();
-                self.services.workers().tell_all(move |writer| writer.tick(now));
+                self.services.workers().send_all(move |writer| writer.tick(now));
             }
         }
     }

@@ -68,13 +68,13 @@ pub async fn run(
             _ = log_starts.tick() => write_checkpoints(&services, &dirs).await,
             _ = producers.tick() => {
                 let clock = services.clock.clone();
-                services.workers().tell_all(move |writer| writer.log_mut().expire_producers(clock.mono()));
+                services.workers().send_all(move |writer| writer.log_mut().expire_producers(clock.mono()));
             }
             _ = in_sync.tick() => {
                 let now = services.clock.mono();
-                services.workers().tell_all(move |writer| writer.tick(now));
+                services.workers().send_all(move |writer| writer.tick(now));
                 if open_files::are_scarce() {
-                    services.workers().tell_all(|writer| writer.log_mut().close_sealed());
+                    services.workers().send_all(|writer| writer.log_mut().close_sealed());
                 }
                 let written_bytes = services.metrics.produced_bytes.get() + services.metrics.replicated_bytes.get();
                 if written_bytes - checkpointed_bytes >= CHECKPOINT_BYTES {
@@ -241,7 +241,7 @@ fn measure(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
         if dir.is_offline() {
             // This includes the partitions that have had no write since the failure.
             for partition in all.iter().filter(|partition| partition.dir == dir.path() && !partition.is_offline()) {
-                services.workers().tell(partition, PartitionWriter::fail);
+                services.workers().send(partition, PartitionWriter::fail);
             }
         }
     }

@@ -138,7 +138,7 @@ impl Workers {
         question: impl FnOnce(&mut PartitionWriter) -> T + Send + 'static,
     ) -> Result<T, Gone> {
         let (sender, receiver) = oneshot::channel();
-        self.tell(partition, move |writer| {
+        self.send(partition, move |writer| {
             // The caller may have stopped waiting.
             let _ = sender.send(question(writer));
         });
@@ -161,7 +161,7 @@ impl Workers {
     }
 
     /// As [`Workers::ask`], without waiting for it.
-    pub fn tell(&self, partition: &Arc<Partition>, order: impl FnOnce(&mut PartitionWriter) + Send + 'static) {
+    pub fn send(&self, partition: &Arc<Partition>, order: impl FnOnce(&mut PartitionWriter) + Send + 'static) {
         self.handles[partition.worker].mailbox.send(Message::Ask(partition.number, Box::new(order)));
     }
 
@@ -239,7 +239,7 @@ impl Workers {
     }
 
     /// Runs `order` for every writer, without waiting for it. `order` must not write to logs.
-    pub fn tell_all(&self, order: impl Fn(&mut PartitionWriter) + Send + Sync + Clone + 'static) {
+    pub fn send_all(&self, order: impl Fn(&mut PartitionWriter) + Send + Sync + Clone + 'static) {
         for handle in &self.handles {
             let order = order.clone();
             handle.mailbox.send(Message::WithWriters(Box::new(move |writers| {

@@ -198,8 +198,8 @@ impl PartitionWriter {
             self.log.advance_high_watermark(high_watermark);
             self.partition.publish_high_watermark(high_watermark);
             self.publish_leader();
-            self.partition.waiters.tell();
-            self.partition.followers.tell();
+            self.partition.waiters.signal();
+            self.partition.followers.signal();
         }
 
         for (ack, outcome) in self.by_counted.pass(self.replica.counted()) {
@@ -291,8 +291,8 @@ impl PartitionWriter {
         }
         self.advance();
         self.consider_isr(now);
-        self.partition.waiters.tell();
-        self.partition.followers.tell();
+        self.partition.waiters.signal();
+        self.partition.followers.signal();
     }
 
     /// Fails every waiting acknowledgement with `error`.
@@ -341,8 +341,8 @@ impl PartitionWriter {
     pub fn log_started(&mut self) {
         self.replica.log_started(self.partition.view().log_start_offset());
         self.partition.publish_high_watermark(self.replica.high_watermark());
-        self.partition.waiters.tell();
-        self.partition.followers.tell();
+        self.partition.waiters.signal();
+        self.partition.followers.signal();
     }
 
     /// Returns `false` if the disk failed. A shortage leaves the log start offset unchanged.
@@ -367,8 +367,8 @@ impl PartitionWriter {
         self.unfollow();
         self.publish_leader();
         self.fail_waiters(ErrorCode::KafkaStorageError);
-        self.partition.waiters.tell();
-        self.partition.followers.tell();
+        self.partition.waiters.signal();
+        self.partition.followers.signal();
     }
 
     /// Fails all queued and waiting appends with `error`, and returns the log.
@@ -381,8 +381,8 @@ impl PartitionWriter {
         self.fail_waiters(error);
         self.partition.publish_follower(None);
         self.partition.publish_leader(None, false, false);
-        self.partition.waiters.tell();
-        self.partition.followers.tell();
+        self.partition.waiters.signal();
+        self.partition.followers.signal();
         self.log
     }
 

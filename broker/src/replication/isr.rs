@@ -43,7 +43,7 @@ pub async fn run(broker: Arc<impl HasReplicaManager>, mut queue: ProposalQueue) 
 
             for (one, answer) in call.into_iter().zip(answers) {
                 let Outgoing { partition, proposal } = one;
-                manager.workers().tell(&partition, move |writer: &mut PartitionWriter| {
+                manager.workers().send(&partition, move |writer: &mut PartitionWriter| {
                     writer.proposal_answered(&proposal, answer);
                 });
             }

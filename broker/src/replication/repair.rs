@@ -126,7 +126,7 @@ impl ReplicaRepair {
             let is_better = bytes.is_some_and(|bytes| bytes > partition.view().size_bytes());
             if is_better {
                 let cause = Cause::NoSource(path.clone());
-                manager.workers().tell(&partition, |writer| writer.take_out_of_service(cause));
+                manager.workers().send(&partition, |writer| writer.take_out_of_service(cause));
             }
             !is_better
         });

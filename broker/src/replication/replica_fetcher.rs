@@ -288,7 +288,7 @@ impl ReplicaFetcher {
     /// Asks the writers for new positions of the partitions whose backoff has ended.
     fn wake(&mut self) {
         for partition in self.entries.awake(Instant::now()) {
-            self.manager.workers().tell(&partition, PartitionWriter::ask_again);
+            self.manager.workers().send(&partition, PartitionWriter::ask_again);
         }
     }
 

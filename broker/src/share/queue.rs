@@ -104,7 +104,7 @@ impl Queue {
             self.writes.push(Arc::clone(self));
         }
         if next(machine) < next_before {
-            self.waiters.tell();
+            self.waiters.signal();
         }
         Some(result)
     }
@@ -123,7 +123,7 @@ impl Queue {
         *guard = self.closed().is_none().then_some(machine);
         drop(guard);
         self.update(|_| ());
-        self.waiters.tell();
+        self.waiters.signal();
     }
 
     /// Drops the locks and all changes that are not durable. `FENCED_STATE_EPOCH` makes the next request load the queue again.
@@ -131,7 +131,7 @@ impl Queue {
         let mut guard = lock(&self.machine);
         (*guard, *lock(&self.delivering)) = (None, None);
         self.durable.send_modify(|durable| *durable = durable.and(Err(code)));
-        self.waiters.tell();
+        self.waiters.signal();
     }
 
     pub fn closed(&self) -> Option<ErrorCode> {

@@ -155,7 +155,7 @@ impl Queues {
             });
             if queue.partition.deliveries.is_paused() {
                 let clock = manager.clock.clone();
-                manager.workers().tell(&queue.partition, move |writer| writer.consider_handover(clock.mono(), false));
+                manager.workers().send(&queue.partition, move |writer| writer.consider_handover(clock.mono(), false));
             }
             let counts = counts.unwrap_or_default();
             in_flight += counts.in_flight;

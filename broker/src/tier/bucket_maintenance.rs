@@ -90,7 +90,7 @@ impl Maintenance<'_> {
         let Ownership { url, claimant, .. } = self.own;
         let owner = owner::claim(&self.cluster.bucket_at(url)?, claimant).await?;
         info!(owner, "this cluster has claimed the bucket");
-        let claim = v1::BucketClaim { owner, life: claimant.life, url: url.clone() };
+        let claim = v1::BucketClaim { owner, recovery_index: claimant.recovery_index, url: url.clone() };
         self.propose(claim, |mut client, claim| async move { client.claim_bucket(claim).await }).await
     }
 

@@ -209,17 +209,17 @@ impl Consumer {
         }
         self.positions.context.stats.rebalance_count += 1;
         self.on_topics_changed();
-        self.tell(Rebalance::Assigned(added));
+        self.notify_listener(Rebalance::Assigned(added));
     }
 
     fn give_up(&mut self, gone: BTreeSet<TopicPartition>, how: fn(BTreeSet<TopicPartition>) -> Rebalance) {
         if !gone.is_empty() {
             self.positions.remove(&gone);
-            self.tell(how(gone));
+            self.notify_listener(how(gone));
         }
     }
 
-    fn tell(&mut self, rebalance: Rebalance) {
+    fn notify_listener(&mut self, rebalance: Rebalance) {
         if let Some(listener) = &self.config.on_rebalance {
             (listener.0)(&rebalance);
         }

@@ -168,7 +168,7 @@ fn reset(kind: Kind, source: &State, recovery: &RecoveryRecord, now: Timestamp) 
             let is_unverified = head.is_unverified || !source.tiering.bucket.is_read_only;
             Some(Kind::BucketHead(BucketHead { is_unverified, ..head }))
         }
-        Kind::Bucket(bucket) => Some(Kind::Bucket(BucketRecord { owner: 0, life: recovery.index, ..bucket })),
+        Kind::Bucket(bucket) => Some(Kind::Bucket(BucketRecord { owner: 0, recovery_index: recovery.index, ..bucket })),
         // Topics may have been promoted since, and groups may have moved here.
         Kind::Link(link) => Some(Kind::Link(LinkRecord { is_paused: true, ..link })),
         Kind::LinkedTopic(_) | Kind::LinkedPartition(_) | Kind::LinkedGroup(_) | Kind::LinkedItem(_) => Some(kind),

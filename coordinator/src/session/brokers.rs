@@ -20,7 +20,7 @@ use thalweg_proto::v1::{
 
 use super::events::{Effect, Reply};
 use super::reach::ReachReport;
-use super::{Life, Purpose, Session, Ticket};
+use super::{BrokerRegistration, Purpose, Session, Ticket};
 use crate::registry::brokers::{is_same_storage, needs};
 use crate::registry::offline::has_any;
 use crate::registry::outcome::Outcome;
@@ -342,7 +342,7 @@ impl Session {
         state.partitions_on(id).any(|(topic, _, partition)| needs(state, &context, topic, partition, id))
     }
 
-    pub(super) fn connection_lost(&mut self, registered: Life) {
+    pub(super) fn connection_lost(&mut self, registered: BrokerRegistration) {
         if let Some(session) = self.brokers.0.get_mut(&registered.id) {
             session.hearing = Hearing::Lost;
         }
@@ -354,7 +354,7 @@ impl Session {
             session.hearing = Hearing::Probed;
             let stored = machine.state().broker(*id).filter(|stored| !stored.fenced);
             if let Some((stored, endpoint)) = stored.and_then(|stored| Some((stored, stored.endpoints.first()?))) {
-                out.push(Effect::Probe(Life { id: *id, epoch: stored.epoch }, endpoint.clone()));
+                out.push(Effect::Probe(BrokerRegistration { id: *id, epoch: stored.epoch }, endpoint.clone()));
             }
         }
     }
@@ -368,7 +368,7 @@ impl Session {
         &mut self,
         now: MonoTime,
         machine: &Machine,
-        suspect: Life,
+        suspect: BrokerRegistration,
         report: Option<Ticket>,
         out: &mut Vec<Effect>,
     ) {
@@ -409,11 +409,17 @@ impl Session {
             out.push(Effect::Reply(ticket, Reply::ReportUnreachable(answer)));
             return;
         }
-        let suspect = Life { id: NodeId(request.suspect_id), epoch: request.suspect_epoch };
+        let suspect = BrokerRegistration { id: NodeId(request.suspect_id), epoch: request.suspect_epoch };
         self.connection_refused(now, machine, suspect, Some(ticket), out);
     }
 
-    pub(super) fn answer_report(&self, machine: &Machine, suspect: Life, report: Ticket, out: &mut Vec<Effect>) {
+    pub(super) fn answer_report(
+        &self,
+        machine: &Machine,
+        suspect: BrokerRegistration,
+        report: Ticket,
+        out: &mut Vec<Effect>,
+    ) {
         let stored = machine.state().broker(suspect.id);
         let fenced = stored.is_none_or(|stored| stored.fenced || stored.epoch != suspect.epoch);
         let answer = ReportUnreachableResponse { error: Some(ok()), fenced };

@@ -5,7 +5,7 @@ use thalweg_proto::v1;
 use thalweg_proto::v1::Command;
 use thalweg_proto::v1::transaction_command::Action;
 
-use super::{Life, ProposalId, Ticket};
+use super::{BrokerRegistration, ProposalId, Ticket};
 use crate::registry::outcome::Outcome;
 
 /// An input of the leader's session.
@@ -16,9 +16,9 @@ pub enum Event {
     /// The caller has stopped waiting for the response. If it is a member, it stays in its group.
     Withdrawn(Ticket),
     /// The connection of this broker registration's last request has closed.
-    ConnectionLost(Life),
+    ConnectionLost(BrokerRegistration),
     /// The listener of this broker registration refuses connections.
-    ConnectionRefused(Life),
+    ConnectionRefused(BrokerRegistration),
     /// A proposed command was applied, and brokers know of it at `feed_index`.
     Settled { proposal: ProposalId, outcome: Outcome, feed_index: u64 },
     /// Time has passed.
@@ -159,7 +159,7 @@ impl Call {
 pub enum Effect {
     Reply(Ticket, Reply),
     /// Try to connect to the broker, and report [`Event::ConnectionRefused`] if it refuses.
-    Probe(Life, v1::Endpoint),
+    Probe(BrokerRegistration, v1::Endpoint),
     /// Replicate this command, and report its outcome as [`Event::Settled`].
     Propose(ProposalId, Command),
 }

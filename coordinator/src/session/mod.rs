@@ -63,7 +63,7 @@ pub struct ProposalId(pub u64);
 
 /// One registration of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Life {
+pub struct BrokerRegistration {
     pub id: NodeId,
     pub epoch: i64,
 }
@@ -80,7 +80,7 @@ enum Purpose {
     Fence(NodeId),
     /// The report is answered afterwards.
     Reported {
-        suspect: Life,
+        suspect: BrokerRegistration,
         report: Ticket,
     },
     /// A group waits for it: its barrier closes, or its assignment is stored.

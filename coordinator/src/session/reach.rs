@@ -17,7 +17,7 @@ use thalweg_proto::v1::{
 };
 
 use super::events::Effect;
-use super::{Life, Purpose, Session};
+use super::{BrokerRegistration, Purpose, Session};
 use crate::registry::brokers::rules;
 use crate::registry::election::Partition;
 use crate::registry::state::{State, id_bytes};
@@ -26,15 +26,16 @@ use crate::registry::{Machine, leaders, resources};
 /// The results of a broker's probes, as of its last heartbeat (B9).
 #[derive(Default)]
 pub(super) struct ReachReport {
-    reached: BTreeSet<Life>,
-    unreached: BTreeSet<Life>,
+    reached: BTreeSet<BrokerRegistration>,
+    unreached: BTreeSet<BrokerRegistration>,
 }
 
 impl ReachReport {
     /// Keeps only registered brokers, which bounds its size.
     pub fn new(state: &State, request: &BrokerHeartbeatRequest) -> ReachReport {
-        let current = |peers: &[IsrMember]| -> BTreeSet<Life> {
-            let registrations = peers.iter().map(|peer| Life { id: NodeId(peer.broker_id), epoch: peer.broker_epoch });
+        let current = |peers: &[IsrMember]| -> BTreeSet<BrokerRegistration> {
+            let registrations =
+                peers.iter().map(|peer| BrokerRegistration { id: NodeId(peer.broker_id), epoch: peer.broker_epoch });
             registrations
                 .filter(|registered| state.broker(registered.id).is_some_and(|stored| stored.epoch == registered.epoch))
                 .collect_tree()
@@ -68,7 +69,7 @@ impl Session {
     }
 
     /// Proposes the commands with which the leader itself would step down. Their epochs make a late or repeated one void.
-    fn step_down(&mut self, machine: &Machine, leader: Life, led: &[Hosted<'_>], out: &mut Vec<Effect>) {
+    fn step_down(&mut self, machine: &Machine, leader: BrokerRegistration, led: &[Hosted<'_>], out: &mut Vec<Effect>) {
         let (state, context) = (machine.state(), self.context(machine));
         let (broker_id, broker_epoch) = (leader.id.0, leader.epoch);
         let (mut partitions, mut replicas) = (Vec::new(), Vec::new());
@@ -162,7 +163,7 @@ impl Session {
     /// `None` if `follower` has no verdict on the present registration of `leader`.
     fn reaches(&self, state: &State, follower: NodeId, leader: NodeId) -> Option<bool> {
         let (report, registered) =
-            (self.brokers.reach(follower)?, Life { id: leader, epoch: state.broker(leader)?.epoch });
+            (self.brokers.reach(follower)?, BrokerRegistration { id: leader, epoch: state.broker(leader)?.epoch });
         if report.unreached.contains(&registered) {
             Some(false)
         } else {

@@ -38,7 +38,7 @@ use crate::registry::features::command;
 use crate::registry::stamps::Standing;
 use crate::registry::{Machine, configs, features};
 use crate::session::events::{Call, Effect, Event, Reply};
-use crate::session::{Life, ProposalId, Session, Ticket};
+use crate::session::{BrokerRegistration, ProposalId, Session, Ticket};
 use crate::settings::CoordinatorSettings;
 
 /// A call and the channel for its response.
@@ -323,7 +323,7 @@ impl LeaderRunner {
             blocking(|| Session::restore(self.settings.clone(), &self.shared.machine(), self.clock.mono()));
         let mut replies = OpenCalls::default();
         let mut proposed: FuturesUnordered<BoxFuture<'_, Proposed>> = FuturesUnordered::new();
-        let mut probes: FuturesUnordered<BoxFuture<'_, Option<Life>>> = FuturesUnordered::new();
+        let mut probes: FuturesUnordered<BoxFuture<'_, Option<BrokerRegistration>>> = FuturesUnordered::new();
         let mut calls: Vec<Asked> = Vec::new();
         let mut events = Vec::new();
         let mut reads = Vec::new();

@@ -33,9 +33,9 @@ pub async fn claim(bucket: &Bucket, claimant: &BucketOwner) -> Result<u64, Bucke
         None => (last_backed_up(bucket).await?, None),
     };
     while holder.as_ref() != Some(claimant) {
-        if let Some(holder) =
-            holder.filter(|holder| holder.cluster_id != claimant.cluster_id || holder.life > claimant.life)
-        {
+        if let Some(holder) = holder.filter(|holder| {
+            holder.cluster_id != claimant.cluster_id || holder.recovery_index > claimant.recovery_index
+        }) {
             return Err(refusal(&holder, claimant));
         }
         number =

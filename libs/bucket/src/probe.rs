@@ -49,7 +49,7 @@ fn check_owner(found: Option<(u64, BucketOwner)>, cluster: &BucketOwner, purpose
             )));
         }
         (Some(_), Purpose::Read) | (None, Purpose::Claim) => true,
-        (Some((_, holder)), _) if holder.life > cluster.life => {
+        (Some((_, holder)), _) if holder.recovery_index > cluster.recovery_index => {
             let message = "a restored copy of this cluster has taken over the bucket; use another prefix";
             return Err(BucketError::NotOwner(message.to_owned()));
         }
@@ -101,8 +101,8 @@ mod tests {
     use super::Purpose::{Claim, Continue, Read};
     use super::*;
 
-    fn cluster(id: &str, life: u64) -> BucketOwner {
-        BucketOwner { cluster_id: id.to_owned(), life }
+    fn cluster(id: &str, recovery_index: u64) -> BucketOwner {
+        BucketOwner { cluster_id: id.to_owned(), recovery_index }
     }
 
     #[tokio::test]
@@ -146,7 +146,7 @@ mod tests {
             (Some((3, "a", 9)), Continue(2), Some("restored copy")),
             (Some((3, "a", 9)), Read, None),
         ] {
-            let holder = found.map(|(number, id, life)| (number, cluster(id, life)));
+            let holder = found.map(|(number, id, recovery_index)| (number, cluster(id, recovery_index)));
             let error = check_owner(holder, &cluster("a", 5), purpose).err().map(|error| error.to_string());
             assert_eq!(error.is_some(), refusal.is_some(), "{found:?} {purpose:?}: {error:?}");
             assert!(error.unwrap_or_default().contains(refusal.unwrap_or_default()), "{found:?} {purpose:?}");

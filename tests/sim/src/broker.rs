@@ -223,7 +223,7 @@ impl World {
         // Gone before anything is appended (B1).
         this.disk.clean = None;
         this.process = Some(process);
-        self.tell(|world| {
+        self.trace(|world| {
             let ends: Vec<i64> = world.brokers[broker].disk.logs.iter().map(|log| log.end().0).collect();
             format!("broker {}: starts, its logs end at {ends:?}", broker + 1)
         });
@@ -260,7 +260,7 @@ impl World {
             Timer::FetchTimeout { partition, id } => self.fetch_unanswered(broker, partition, id),
             Timer::FetchWait { partition, follower, id } => self.fetch_waited(broker, partition, follower, id),
             Timer::Exit => {
-                self.tell(|_| format!("broker {}: ends, its disk has failed", broker + 1));
+                self.trace(|_| format!("broker {}: ends, its disk has failed", broker + 1));
                 let are_evicted = self.rng.chance(300);
                 self.brokers[broker].exit(are_evicted);
                 self.start_later(broker);
@@ -480,7 +480,7 @@ impl World {
 
     /// Ends cleanly: logs synced, then the mark.
     fn stop(&mut self, broker: usize) {
-        self.tell(|_| format!("broker {}: stops cleanly", broker + 1));
+        self.trace(|_| format!("broker {}: stops cleanly", broker + 1));
         self.write_checkpoints(broker);
         let this = &mut self.brokers[broker];
         for log in &mut this.disk.logs {

@@ -127,7 +127,7 @@ impl Model<'_> {
         };
         let offset = log.end();
         log.batches.push(Batch { offset, epoch: self.partition.leader_epoch, content, delete_horizon: None });
-        self.tell(self.leader, format_args!("appends {content:?} at {offset}"));
+        self.trace(self.leader, format_args!("appends {content:?} at {offset}"));
     }
 
     fn commit(&mut self) {
@@ -148,7 +148,7 @@ impl Model<'_> {
         if self.brokers[id].matched_epoch != Some(epoch)
             && let Some(to) = self.divergence(id)
         {
-            self.tell(id, format_args!("truncates to {to}"));
+            self.trace(id, format_args!("truncates to {to}"));
             self.brokers[id].truncate(to);
             return Ok(());
         }
@@ -166,9 +166,9 @@ impl Model<'_> {
         let end = follower.log.end();
         follower.high_watermark = leader.high_watermark.min(end);
         follower.was_in_sync |= local.is_eligible;
-        self.tell(id, format_args!("has copied up to {end}"));
+        self.trace(id, format_args!("has copied up to {end}"));
         if !local.is_eligible && end >= self.committed.end().max(self.epoch_start_offset) {
-            self.tell(id, format_args!("joins the ISR"));
+            self.trace(id, format_args!("joins the ISR"));
             self.partition.isr.push(node(id));
             self.partition.isr.sort();
             self.check(id)?;
@@ -203,7 +203,7 @@ impl Model<'_> {
     }
 
     fn copy_again(&mut self, id: usize, action: CopyAction) -> Result<(), Violation> {
-        self.tell(id, format_args!("copies the log again: {action:?}"));
+        self.trace(id, format_args!("copies the log again: {action:?}"));
         if self.is_in_sync(id) || (self.is_orderly && self.brokers[id].was_in_sync) {
             return Err(Violation {
                 invariant: 23,
@@ -251,7 +251,7 @@ impl Model<'_> {
         } else {
             broker.log.cleaned_offset = to;
         }
-        self.tell(id, format_args!("cleans {from}..{to}; removed below {removed_below:?}"));
+        self.trace(id, format_args!("cleans {from}..{to}; removed below {removed_below:?}"));
         self.check(id)
     }
 
@@ -292,7 +292,7 @@ impl Model<'_> {
         self.partition.isr.contains(&node(id))
     }
 
-    fn tell(&mut self, id: usize, event: fmt::Arguments<'_>) {
+    fn trace(&mut self, id: usize, event: fmt::Arguments<'_>) {
         if let Some(story) = &mut self.story {
             story.push(format!("compaction, step {}: broker {id} {event}", self.now.0));
         }

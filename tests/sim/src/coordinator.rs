@@ -245,7 +245,7 @@ impl World {
         };
         if self.brokers.iter().all(knows) {
             self.phase = Phase::Faults { until: self.now + self.plan.fault_time };
-            self.tell(|_| "the topic is there; faults begin".to_owned());
+            self.trace(|_| "the topic is there; faults begin".to_owned());
             self.after(self.plan.fault_pause, Event::Fault);
             self.start_clients();
             self.start_members();
@@ -327,13 +327,13 @@ impl World {
         let is_cut = self.links.is_cut(Node(broker + 1), Node::COORDINATOR);
         if let Some(BrokerEpoch(epoch)) = epoch.filter(|_| !is_cut) {
             let delay = self.rng.between(self.plan.network.delay_min, self.plan.network.delay_max);
-            let registered = session::Life { id: NodeId(broker as i32 + 1), epoch };
+            let registered = session::BrokerRegistration { id: NodeId(broker as i32 + 1), epoch };
             self.after(delay, Event::ConnectionLost { registered });
         }
     }
 
     /// The probe is refused if the broker's process is not running. On a cut link it gets no answer either way.
-    pub fn probe(&mut self, registered: session::Life) {
+    pub fn probe(&mut self, registered: session::BrokerRegistration) {
         let broker = (registered.id.0 - 1) as usize;
         let is_reached = self.links.connects(Node::COORDINATOR, Node(broker + 1)) && !self.brokers[broker].is_lost;
         if is_reached && !self.brokers[broker].is_up() {
@@ -444,14 +444,14 @@ impl World {
         if let (Some(Kind::RegisterBroker(command)), Outcome::Registered(answer)) = (&command.kind, outcome)
             && let (Some(request), Ok(id @ 1..)) = (&command.request, usize::try_from(answer.broker_id))
         {
-            self.tell(|_| format!("coordinator: broker {id} is registered, epoch {}", answer.broker_epoch));
+            self.trace(|_| format!("coordinator: broker {id} is registered, epoch {}", answer.broker_epoch));
             self.check_registered(id - 1, request);
         }
         if let Some(Kind::FenceBroker(fence)) = &command.kind {
-            self.tell(|_| format!("coordinator: broker {} is fenced", fence.broker_id));
+            self.trace(|_| format!("coordinator: broker {} is fenced", fence.broker_id));
         }
         if let Some(Kind::UnfenceBroker(unfence)) = &command.kind {
-            self.tell(|_| format!("coordinator: broker {} is unfenced", unfence.broker_id));
+            self.trace(|_| format!("coordinator: broker {} is unfenced", unfence.broker_id));
             self.broker_unfenced();
         }
         self.check_registrations();

@@ -23,7 +23,7 @@ impl World {
             let answers = thalweg_model::mutant!("read-index");
             let registries = answers.then(|| self.coordinator.machine.clone());
             self.coordinator.deposed = Some(Deposed { until, registries });
-            self.tell(|world| format!("the old leader keeps running for {} ms", (until - world.now) / MS));
+            self.trace(|world| format!("the old leader keeps running for {} ms", (until - world.now) / MS));
         }
     }
 

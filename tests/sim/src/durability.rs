@@ -50,7 +50,7 @@ impl World {
             self.ask_coordinator(Kind::AlterConfigs(v1::AlterConfigs { resources: vec![topic], ..Default::default() }));
         if is_asked {
             self.checker.durability = self.promised_durability();
-            self.tell(|_| format!("FAULT durability is to be {wanted}"));
+            self.trace(|_| format!("FAULT durability is to be {wanted}"));
         }
         is_asked
     }

@@ -166,14 +166,14 @@ impl World {
             FollowerAction::TruncateTo(to) => {
                 log.truncate_to(to);
                 hosted.replica.truncated(ends(log));
-                self.tell(|_| {
+                self.trace(|_| {
                     format!("broker {}: partition {partition}: cuts its log from {before} to {to}", broker + 1)
                 });
             }
             FollowerAction::StartAt(start) => {
                 log.start_at(start);
                 hosted.replica.truncated(ends(log));
-                self.tell(|_| format!("broker {}: partition {partition}: begins anew at {start}", broker + 1));
+                self.trace(|_| format!("broker {}: partition {partition}: begins anew at {start}", broker + 1));
             }
             FollowerAction::Wait(_) => pause = self.rng.between(20, 150) * MS,
         }

@@ -120,7 +120,7 @@ impl World {
             Change::Idle => {}
         }
         let line = format!("broker {}: partition {partition}: {change:?} with {registration:?}", broker + 1);
-        self.tell(|_| line);
+        self.trace(|_| line);
         if let Change::Leads { epoch, .. } = change {
             self.note_takeover(broker, partition, epoch);
         }
@@ -187,7 +187,7 @@ impl World {
         }
         if this.disk.logs[partition].is_made {
             this.disk.logs[partition].remove();
-            self.tell(|_| format!("broker {}: gives up its replica of partition {partition}", broker + 1));
+            self.trace(|_| format!("broker {}: gives up its replica of partition {partition}", broker + 1));
         }
     }
 
@@ -295,7 +295,7 @@ impl World {
         hosted.asked = Some(proposal.clone());
         let process_run = process.process_run;
         let request = alter_isr(this.id.0, part, &proposal);
-        self.tell(|_| format!("broker {}: partition {partition}: proposes {:?}", broker + 1, proposal.isr));
+        self.trace(|_| format!("broker {}: partition {partition}: proposes {:?}", broker + 1, proposal.isr));
         self.proposed(partition, &proposal);
         let body = Body::AlterIsr { process_run, partition, asked: proposal, request };
         self.send(Node(broker + 1), Node::COORDINATOR, body);
@@ -361,7 +361,7 @@ impl World {
             process.hosted.iter_mut().flatten().for_each(|hosted| hosted.replica.failed());
             process.has_failed = true;
             self.brokers[broker].write_back_failed();
-            self.tell(|_| format!("broker {}: a sync has failed", broker + 1));
+            self.trace(|_| format!("broker {}: a sync has failed", broker + 1));
             for partition in 0..self.parts.count() {
                 self.end_leading(broker, partition, ErrorCode::KafkaStorageError);
             }

@@ -109,7 +109,7 @@ impl World {
         let election = v1::elect_leaders_request::Election::Unclean.into();
         let request = v1::ElectLeadersRequest { election, topics, ..v1::ElectLeadersRequest::default() };
         if self.ask_coordinator(Kind::ElectLeaders(request)) {
-            self.tell(|_| format!("an operator lets anybody lead partition {partition}"));
+            self.trace(|_| format!("an operator lets anybody lead partition {partition}"));
         }
     }
 
@@ -149,7 +149,7 @@ impl World {
         if let Err(what) = self.checker.begin_anew(partition, log, high_watermark, losses.is_recovered) {
             self.checker.fail(4, format!("partition {partition}, broker {}: {what}", broker + 1));
         }
-        self.tell(|world| {
+        self.trace(|world| {
             let end = world.checker.committed(partition);
             format!("partition {partition}: what is committed is known again, up to {end}")
         });

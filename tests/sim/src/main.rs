@@ -56,7 +56,7 @@ fn main() -> Result<ExitCode> {
     let begin = || mutation::choose(chosen);
     begin();
     if let Some(seed) = arguments.replay {
-        let (story, result) = run::tell_selected(seed, arguments.only);
+        let (story, result) = run::trace_selected(seed, arguments.only);
         let skipped = arguments.tail.map_or(0, |tail| story.len().saturating_sub(tail));
         for line in story.iter().skip(skipped) {
             println!("{line}");

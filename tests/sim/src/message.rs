@@ -157,11 +157,11 @@ pub enum Event {
     Elected,
     /// The coordinators see that their connection to a broker's process has ended.
     ConnectionLost {
-        registered: session::Life,
+        registered: session::BrokerRegistration,
     },
     /// The coordinators knock at a broker's listener.
     Probe {
-        registered: session::Life,
+        registered: session::BrokerRegistration,
     },
     /// Feed items reach a broker.
     Feed {

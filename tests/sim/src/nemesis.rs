@@ -140,11 +140,11 @@ impl World {
             Fault::Pause => {
                 let duration = self.rng.between(50, 3_000) * MS;
                 self.brokers[broker].paused_until = self.now + duration;
-                self.tell(|_| format!("FAULT broker {} stands still for {} ms", broker + 1, duration / MS));
+                self.trace(|_| format!("FAULT broker {} stands still for {} ms", broker + 1, duration / MS));
                 self.brokers[broker].is_up()
             }
             Fault::CleanStop => {
-                self.tell(|_| format!("FAULT broker {} is told to stop", broker + 1));
+                self.trace(|_| format!("FAULT broker {} is told to stop", broker + 1));
                 self.begin_stop(broker);
                 self.brokers[broker].is_up()
             }
@@ -164,7 +164,7 @@ impl World {
             }
             Fault::Failover => {
                 let downtime = self.rng.between(5, 2_500) * MS;
-                self.tell(|_| format!("FAULT the coordinators have no leader for {} ms", downtime / MS));
+                self.trace(|_| format!("FAULT the coordinators have no leader for {} ms", downtime / MS));
                 let was_led = self.coordinator.is_led();
                 self.end_leadership(downtime);
                 was_led
@@ -174,7 +174,7 @@ impl World {
                 // or not.
                 let is_allowed = self.brokers[broker].is_up() && self.checker.may_damage(broker);
                 if is_allowed {
-                    self.tell(|_| format!("FAULT the next sync of broker {} fails", broker + 1));
+                    self.trace(|_| format!("FAULT the next sync of broker {} fails", broker + 1));
                     self.checker.damage(broker);
                     self.brokers[broker].disk.is_failing = true;
                 }
@@ -183,14 +183,14 @@ impl World {
             Fault::SlowDisk => {
                 self.brokers[broker].disk.slowness = self.rng.between(20, 2_000) * MS;
                 let duration = self.rng.between(100, 4_000) * MS;
-                self.tell(|_| format!("FAULT the disk of broker {} is slow for {} ms", broker + 1, duration / MS));
+                self.trace(|_| format!("FAULT the disk of broker {} is slow for {} ms", broker + 1, duration / MS));
                 self.after(duration, Event::Remedy(Remedy::QuickDisk(broker)));
                 true
             }
             Fault::WallClock => {
                 let day_ms = 86_400_000;
                 self.coordinator.wall_ms += self.rng.between(0, 2 * day_ms) as i64 - day_ms as i64;
-                self.tell(|_| "FAULT the coordinators' wall clock jumps".to_owned());
+                self.trace(|_| "FAULT the coordinators' wall clock jumps".to_owned());
                 true
             }
             Fault::DeleteRecords => self.delete_some_records(broker),
@@ -202,7 +202,7 @@ impl World {
             Fault::MinIsr => self.set_min_isr(),
             Fault::DiskFull => {
                 let duration = self.rng.between(100, 6_000) * MS;
-                self.tell(|_| format!("FAULT the disk of broker {} is full for {} ms", broker + 1, duration / MS));
+                self.trace(|_| format!("FAULT the disk of broker {} is full for {} ms", broker + 1, duration / MS));
                 self.brokers[broker].disk.full_until = self.now + duration;
                 true
             }
@@ -217,7 +217,7 @@ impl World {
             Remedy::Mend(pairs) => {
                 // Healing has mended everything already.
                 if matches!(self.phase, Phase::Faults { .. }) {
-                    self.tell(|_| format!("links work again: {pairs:?}"));
+                    self.trace(|_| format!("links work again: {pairs:?}"));
                     for (from, to) in pairs {
                         self.links.mend(from, to);
                     }
@@ -236,7 +236,7 @@ impl World {
 
     /// Leaves those of the liveness phase.
     pub fn end_faults(&mut self) {
-        self.tell(|_| "faults end".to_owned());
+        self.trace(|_| "faults end".to_owned());
         self.links.mend_all();
         self.coordinator.deposed = None;
         for broker in 0..self.brokers.len() {
@@ -269,7 +269,7 @@ impl World {
 
     fn kill(&mut self, broker: usize) -> bool {
         let Some(process) = self.brokers[broker].process.take() else { return false };
-        self.tell(|_| format!("FAULT broker {} is killed", broker + 1));
+        self.trace(|_| format!("FAULT broker {} is killed", broker + 1));
         self.close_connections(broker, process.lease.epoch());
         self.start_later(broker);
         true
@@ -282,7 +282,7 @@ impl World {
         self.damage_unflushed(broker);
         let was_up = self.brokers[broker].is_up();
         self.brokers[broker].power_cut(&mut self.rng);
-        self.tell(|world| {
+        self.trace(|world| {
             let ends: Vec<i64> = world.brokers[broker].disk.logs.iter().map(|log| log.end().0).collect();
             format!("FAULT broker {} loses power; left on its disk: {ends:?}", broker + 1)
         });
@@ -304,7 +304,7 @@ impl World {
         self.checker.damage(broker);
         let was_up = self.brokers[broker].is_up();
         self.brokers[broker].wipe(&mut self.rng);
-        self.tell(|_| format!("FAULT broker {} gets an empty disk", broker + 1));
+        self.trace(|_| format!("FAULT broker {} gets an empty disk", broker + 1));
         if was_up {
             self.start_later(broker);
         }
@@ -328,7 +328,7 @@ impl World {
         let start = Offset(self.rng.between(low.0 as u64, high.0.max(low.0) as u64) as i64);
         let is_done = self.delete_records(broker, partition, start);
         if is_done {
-            self.tell(|_| format!("FAULT records of partition {partition} below {start} are deleted"));
+            self.trace(|_| format!("FAULT records of partition {partition} below {start} are deleted"));
         }
         is_done
     }
@@ -337,7 +337,7 @@ impl World {
         let topic = v1::TopicRef { name: TOPIC.to_owned(), ..v1::TopicRef::default() };
         let is_asked = self.ask_coordinator(Kind::DeleteTopics(v1::DeleteTopics { topics: vec![topic] }));
         if is_asked {
-            self.tell(|_| "FAULT the topic is deleted".to_owned());
+            self.trace(|_| "FAULT the topic is deleted".to_owned());
             self.coordinator.is_topic_wanted = false;
             let downtime = self.rng.between(0, 3_000) * MS;
             self.after(downtime, Event::WantTopic);
@@ -371,7 +371,7 @@ impl World {
                 "stands still"
             }
         };
-        self.tell(|_| format!("FAULT member {member} {what}"));
+        self.trace(|_| format!("FAULT member {member} {what}"));
         true
     }
 
@@ -410,7 +410,7 @@ impl World {
         let request = v1::AlterConfigs { resources: vec![topic], ..Default::default() };
         let is_asked = self.ask_coordinator(Kind::AlterConfigs(request));
         if is_asked {
-            self.tell(|_| format!("FAULT min.insync.replicas is to be {min_isr}"));
+            self.trace(|_| format!("FAULT min.insync.replicas is to be {min_isr}"));
         }
         is_asked
     }
@@ -447,7 +447,7 @@ impl World {
         let is_asked = self.ask_coordinator(Kind::AlterReassignments(request));
         if is_asked {
             let what = if cancel { "is to stay after all".to_owned() } else { format!("is to move to {target:?}") };
-            self.tell(|_| format!("FAULT partition {partition} {what}"));
+            self.trace(|_| format!("FAULT partition {partition} {what}"));
         }
         is_asked
     }
@@ -463,7 +463,7 @@ impl World {
 
     fn cut(&mut self, pairs: Vec<(Node, Node)>) -> bool {
         let duration = self.rng.between(100, 5_000) * MS;
-        self.tell(|_| format!("FAULT links are cut for {} ms: {pairs:?}", duration / MS));
+        self.trace(|_| format!("FAULT links are cut for {} ms: {pairs:?}", duration / MS));
         for (from, to) in &pairs {
             self.links.cut(*from, *to);
         }

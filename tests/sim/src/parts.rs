@@ -69,7 +69,7 @@ impl World {
         }
         self.parts.live = first..self.parts.count();
         let live = self.parts.live();
-        self.tell(|_| format!("coordinator: the topic has partitions {live:?}"));
+        self.trace(|_| format!("coordinator: the topic has partitions {live:?}"));
     }
 
     fn add_part(&mut self, part: Part) {

@@ -64,7 +64,7 @@ impl World {
             let factor = watched.factors.entry(now.leader_epoch).or_insert(usize::MAX);
             *factor = now.factor().min(*factor);
             let story = now.clone();
-            self.tell(|_| format!("coordinator: partition {partition} is {story:?}"));
+            self.trace(|_| format!("coordinator: partition {partition} is {story:?}"));
             if let Some(broken) =
                 before.as_ref().filter(|before| **before != now).and_then(|before| broken_epochs(before, &now))
             {

@@ -25,7 +25,7 @@ pub fn run(seed: u64, trace: Option<&mut Vec<String>>) -> Result<(Delay, Absence
     let (delay_ns, plan) = (rng.between(150, 700) * MS, draw_plan(delay, &mut rng));
 
     let mut world = World::with_plan(plan, rng, trace.is_some());
-    world.tell(|_| format!("{delay:?} of {} ms, {absence:?}", delay_ns / MS));
+    world.trace(|_| format!("{delay:?} of {} ms, {absence:?}", delay_ns / MS));
     world.rejoin = Some(Rejoin { delay, delay_ns, absence, late: None, acked_at: BTreeMap::new() });
     let result = world.run();
     if let Some((trace, story)) = trace.zip(world.story) {

@@ -64,12 +64,12 @@ fn run_quietly(seed: u64, only: Option<Scenario>) -> (Counts, Result<(), Violati
 }
 
 /// Runs one seed and tells its story.
-pub fn tell_seed(seed: u64) -> (Vec<String>, Result<(), Violation>) {
-    tell_selected(seed, None)
+pub fn trace_seed(seed: u64) -> (Vec<String>, Result<(), Violation>) {
+    trace_selected(seed, None)
 }
 
-/// As [`tell_seed`], with all scenarios or `only` one.
-pub fn tell_selected(seed: u64, only: Option<Scenario>) -> (Vec<String>, Result<(), Violation>) {
+/// As [`trace_seed`], with all scenarios or `only` one.
+pub fn trace_selected(seed: u64, only: Option<Scenario>) -> (Vec<String>, Result<(), Violation>) {
     let mut world = World::new(seed, true);
     let result = catch_unwind(AssertUnwindSafe(|| run_scenarios(seed, only, &mut world)));
     (world.story.take().unwrap_or_default(), result.unwrap_or_else(|panic| Err(panicked(&*panic))))

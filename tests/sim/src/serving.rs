@@ -57,7 +57,7 @@ impl World {
                 }
             }
             Err(error) => {
-                self.tell(|_| {
+                self.trace(|_| {
                     let who = format!("broker {}: partition {partition}, epoch {epoch}", broker + 1);
                     format!("{who}, log up to {before}: refuses request {request} of {client:?}: {error}")
                 });

@@ -35,7 +35,7 @@ impl World {
         let fence = FenceBroker { broker_id: self.brokers[broker].id.0, broker_epoch: epoch.0 };
         let is_asked = self.ask_coordinator(Kind::FenceBroker(fence));
         if is_asked {
-            self.tell(|_| format!("FAULT broker {} is fenced early", broker + 1));
+            self.trace(|_| format!("FAULT broker {} is fenced early", broker + 1));
         }
         is_asked
     }
@@ -96,7 +96,7 @@ impl World {
 
     fn deliver_copy(&mut self, message: Message) {
         let delay = if self.rng.chance(500) { 0 } else { self.rng.below(20 * MS) };
-        self.tell(|_| format!("FAULT a copy of a call of {:?} comes", message.from));
+        self.trace(|_| format!("FAULT a copy of a call of {:?} comes", message.from));
         self.after(delay, Event::Deliver(Box::new(message)));
     }
 }

@@ -166,7 +166,7 @@ impl World {
 
     /// Runs to the end, or to the first violation.
     pub fn run(&mut self) -> Result<(), Violation> {
-        self.tell(|world| format!("{:?}", world.plan));
+        self.trace(|world| format!("{:?}", world.plan));
         while self.phase != Phase::Done {
             let Some(Reverse(due)) = self.events.pop() else {
                 self.checker.fail(21, "nothing is left to happen".to_owned());
@@ -184,7 +184,7 @@ impl World {
         self.counts.committed = self.checker.committed_count();
         let violation = self.checker.take_violation();
         if let Some(violation) = &violation {
-            self.tell(|_| format!("VIOLATION {violation}"));
+            self.trace(|_| format!("VIOLATION {violation}"));
         }
         violation.map_or(Ok(()), Err)
     }
@@ -218,7 +218,7 @@ impl World {
         self.brokers[broker].process.as_ref().map(|process| process.process_run)
     }
 
-    pub fn tell(&mut self, line: impl FnOnce(&World) -> String) {
+    pub fn trace(&mut self, line: impl FnOnce(&World) -> String) {
         if self.story.is_some() {
             let line = format!("{:>10.3} ms  {}", self.now as f64 / MS as f64, line(self));
             if let Some(story) = &mut self.story {

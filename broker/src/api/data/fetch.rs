@@ -224,7 +224,7 @@ fn authorize(services: &Services, cx: &RequestContext, session_id: i32, reader: 
 /// Whether to respond without waiting: there are `min_bytes`, or the client must learn of an error or a redirect.
 fn is_enough(reads: &[PartitionRead], min_bytes: i32) -> bool {
     let total: u64 = reads.iter().map(PartitionRead::bytes).sum();
-    reads.is_empty() || reads.iter().any(|read| read.error.is_error() || read.is_told_more()) || total >= min(min_bytes)
+    reads.is_empty() || reads.iter().any(|read| read.error.is_error() || read.has_redirect()) || total >= min(min_bytes)
 }
 
 /// Waits until `min_bytes` are available, a partition fails, or `deadline` passes.
@@ -245,7 +245,7 @@ async fn wait(reader: &Reader<'_>, reads: &[PartitionRead], min_bytes: i32, dead
         }
         tokio::select! {
             biased;
-            signalled = parked.told() => look = signalled,
+            signalled = parked.signalled() => look = signalled,
             () = &mut time => return,
         }
     }
@@ -359,7 +359,7 @@ fn answer<T>(
         high_watermark: read.visible.high_watermark,
         log_start_offset: read.visible.log_start_offset,
         records_bytes: usize::try_from(read.bytes()).unwrap_or(usize::MAX),
-        is_told_more: read.is_told_more(),
+        has_redirect: read.has_redirect(),
     };
     let named = services.fetch_sessions.finish(plan, &reads.iter().map(answered).collect::<Vec<_>>());
 

@@ -151,7 +151,7 @@ pub async fn handle(
     let mut until = connection.pause_end().map_or(deadline, |end| end.min(deadline));
     let found = loop {
         // A fetch with a backlog never waits, so signals are also collected here.
-        connection.parked.take_signalled().into_iter().for_each(|slot| connection.session.told(Slot(slot)));
+        connection.parked.take_signalled().into_iter().for_each(|slot| connection.session.mark_changed(Slot(slot)));
         let mut found = disk::without_waiting(|| connection.look(&verdicts, bytes_max));
         if found.is_cold {
             let (mut lent, verdicts) = (std::mem::take(connection), verdicts.clone());
@@ -168,8 +168,8 @@ pub async fn handle(
         }
         tokio::select! {
             biased;
-            signalled = connection.parked.told() => {
-                signalled.into_iter().for_each(|slot| connection.session.told(Slot(slot)));
+            signalled = connection.parked.signalled() => {
+                signalled.into_iter().for_each(|slot| connection.session.mark_changed(Slot(slot)));
             }
             () = arrived.notified() => until = Instant::now(),
             () = tokio::time::sleep_until(until) => {}

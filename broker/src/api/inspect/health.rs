@@ -41,7 +41,8 @@ pub async fn broker(services: &Services) -> BrokerHealth {
 pub fn obstacles(services: &Services, cx: &RequestContext) -> Obstacles {
     let image = services.image();
     let fenced = image.brokers.iter().filter(|(_, broker)| broker.fenced);
-    let fenced = fenced.filter_map(|(id, broker)| Some((id.0, cx.connection.told(services, *id, broker)?.to_string())));
+    let fenced = fenced
+        .filter_map(|(id, broker)| Some((id.0, cx.connection.advertised_address(services, *id, broker)?.to_string())));
 
     let mut refusals = services.refusals.recent_requests(services);
     let mut conversions = services.refusals.recent_conversions(services);

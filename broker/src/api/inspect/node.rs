@@ -71,7 +71,7 @@ fn broker(id: NodeId, known: &BrokerImage) -> BrokerReport {
 fn arrived(services: &Services, image: &Image, arrival: &ConnectionInfo, connection_count: u64) -> ArrivalReport {
     let advertised_brokers = image.live_brokers().map(|(id, broker)| ToldReport {
         node_id: id.0,
-        address: arrival.told(services, id, broker).map(|address| address.to_string()),
+        address: arrival.advertised_address(services, id, broker).map(|address| address.to_string()),
     });
     let to = Advertised { host: arrival.local.ip().to_canonical().to_string(), port: arrival.local.port() };
     ArrivalReport {

@@ -179,7 +179,7 @@ async fn poll(
         if budget.is_interrupted || queues.iter().any(|(_, queue)| queue.closed().is_some()) {
             tokio::task::yield_now().await;
         } else {
-            drop(tokio::time::timeout_at(deadline, parked.told()).await);
+            drop(tokio::time::timeout_at(deadline, parked.signalled()).await);
         }
     }
 }

@@ -85,7 +85,7 @@ impl Ownership {
 }
 
 fn claimant(image: &Image) -> BucketOwner {
-    BucketOwner { cluster_id: image.cluster_id.to_string(), life: image.bucket.life }
+    BucketOwner { cluster_id: image.cluster_id.to_string(), recovery_index: image.bucket.recovery_index }
 }
 
 impl ClusterContext {

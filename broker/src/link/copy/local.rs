@@ -41,7 +41,7 @@ impl LocalLogs {
         if let (Some(partition), Some(ack)) = (self.partition(ticket.key), one.next()) {
             let order =
                 move |writer: &mut PartitionWriter| drop(sender.send(writer.work_for_link(ticket.epoch, ack, work)));
-            self.manager.workers().tell(&partition, order);
+            self.manager.workers().send(&partition, order);
         } else {
             drop(sender);
         }

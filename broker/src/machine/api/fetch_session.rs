@@ -89,7 +89,7 @@ pub struct Answered {
     pub log_start_offset: Offset,
     pub records_bytes: usize,
     /// The response has a preferred read replica or a diverging epoch, so it must list the partition.
-    pub is_told_more: bool,
+    pub has_redirect: bool,
 }
 
 #[derive(Debug)]
@@ -336,7 +336,7 @@ impl Session {
             cached.turn = self.next_turn;
             self.next_turn += 1;
         }
-        failed || changed || answer.is_told_more || answer.records_bytes > 0
+        failed || changed || answer.has_redirect || answer.records_bytes > 0
     }
 }
 
@@ -397,7 +397,7 @@ mod tests {
             high_watermark: Offset(high_watermark),
             log_start_offset: Offset::ZERO,
             records_bytes,
-            is_told_more: false,
+            has_redirect: false,
         }
     }
 
@@ -427,7 +427,7 @@ mod tests {
         let plan = opened(&mut sessions, 1);
         sessions.finish(&plan, &[answer(5, 0)]);
         let plan = sessions.begin(at(1), request(7, 1, vec![]), || 8).unwrap();
-        assert_eq!(sessions.finish(&plan, &[Answered { is_told_more: true, ..answer(5, 0) }]), [true]);
+        assert_eq!(sessions.finish(&plan, &[Answered { has_redirect: true, ..answer(5, 0) }]), [true]);
     }
 
     #[test]

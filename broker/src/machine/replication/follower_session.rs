@@ -143,7 +143,7 @@ impl FollowerSession {
     }
 
     /// Marks a changed partition for the next check.
-    pub fn told(&mut self, slot: Slot) {
+    pub fn mark_changed(&mut self, slot: Slot) {
         if self.slots.get(&slot).is_some_and(|asked| !asked.is_answered) {
             self.look.insert(slot);
         }
@@ -218,7 +218,7 @@ mod tests {
         }
         session.begin(request(1, &[(1, 6)], &[])).unwrap();
         assert_eq!(partitions(&session), [1]);
-        session.told(begun.named[2]);
+        session.mark_changed(begun.named[2]);
         assert_eq!(partitions(&session), [1, 2]);
     }
 
@@ -227,7 +227,7 @@ mod tests {
         let mut session = FollowerSession::default();
         let slot = session.begin(request(0, &[(0, 5)], &[])).unwrap().named[0];
         session.looked(slot, Looked::Answered);
-        session.told(slot);
+        session.mark_changed(slot);
         assert_eq!(partitions(&session), [0; 0]);
         session.begin(request(1, &[(0, 9)], &[])).unwrap();
         assert_eq!(partitions(&session), [0]);
@@ -239,7 +239,7 @@ mod tests {
         let mut session = FollowerSession::default();
         let slot = session.begin(request(0, &[(0, 5)], &[])).unwrap().named[0];
         session.looked(slot, Looked::Marks { high_watermark: Offset(4), log_start_offset: Offset(2) });
-        session.told(slot);
+        session.mark_changed(slot);
         assert_eq!(partitions(&session), [0]);
         let position = session.asked(slot).unwrap().position;
         assert_eq!((position.high_watermark, position.log_start_offset), (Offset(4), Offset(2)));
@@ -282,7 +282,7 @@ mod tests {
         let mut session = FollowerSession::default();
         let slot = session.begin(request(0, &[(0, 5)], &[])).unwrap().named[0];
         session.failed(slot);
-        session.told(slot);
+        session.mark_changed(slot);
         assert!(session.slots.is_empty() && session.slot_of.is_empty() && session.look.is_empty());
         assert_eq!(session.begin(request(1, &[], &[0])).unwrap(), Begun::default());
         session.begin(request(2, &[(0, 5)], &[])).unwrap();
@@ -294,7 +294,7 @@ mod tests {
         let mut session = FollowerSession::default();
         let named = session.begin(request(0, &[(0, 5), (1, 5)], &[])).unwrap().named;
         assert_eq!(session.begin(request(1, &[], &[0])).unwrap().gone, [named[0]]);
-        session.told(named[0]);
+        session.mark_changed(named[0]);
         assert_eq!(partitions(&session), [1]);
     }
 }

@@ -20,7 +20,7 @@ impl BrokerLifecycle {
     pub async fn controlled_shutdown(&self, dirs: &LogDirs) {
         let began_at = self.services.clock.mono();
         let workers_until = began_at.plus(STOP_WORKER_WAIT);
-        self.services.workers().tell_all(move |writer| writer.plan_stop(began_at));
+        self.services.workers().send_all(move |writer| writer.plan_stop(began_at));
         self.await_workers_without_successor(workers_until).await;
 
         // The approval fences this broker, which fails the batches that are stored but not answered yet.
@@ -72,7 +72,7 @@ impl BrokerLifecycle {
 
     async fn close_partitions_without_successor(&self) {
         let now = self.services.clock.mono();
-        self.services.workers().tell_all(move |writer| writer.begin_stop(now));
+        self.services.workers().send_all(move |writer| writer.begin_stop(now));
         while self.handover_backlog().await > 0 {
             sleep(POLL_INTERVAL).await;
         }
@@ -142,7 +142,7 @@ impl BrokerLifecycle {
             }
             match wait.observe(now, backlog) {
                 Verdict::Wait => {}
-                Verdict::Force => self.services.workers().tell_all(move |writer| writer.consider_handover(now, true)),
+                Verdict::Force => self.services.workers().send_all(move |writer| writer.consider_handover(now, true)),
                 Verdict::GiveUp => return,
             }
         }

@@ -91,7 +91,7 @@ impl Cleaning {
             && is_in_sync()
             && !self.is_cancelled()
         {
-            self.manager.workers().tell(partition, PartitionWriter::flush_soon);
+            self.manager.workers().send(partition, PartitionWriter::flush_soon);
             sleep(COMMIT_POLL).await;
         }
     }
@@ -155,7 +155,7 @@ impl Cleaning {
                 backoff(&self.manager)
             }
             PassError::Clean(CleanError::Damaged(damage)) => {
-                self.manager.workers().tell(&self.partition, move |writer| {
+                self.manager.workers().send(&self.partition, move |writer| {
                     if writer.log().confirms(&damage) {
                         writer.take_out_of_service(Cause::Damage(damage.to_string()));
                     }

@@ -40,12 +40,12 @@ impl FetchWaiters {
 
         parked.push((index, Arc::clone(wait)));
         self.count.store(parked.len(), Ordering::SeqCst);
-        // Pairs with the one in `tell`: either the writer sees this entry, or the caller sees the move.
+        // Pairs with the one in `signal`: either the writer sees this entry, or the caller sees the move.
         fence(Ordering::SeqCst);
     }
 
     /// Wakes all parked fetches: the visible end has moved, or the partition is no longer readable here.
-    pub fn tell(&self) {
+    pub fn signal(&self) {
         fence(Ordering::SeqCst);
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
@@ -62,13 +62,13 @@ impl FetchWaiters {
         };
 
         for (index, wait) in signalled {
-            wait.tell(index);
+            wait.signal(index);
         }
     }
 }
 
 impl FetchWait {
-    pub(crate) fn tell(&self, index: usize) {
+    pub(crate) fn signal(&self, index: usize) {
         self.signalled.lock().expect("no code panics while it holds this lock").push(index);
         wakeups::wake(&self.waker);
     }
@@ -83,13 +83,13 @@ impl DelayedFetch {
         &self.0
     }
 
-    /// As [`DelayedFetch::told`], without waiting.
+    /// As [`DelayedFetch::signalled`], without waiting.
     pub(crate) fn take_signalled(&self) -> Vec<usize> {
         std::mem::take(&mut *self.0.signalled.lock().expect("no code panics while it holds this lock"))
     }
 
     /// Waits for a signal, and returns the indexes of the partitions that have signalled since the last call.
-    pub async fn told(&self) -> Vec<usize> {
+    pub async fn signalled(&self) -> Vec<usize> {
         wakeups::until(&self.0.waker, || Some(self.take_signalled()).filter(|signalled| !signalled.is_empty())).await
     }
 }
@@ -118,11 +118,11 @@ mod tests {
     fn a_parked_fetch_is_signalled_once_per_registration() {
         let (waiters, parked) = (FetchWaiters::default(), DelayedFetch::new());
         waiters.park(7, parked.wait());
-        assert_eq!(parked.told().now_or_never(), None);
-        waiters.tell();
-        assert_eq!(parked.told().now_or_never(), Some(vec![7]));
-        waiters.tell();
-        assert_eq!(parked.told().now_or_never(), None);
+        assert_eq!(parked.signalled().now_or_never(), None);
+        waiters.signal();
+        assert_eq!(parked.signalled().now_or_never(), Some(vec![7]));
+        waiters.signal();
+        assert_eq!(parked.signalled().now_or_never(), None);
     }
 
     #[test]

@@ -78,7 +78,7 @@ impl PartitionRead {
     }
 
     /// Whether the response carries a diverging epoch or a preferred replica.
-    pub fn is_told_more(&self) -> bool {
+    pub fn has_redirect(&self) -> bool {
         self.diverging.is_some() || self.preferred.is_some()
     }
 

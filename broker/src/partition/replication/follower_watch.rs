@@ -43,7 +43,7 @@ impl FollowerWatches {
         FollowerWatch(shared)
     }
 
-    pub fn tell(&self) {
+    pub fn signal(&self) {
         fence(Ordering::SeqCst);
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
@@ -52,7 +52,7 @@ impl FollowerWatches {
         all.retain(|shared| !shared.is_over.load(Ordering::Acquire));
         self.count.store(all.len(), Ordering::SeqCst);
         for shared in all.iter().filter(|shared| !shared.is_signalled.swap(true, Ordering::SeqCst)) {
-            shared.wait.tell(shared.slot.0);
+            shared.wait.signal(shared.slot.0);
         }
     }
 }
@@ -82,22 +82,22 @@ mod tests {
     fn a_watch_is_signalled_once_until_its_partition_is_examined() {
         let (interests, parked) = (FollowerWatches::default(), DelayedFetch::new());
         let watch = interests.add(Slot(7), parked.wait());
-        interests.tell();
-        interests.tell();
-        assert_eq!(parked.told().now_or_never(), Some(vec![7]));
-        interests.tell();
-        assert_eq!(parked.told().now_or_never(), None);
+        interests.signal();
+        interests.signal();
+        assert_eq!(parked.signalled().now_or_never(), Some(vec![7]));
+        interests.signal();
+        assert_eq!(parked.signalled().now_or_never(), None);
         watch.looking();
-        interests.tell();
-        assert_eq!(parked.told().now_or_never(), Some(vec![7]));
+        interests.signal();
+        assert_eq!(parked.signalled().now_or_never(), Some(vec![7]));
     }
 
     #[test]
     fn a_dropped_watch_is_neither_signalled_nor_kept() {
         let (interests, parked) = (FollowerWatches::default(), DelayedFetch::new());
         drop(interests.add(Slot(1), parked.wait()));
-        interests.tell();
-        assert_eq!(parked.told().now_or_never(), None);
+        interests.signal();
+        assert_eq!(parked.signalled().now_or_never(), None);
         assert_eq!(interests.all.lock().unwrap().len(), 0);
     }
 }

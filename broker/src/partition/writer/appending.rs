@@ -35,7 +35,7 @@ impl PartitionWriter {
         }
 
         self.advance();
-        self.partition.followers.tell();
+        self.partition.followers.signal();
         written
     }
 

@@ -249,7 +249,7 @@ impl PartitionWriter {
         if let Some(high_watermark) = self.replica.copied(log_end_offset, leader_high_watermark) {
             self.log.advance_high_watermark(high_watermark);
             self.partition.publish_high_watermark(high_watermark);
-            self.partition.waiters.tell();
+            self.partition.waiters.signal();
         }
     }
 
@@ -283,7 +283,7 @@ impl PartitionWriter {
         self.log.advance_high_watermark(self.replica.high_watermark());
         self.publish_synced_counted();
         self.partition.publish_high_watermark(self.replica.high_watermark());
-        self.partition.waiters.tell();
+        self.partition.waiters.signal();
         Ok(())
     }
 

@@ -84,7 +84,7 @@ impl PartitionWriter {
             if !deliveries.set_paused(replica.worker_wait.pauses_deliveries()) {
                 break;
             }
-            self.partition.waiters.tell();
+            self.partition.waiters.signal();
             if deliveries.is_paused() && deliveries.are_in_flight() {
                 let tp = self.partition.tp();
                 info!(%tp, "ordered queues pause until their workers have acknowledged, for a change of leader or a stop");

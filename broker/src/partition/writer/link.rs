@@ -143,7 +143,7 @@ impl PartitionWriter {
         self.count_unsynced(batches);
         self.log_grew(self.env.clock.mono());
         self.advance();
-        self.partition.followers.tell();
+        self.partition.followers.signal();
         results.into_iter().find_map(Result::err).map_or(Ok(()), |error| Err(self.append_failed(&error)))
     }
 

@@ -78,7 +78,7 @@ impl PartitionWriter {
         if self.uploaded_end().is_none() && self.forget_leader_start() {
             self.ask_again();
         }
-        self.partition.waiters.tell();
+        self.partition.waiters.signal();
     }
 
     /// Deletes the segments that have expired or lie below the local start. A tiered log expires through its head.

@@ -129,7 +129,7 @@ impl World {
     }
 
     fn set_record(&self, owner: u64, is_read_only: bool) {
-        self.apply(Kind::Bucket(v1::BucketRecord { owner, life: 0, is_read_only }));
+        self.apply(Kind::Bucket(v1::BucketRecord { owner, recovery_index: 0, is_read_only }));
     }
 
     fn delete_topic(&self, index: u64) {
@@ -137,8 +137,8 @@ impl World {
         self.apply(Kind::BucketTopic(record));
     }
 
-    async fn claim(&self, life: u64) {
-        owner::claim(&self.bucket, &v1::BucketOwner { cluster_id: "c".into(), life }).await.unwrap();
+    async fn claim(&self, recovery_index: u64) {
+        owner::claim(&self.bucket, &v1::BucketOwner { cluster_id: "c".into(), recovery_index }).await.unwrap();
     }
 
     async fn put(&self, topic: TopicId, name: &str) {

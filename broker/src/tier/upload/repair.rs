@@ -32,7 +32,7 @@ pub(super) async fn run(term: Arc<Term>) -> Result<(Repaired, Option<Loss>), Fai
     let start = term.head()?.map_or(offsets.start, |now| Offset(now.log_start_offset));
     let loss = describe(&term, &survey, start..offsets.end);
     if loss.is_some() && !head.is_backup {
-        tell_followers(&term).await;
+        notify_followers(&term).await;
     }
     let needs_mending = survey.needs_mending() || (head.is_backup && loss.is_some());
     let object_count = survey.entries().len();
@@ -40,7 +40,7 @@ pub(super) async fn run(term: Arc<Term>) -> Result<(Repaired, Option<Loss>), Fai
 }
 
 /// Their disks may reach further back.
-async fn tell_followers(term: &Term) {
+async fn notify_followers(term: &Term) {
     let (manager, partition, node) = (&term.manager, &term.partition, term.manager.node_id());
     let mut followers =
         registration(&manager.image(), partition, node).map_or_else(Vec::new, |one| one.replicas.to_vec());
@@ -49,7 +49,7 @@ async fn tell_followers(term: &Term) {
     let request = Question::LostOffsets.about(subject);
     for follower in followers {
         // The next repair tells them again.
-        let _ = timeout(TELL_TIMEOUT, term.slots.peers.call(manager, follower, 0, &request)).await;
+        let _ = timeout(NOTIFY_TIMEOUT, term.slots.peers.call(manager, follower, 0, &request)).await;
     }
 }
 
@@ -68,5 +68,5 @@ fn describe(term: &Term, survey: &Survey, offsets: Range<Offset>) -> Option<Loss
     Some(Loss { description: format!("offsets {} are missing in the bucket{example}", runs.join(", ")), first_end })
 }
 
-const TELL_TIMEOUT: Duration = Duration::from_secs(1);
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 const RUNS_MAX: usize = 5;

@@ -19,8 +19,8 @@ pub fn claim(state: &State, claim: &BucketClaim) -> (Outcome, Vec<Record>) {
         "the cluster only reads its bucket".to_owned()
     } else if settings::url(state) != Some(claim.url.as_str()) {
         format!("the claim is not for the present {BUCKET_URL_KEY}")
-    } else if claim.life != stored.life {
-        format!("the claim is for recovery {}, and the last one is {}", claim.life, stored.life)
+    } else if claim.recovery_index != stored.recovery_index {
+        format!("the claim is for recovery {}, and the last one is {}", claim.recovery_index, stored.recovery_index)
     } else if claim.owner < stored.owner.max(1) {
         format!("owner number {} is below {}", claim.owner, stored.owner.max(1))
     } else {
@@ -44,8 +44,9 @@ pub fn consequences(state: &State, configs: &[Record]) -> Vec<Record> {
 
 /// Registries that had no bucket at their last recovery got no record of it.
 pub(super) fn enter_last_recovery(state: &State) -> Option<Record> {
-    let (stored, life) = (state.tiering.bucket, state.recovery_index());
-    (stored.life < life).then(|| record(Kind::Bucket(BucketRecord { owner: 0, life, ..stored })))
+    let (stored, recovery_index) = (state.tiering.bucket, state.recovery_index());
+    (stored.recovery_index < recovery_index)
+        .then(|| record(Kind::Bucket(BucketRecord { owner: 0, recovery_index, ..stored })))
 }
 
 fn change(state: &State, next: BucketRecord) -> Option<Record> {

@@ -246,8 +246,8 @@ fn a_new_leader_gives_every_broker_a_full_lease() {
     assert_eq!(leader.partitions(), [(-1, vec![], vec![1])]);
 }
 
-fn registration_of(beat: &BrokerHeartbeatRequest) -> Life {
-    Life { id: thalweg_model::NodeId(beat.broker_id), epoch: beat.broker_epoch }
+fn registration_of(beat: &BrokerHeartbeatRequest) -> BrokerRegistration {
+    BrokerRegistration { id: thalweg_model::NodeId(beat.broker_id), epoch: beat.broker_epoch }
 }
 
 fn report(reporter: &BrokerHeartbeatRequest, suspect: &BrokerHeartbeatRequest) -> ReportUnreachableRequest {

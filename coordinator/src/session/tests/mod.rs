@@ -35,7 +35,7 @@ use thalweg_proto::v1::*;
 use thalweg_proto::v1::{Command, Record, command, record};
 
 use super::events::{Call, Effect, Event, Reply};
-use super::{Life, Session, Ticket};
+use super::{BrokerRegistration, Session, Ticket};
 use crate::registry::context::{Context, Seed};
 use crate::registry::features::command;
 use crate::registry::outcome::Outcome;
@@ -56,7 +56,7 @@ struct Leader {
     /// While `true`, commands wait in `held`.
     hold: bool,
     held: Vec<Effect>,
-    probes: Vec<Life>,
+    probes: Vec<BrokerRegistration>,
 }
 
 impl Leader {

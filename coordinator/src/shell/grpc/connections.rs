@@ -19,7 +19,7 @@ use tonic::transport::server::Connected;
 use tracing::warn;
 
 use super::access::Caller;
-use crate::session::Life;
+use crate::session::BrokerRegistration;
 use crate::session::events::Event;
 use crate::shell::leader::Sessions;
 
@@ -76,7 +76,7 @@ impl Connections {
 
     /// Records that this broker registration has used `connection`. The sessions are notified when it closes, unless
     /// the broker has used another one since.
-    pub fn heard(&self, registered: Life, connection: Option<&Connection>) {
+    pub fn heard(&self, registered: BrokerRegistration, connection: Option<&Connection>) {
         let Some(Connection { ended, .. }) = connection else { return };
         let mut heard = self.heard.lock();
         let is_known = |(epoch, known): &(i64, CancellationToken)| *epoch == registered.epoch && same(known, ended);

@@ -237,7 +237,7 @@ impl Identity {
             cluster_id: self.cluster().unwrap_or_default(),
             from: self.node_id,
             from_identity: self.identity.clone(),
-            from_life: self.incarnation,
+            from_incarnation: self.incarnation,
             to,
             to_identity: node.identity.clone(),
         }
@@ -271,10 +271,10 @@ impl Identity {
             return if is_replaced { Err(Refusal::OtherSender { node_id: parties.from }) } else { Ok(()) };
         }
         let latest = incarnations.entry(sender.identity.clone()).or_default();
-        if parties.from_life < *latest {
+        if parties.from_incarnation < *latest {
             return Err(Refusal::Superseded { node_id: parties.from });
         }
-        *latest = parties.from_life;
+        *latest = parties.from_incarnation;
         Ok(())
     }
 
@@ -409,7 +409,7 @@ mod tests {
         }
         assert_eq!(admit(&RaftParties { from_identity: cluster(9), ..good.clone() }), Ok(()), "node 1 was rebuilt");
         assert_eq!(two.admit(Some(&good), Some(&node(&cluster(9)))), Err(Refusal::OtherSender { node_id: 1 }));
-        assert_eq!(admit(&RaftParties { from_life: 7, ..good.clone() }), Ok(()));
+        assert_eq!(admit(&RaftParties { from_incarnation: 7, ..good.clone() }), Ok(()));
         assert_eq!(admit(&good), Err(Refusal::Superseded { node_id: 1 }), "a copy of node 1's data was started since");
     }
 

@@ -42,12 +42,12 @@ impl Restoration {
         self.merged.rewind(&older.state, older.source.time, kept);
     }
 
-    /// The recovery index of a cluster that is restored at `now`. It is above `last_life`, that of the bucket's owner.
+    /// The recovery index of a cluster that is restored at `now`. It is above `last_recovery_index`, that of the bucket's owner.
     ///
     /// # Errors
     /// `now` is evidently wrong.
-    pub fn life(&self, last_life: u64, now: Timestamp) -> io::Result<u64> {
-        let source = Source { index: self.source.index.max(last_life), ..self.source };
+    pub fn recovery_index(&self, last_recovery_index: u64, now: Timestamp) -> io::Result<u64> {
+        let source = Source { index: self.source.index.max(last_recovery_index), ..self.source };
         Ok(super::plan(&self.merged.state, source, &[], now)?.index)
     }
 
@@ -67,11 +67,11 @@ impl Restoration {
         bucket: BucketRecord,
         now: Timestamp,
     ) -> io::Result<()> {
-        if bucket.life <= self.source.index {
+        if bucket.recovery_index <= self.source.index {
             return Err(io::Error::other("a newer backup has reached the bucket meanwhile; run the command again"));
         }
         let state = &self.merged.state;
-        let plan = RecoveryRecord { index: bucket.life, ..super::plan(state, self.source, &[], now)? };
+        let plan = RecoveryRecord { index: bucket.recovery_index, ..super::plan(state, self.source, &[], now)? };
         super::write(store, state, &plan, self.merged.records(&plan, bucket, now), node)
     }
 }

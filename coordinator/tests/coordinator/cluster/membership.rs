@@ -161,7 +161,7 @@ async fn an_old_copy_casts_no_vote_for_a_candidate_that_lacks_committed_entries(
         cluster_id: voter.cluster_id,
         from: 3,
         from_identity: lagging.identity,
-        from_life: 2,
+        from_incarnation: 2,
         to: 2,
         to_identity: voter.identity,
     };

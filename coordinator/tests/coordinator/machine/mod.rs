@@ -617,7 +617,7 @@ fn a_topic_that_becomes_flushed_counts_on_a_broker_once_that_has_synced_it() {
     enum Said {
         Nothing,
         BeforeTheChange,
-        InAnotherLife,
+        InAnotherEpoch,
         Synced,
         /// A broker syncs its logs when it starts.
         StartedAnew,
@@ -626,7 +626,7 @@ fn a_topic_that_becomes_flushed_counts_on_a_broker_once_that_has_synced_it() {
         (6, Said::Nothing, true),
         (7, Said::Nothing, false),
         (7, Said::BeforeTheChange, false),
-        (7, Said::InAnotherLife, false),
+        (7, Said::InAnotherEpoch, false),
         (7, Said::Synced, true),
         (7, Said::StartedAnew, true),
     ];
@@ -656,7 +656,7 @@ fn a_topic_that_becomes_flushed_counts_on_a_broker_once_that_has_synced_it() {
         match said {
             Said::Nothing => {}
             Said::BeforeTheChange => drop(cluster.apply(synced(broker_epoch, before))),
-            Said::InAnotherLife => drop(cluster.apply(synced(broker_epoch - 1, index))),
+            Said::InAnotherEpoch => drop(cluster.apply(synced(broker_epoch - 1, index))),
             Said::Synced => drop(cluster.apply(synced(broker_epoch, index))),
             Said::StartedAnew => drop(cluster.apply(register(registration(1, 2)))),
         }

@@ -45,8 +45,8 @@ impl Cluster {
         if code == 0 { Ok(()) } else { Err(message) }
     }
 
-    fn claim(&mut self, owner: u64, life: u64, url: &str) -> bool {
-        let claim = BucketClaim { owner, life, url: url.into() };
+    fn claim(&mut self, owner: u64, recovery_index: u64, url: &str) -> bool {
+        let claim = BucketClaim { owner, recovery_index, url: url.into() };
         self.apply(Kind::ClaimBucket(claim)).0 == Outcome::Done
     }
 
@@ -288,14 +288,14 @@ fn an_unverified_head_takes_nothing_but_its_verification() {
 fn a_claim_names_the_present_url_and_recovery_and_never_lowers_the_owner() {
     let mut cluster = Cluster::unclaimed();
     let claims = [(0, 0, URL), (2, 1, URL), (2, 0, "file:///other"), (2, 0, URL), (2, 0, URL), (1, 0, URL)];
-    let taken = claims.map(|(owner, life, url)| cluster.claim(owner, life, url));
+    let taken = claims.map(|(owner, recovery_index, url)| cluster.claim(owner, recovery_index, url));
     assert_eq!((taken, cluster.owner()), ([false, false, false, true, true, false], 2));
 }
 
 #[test]
 fn a_read_only_cluster_changes_nothing_in_the_bucket() {
     let mut cluster = Cluster::tiered();
-    cluster.plant(Record::Bucket(BucketRecord { owner: 1, life: 0, is_read_only: true }));
+    cluster.plant(Record::Bucket(BucketRecord { owner: 1, recovery_index: 0, is_read_only: true }));
     assert!(!cluster.claim(2, 0, URL));
     assert_eq!(cluster.change_head(append(0, head(1, 10))), OUTDATED);
     cluster.delete("t");

@@ -46,7 +46,7 @@ pub fn commands() -> impl Strategy<Value = Kind> {
     prop_oneof![
         2 => (rarely(), of_cluster).prop_map(move |(deletes, (key, value))| setting(4, String::new(), deletes.into(), key, value)),
         2 => (name(), of_topic).prop_map(move |(name, (key, value))| setting(2, name, 0, key, value)),
-        1 => (0..3u64).prop_map(|owner| Kind::ClaimBucket(BucketClaim { owner, life: 0, url: URL.into() })),
+        1 => (0..3u64).prop_map(|owner| Kind::ClaimBucket(BucketClaim { owner, recovery_index: 0, url: URL.into() })),
         1 => Just(Kind::ForgetTopics(EmptiedTopics::default())),
         6 => prop::collection::vec(change, 1..3)
             .prop_map(|changes| Kind::CommitHeads(HeadChanges { changes, ..Default::default() })),

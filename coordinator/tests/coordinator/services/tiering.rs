@@ -52,7 +52,7 @@ async fn commit_a_head_at(level: u32) {
     let topic_id = create(&channel, &["t"]).await.topics.remove(0).topic_id;
     let mut tiering = TieringClient::new(channel.clone());
     for (owner, code) in [(0, 95), (1, 0)] {
-        let response = tiering.claim_bucket(BucketClaim { owner, life: 0, url: URL.into() }).await.unwrap();
+        let response = tiering.claim_bucket(BucketClaim { owner, recovery_index: 0, url: URL.into() }).await.unwrap();
         assert_eq!(response.into_inner().error.unwrap().code, code);
     }
     let kind = Some(head_change::Kind::Trim(HeadTrim { log_start_offset: 7, trimmed_bytes: 0 }));

@@ -94,8 +94,8 @@ fn a_damaged_footer_or_that_of_another_object_is_corrupt() {
     }
 }
 
-fn cluster(id: &str, life: u64) -> BucketOwner {
-    BucketOwner { cluster_id: id.to_owned(), life }
+fn cluster(id: &str, recovery_index: u64) -> BucketOwner {
+    BucketOwner { cluster_id: id.to_owned(), recovery_index }
 }
 
 #[tokio::test]

@@ -107,7 +107,7 @@ pub fn fetch_session() -> Result<Step> {
         high_watermark: Offset(100),
         log_start_offset: Offset(0),
         records_bytes: 0,
-        is_told_more: false,
+        has_redirect: false,
     };
     let refused = |error: ErrorCode| anyhow!("{error}");
     let mut sessions = FetchSessions::new(1);

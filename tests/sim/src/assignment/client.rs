@@ -124,7 +124,7 @@ impl Client {
 
     fn cancel(&mut self, coordinator: &mut Coordinator) {
         if let Some((ticket, _)) = self.in_flight.take() {
-            coordinator.tell(Event::Withdrawn(ticket));
+            coordinator.notify(Event::Withdrawn(ticket));
         }
     }
 

@@ -169,11 +169,11 @@ impl Coordinator {
 
     pub fn call(&mut self, call: Call) -> Ticket {
         self.ticket_count += 1;
-        self.tell(Event::Call(Ticket(self.ticket_count), call));
+        self.notify(Event::Call(Ticket(self.ticket_count), call));
         Ticket(self.ticket_count)
     }
 
-    pub fn tell(&mut self, event: Event) {
+    pub fn notify(&mut self, event: Event) {
         let (now, mut effects) = (MonoTime::ZERO.plus_ms(self.now_ms), Vec::new());
         if matches!(event, Event::Tick) && self.session.next_deadline() > now {
             return;
@@ -195,7 +195,7 @@ impl Coordinator {
     /// Applies the next command, or tells the session the outcome of the last. Returns the offsets that a commit stored.
     pub fn advance(&mut self) -> Vec<OffsetRecord> {
         if let Some(event) = self.applied.take() {
-            self.tell(event);
+            self.notify(event);
             return Vec::new();
         }
         let Some((id, command)) = self.proposed.pop_front() else { return Vec::new() };

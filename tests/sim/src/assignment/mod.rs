@@ -89,7 +89,7 @@ impl<'a> Scenario<'a> {
 
     fn step(&mut self) -> Result<(), Violation> {
         self.coordinator.now_ms += STEP_MS;
-        self.coordinator.tell(Event::Tick);
+        self.coordinator.notify(Event::Tick);
         let is_faulty = self.coordinator.now_ms < FAULTS_END_MS;
         if is_faulty && self.rng.chance(120) {
             self.fault();

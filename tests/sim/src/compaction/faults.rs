@@ -9,7 +9,7 @@ use super::{Model, node};
 impl Model<'_> {
     pub(super) fn fault(&mut self, id: usize) {
         if !self.is_replica(id) {
-            self.tell(id, format_args!("becomes a replica"));
+            self.trace(id, format_args!("becomes a replica"));
             self.partition.replicas.push(node(id));
             return self.elect(self.leader);
         }
@@ -18,7 +18,7 @@ impl Model<'_> {
             0..6 if self.is_in_sync(id) => self.elect(id),
             6..9 if is_dispensable => self.crash(id),
             9..12 if is_dispensable => {
-                self.tell(id, format_args!("is moved away"));
+                self.trace(id, format_args!("is moved away"));
                 self.leave_isr(id);
                 self.partition.replicas.retain(|replica| *replica != node(id));
                 self.brokers[id].wipe();
@@ -26,12 +26,12 @@ impl Model<'_> {
             }
             12..14 => self.brokers[id].backup = Some((self.brokers[id].log.clone(), self.brokers[id].guard)),
             14..18 if !self.is_orderly => {
-                self.tell(id, format_args!("keeps its metadata from now on"));
+                self.trace(id, format_args!("keeps its metadata from now on"));
                 self.brokers[id].stale = Some(self.partition.clone());
             }
             18 if !self.is_orderly && !self.is_in_sync(id) => self.elect_unclean(id),
             19 if is_dispensable => {
-                self.tell(id, format_args!("is cut off"));
+                self.trace(id, format_args!("is cut off"));
                 self.leave_isr(id);
                 self.brokers[id].is_away = true;
             }
@@ -47,11 +47,11 @@ impl Model<'_> {
         let guard = &mut self.brokers[id].guard;
         assert!(guard.survives(self.accepted, local, true), "a leader keeps its log");
         guard.continues_at(local.log_end_offset);
-        self.tell(id, format_args!("leads in epoch {epoch}"));
+        self.trace(id, format_args!("leads in epoch {epoch}"));
     }
 
     fn elect_unclean(&mut self, id: usize) {
-        self.tell(id, format_args!("is elected uncleanly"));
+        self.trace(id, format_args!("is elected uncleanly"));
         self.partition.isr = vec![node(id)];
         self.accepted = AcceptedLoss::At(thalweg_model::LeaderEpoch(self.partition.leader_epoch.0 + 1));
         self.committed = self.brokers[id].log.clone();
@@ -80,7 +80,7 @@ impl Model<'_> {
         broker.guard = TombstoneGuard::new(broker.guard.state());
         (broker.pass, broker.matched_epoch, broker.stale) = (None, None, None);
         (broker.high_watermark, broker.is_away) = (Offset::ZERO, true);
-        self.tell(id, format_args!("crashes and loses {loss}"));
+        self.trace(id, format_args!("crashes and loses {loss}"));
     }
 
     fn leave_isr(&mut self, id: usize) {

@@ -23,7 +23,7 @@ impl World {
         let Some(stored) = self.coordinator.machine.state().broker(self.brokers[broker].id) else { return false };
         let mark = Some(SlowMark { stage: SlowStage::Excluded.into(), ..SlowMark::default() });
         let command = MarkSlow { broker_id: stored.id, broker_epoch: stored.epoch, mark };
-        self.tell(|_| format!("FAULT broker {} is excluded as slow", broker + 1));
+        self.trace(|_| format!("FAULT broker {} is excluded as slow", broker + 1));
         self.ask_coordinator(Kind::MarkSlow(command))
     }
 
@@ -40,7 +40,7 @@ impl World {
             Strike::Follower(fault) => self.rng.pick(&followers).is_some_and(|broker| self.strike(fault, *broker)),
             Strike::LostProposals => {
                 let duration = ELECTION_HOLD.as_nanos() as u64 + self.rng.between(0, 2_000) * MS;
-                self.tell(|_| format!("FAULT proposals are lost for {} ms", duration / MS));
+                self.trace(|_| format!("FAULT proposals are lost for {} ms", duration / MS));
                 self.handovers.proposals_lost_until = self.now + duration;
                 true
             }

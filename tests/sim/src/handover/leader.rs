@@ -75,7 +75,7 @@ impl World {
         }
 
         let leadership = (partition, replica.known_epoch()?);
-        self.tell(|_| format!("broker {}: partition {partition}: {after:?}", broker + 1));
+        self.trace(|_| format!("broker {}: partition {partition}: {after:?}", broker + 1));
         match after {
             Handover::Idle => {}
             Handover::Draining { attempt, .. } => {

@@ -49,7 +49,7 @@ impl Lasting {
 
 impl World {
     pub(super) fn impose(&mut self, fault: Lasting) {
-        self.tell(|_| format!("FAULT that lasts: {fault:?}"));
+        self.trace(|_| format!("FAULT that lasts: {fault:?}"));
         self.counts.faults += 1;
         let nodes = (0..=self.brokers.len()).map(Node);
         match fault {

@@ -48,7 +48,7 @@ impl World {
             }
             (judge.began_at, judge.wrong_at) = (self.now, self.now);
             self.phase = Phase::Liveness { is_idle: false };
-            self.tell(|_| "writes begin".to_owned());
+            self.trace(|_| "writes begin".to_owned());
         }
         if !is_idle {
             self.parts.live().for_each(|partition| self.write_as_judge(partition));

@@ -28,7 +28,7 @@ pub fn run(seed: u64, trace: Option<&mut Vec<String>>) -> Result<Counts, Violati
     let racks = Racks::draw(plan.broker_count, &mut rng);
     let faults = (0..[1, 1, 2, 3][rng.index(4)]).map(|_| Lasting::draw(&racks, &mut rng)).collect();
     let mut world = World::with_plan(plan, rng, trace.is_some());
-    world.tell(|_| format!("{racks:?}"));
+    world.trace(|_| format!("{racks:?}"));
     world.liveness = Some(Liveness { racks, faults, judge: Judge::default() });
     let result = world.run();
     if let Some((trace, story)) = trace.zip(world.story) {

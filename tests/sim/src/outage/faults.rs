@@ -19,7 +19,7 @@ impl World {
         if self.outage.is_none() || !matches!(self.phase, Phase::Faults { .. }) {
             return;
         }
-        self.tell(|_| format!("FAULT outage: {step:?}"));
+        self.trace(|_| format!("FAULT outage: {step:?}"));
         let lease = u64::from(self.plan.lease_ms) * MS;
         match step {
             Step::Prepare => {

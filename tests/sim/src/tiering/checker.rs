@@ -246,14 +246,14 @@ impl World {
                 format!("{:?} {}..{}", Names(entry.id.as_slice()), entry.base_offset, entry.end_offset)
             };
             let listed = Vec::from_iter(manifest::entries(&object.footer).map(describe)).join(", ");
-            self.tell(format_args!("the bucket stores {:?}: {listed}", Names(&[object.id])));
+            self.trace(format_args!("the bucket stores {:?}: {listed}", Names(&[object.id])));
         }
         self.store.put(object);
     }
 
     /// An object that a loss has made necessary after `evidence` counts as lost with it.
     pub(super) fn delete(&mut self, ids: &[ObjectId], evidence: Evidence) {
-        self.tell(format_args!("the bucket deletes {:?}", Names(ids)));
+        self.trace(format_args!("the bucket deletes {:?}", Names(ids)));
         self.check_copies("a broker");
         for id in ids {
             // A repair may have chosen it since, in place of an object that has come back. The next repair undoes that.

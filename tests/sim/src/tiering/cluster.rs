@@ -86,7 +86,7 @@ impl Registry {
     }
 
     pub fn claim(&mut self, owner: u64) {
-        let claim = v1::BucketClaim { owner, life: self.bucket.life, url: URL.to_owned() };
+        let claim = v1::BucketClaim { owner, recovery_index: self.bucket.recovery_index, url: URL.to_owned() };
         assert_eq!(self.apply(&command::Kind::ClaimBucket(claim)), Outcome::Done);
     }
 

@@ -73,7 +73,7 @@ impl World {
         let is_due = self.rng.chance(self.plan.faults_per_mille);
         let Some(&fault) = self.rng.pick(&self.plan.faults).filter(|_| is_due) else { return };
         let (id, until_ms) = (self.rng.index(BROKER_COUNT), self.now_ms + self.rng.below(50 * TICK_MS));
-        self.tell(format_args!("{fault:?}, broker {id}"));
+        self.trace(format_args!("{fault:?}, broker {id}"));
         self.check_copies("a broker");
         let cluster = self.clusters.last_mut().expect("there is always a cluster");
         let (leader, is_replica) = (cluster.leader_id(), cluster.partition.replicas.contains(&node(id)));
@@ -178,7 +178,7 @@ impl World {
         let Some(mut registry) = self.rng.pick(&self.backups).cloned() else { return };
         let missing = BucketHead { last_epoch: -1, max_timestamp: -1, ..BucketHead::default() };
         let head = BucketHead { is_unverified: true, ..registry.head.clone().unwrap_or(missing) };
-        registry.replace(Some(head), BucketRecord { owner: 0, life: self.now_ms, is_read_only: false });
+        registry.replace(Some(head), BucketRecord { owner: 0, recovery_index: self.now_ms, is_read_only: false });
         let cluster = self.clusters.last_mut().expect("there is always a cluster");
         cluster.registry = registry;
         cluster.history.forget_head(&self.store);
@@ -188,12 +188,12 @@ impl World {
     /// Starts a cluster with empty disks from the bucket. The old one goes on until the faults end.
     fn restore(&mut self) {
         let Some(mut registry) = self.backups.last().cloned() else { return };
-        let (life, old) = (self.now_ms, &self.clusters[self.clusters.len() - 1]);
-        let owner = self.store.claim(life).expect("recovery indexes rise");
+        let (recovery_index, old) = (self.now_ms, &self.clusters[self.clusters.len() - 1]);
+        let owner = self.store.claim(recovery_index).expect("recovery indexes rise");
         let found = self.store.discover(|_| false);
         let stale = registry.head.clone().or(found.as_ref().map(|_| BucketHead::default()));
         let head = stale.map(|stale| roll_forward(&stale, found.as_ref()));
-        registry.replace(head, BucketRecord { owner, life, is_read_only: false });
+        registry.replace(head, BucketRecord { owner, recovery_index, is_read_only: false });
         // A restore takes the settings from the newest footer.
         registry.configure(&[(ENABLE, true)]);
         let mut history = old.history.clone();

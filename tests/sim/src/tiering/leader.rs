@@ -103,7 +103,7 @@ pub(super) fn start_jobs(node: &Node, tasks: &mut Tasks) {
 
 impl Node {
     async fn run_step(self, step: Step, head: Option<BucketHead>) {
-        self.tell(format_args!("begins {step:?}"));
+        self.trace(format_args!("begins {step:?}"));
         let done = match (step, &head) {
             (Step::Verify, _) | (_, None) => self.verify().await.map(|()| None),
             (Step::Check, Some(head)) => self.check(head).await.map(|_| None),
@@ -113,7 +113,7 @@ impl Node {
             }
             (Step::Trim(_) | Step::Replace, _) => unreachable!("the log is not compacted"),
         };
-        self.tell(format_args!("ends {step:?}: {:?}", done.as_ref().map(drop)));
+        self.trace(format_args!("ends {step:?}: {:?}", done.as_ref().map(drop)));
         let now = self.world().now();
         let mut leadership = self.leadership();
         leadership.is_stepping = false;
@@ -312,7 +312,7 @@ impl Node {
             Some(Repaired { commit: head.commit, needs_mending, has_losses, object_count })
         };
         let done = repair.await;
-        self.tell(format_args!("ends a repair: {done:?}"));
+        self.trace(format_args!("ends a repair: {done:?}"));
         let now = self.world().now();
         let mut leadership = self.leadership();
         leadership.is_repairing = false;

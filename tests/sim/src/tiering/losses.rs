@@ -73,7 +73,7 @@ impl World {
         ids.iter().for_each(|id| self.store.revert(*id, copy));
         self.counts.losses += 1;
         let left = self.store.list();
-        self.tell(format_args!("the bucket reverts {:?}, and has {:?}", Names(&ids), Names(&left)));
+        self.trace(format_args!("the bucket reverts {:?}, and has {:?}", Names(&ids), Names(&left)));
         self.clusters.last_mut().expect("there is always a cluster").history.watch_footer(&self.store);
         self.write_off();
     }
@@ -82,7 +82,7 @@ impl World {
     pub(super) fn write_off(&mut self) {
         let lost = self.without_copy(is_copy);
         if !lost.is_empty() {
-            self.tell(format_args!("no copy is left of {:?}", Vec::from_iter(lost.iter().map(|offset| offset.0))));
+            self.trace(format_args!("no copy is left of {:?}", Vec::from_iter(lost.iter().map(|offset| offset.0))));
         }
         self.clusters.last_mut().expect("there is always a cluster").history.lost.extend(lost);
     }

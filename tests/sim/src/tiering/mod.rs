@@ -161,7 +161,7 @@ impl World {
         let cluster = self.clusters.last_mut().expect("there is always a cluster");
         if may_claim
             && cluster.registry.bucket.owner == 0
-            && let Some(owner) = self.store.claim(cluster.registry.bucket.life)
+            && let Some(owner) = self.store.claim(cluster.registry.bucket.recovery_index)
         {
             cluster.registry.claim(owner);
             cluster.publish();
@@ -237,7 +237,7 @@ impl World {
         self.clusters[newest].history.expire(&self.plan.topic, time);
         if self.trace.is_some() {
             let state = self.describe();
-            self.tell(format_args!("{state}"));
+            self.trace(format_args!("{state}"));
         }
         if self.is_healed() || self.now_ms.is_multiple_of(3 * TICK_MS) {
             self.check();
@@ -274,7 +274,7 @@ impl World {
         self.clusters.last().expect("there is always a cluster")
     }
 
-    fn tell(&mut self, event: fmt::Arguments<'_>) {
+    fn trace(&mut self, event: fmt::Arguments<'_>) {
         if let Some(trace) = &mut self.trace {
             trace.push(format!("tiering {} ms: {event}", self.now_ms));
         }

@@ -72,7 +72,7 @@ impl Node {
 
     async fn copy(&self, head: &BucketHead, offsets: Range<Offset>) -> Option<()> {
         self.confirm_owner().await.ok()?;
-        self.tell(format_args!("copies {}..{}", offsets.start, offsets.end));
+        self.trace(format_args!("copies {}..{}", offsets.start, offsets.end));
         let object = {
             let world = &mut *self.world();
             let broker = &world.clusters[self.cluster].brokers[self.id];

@@ -52,8 +52,8 @@ impl Node {
         RefMut::map(self.world(), |world| &mut world.clusters[self.cluster].brokers[self.id])
     }
 
-    pub fn tell(&self, event: fmt::Arguments<'_>) {
-        self.world().tell(format_args!("broker {}.{} {event}", self.cluster, self.id));
+    pub fn trace(&self, event: fmt::Arguments<'_>) {
+        self.world().trace(format_args!("broker {}.{} {event}", self.cluster, self.id));
     }
 
     pub async fn until(&self, holds: impl Fn() -> bool) {

@@ -1,7 +1,7 @@
 //! The kept seeds and a few hundred others hold every invariant.
 
 use thalweg_model::MinIsr;
-use thalweg_sim::run::{run_seed, run_seeds, tell_seed};
+use thalweg_sim::run::{run_seed, run_seeds, trace_seed};
 use thalweg_sim::world::World;
 
 /// Goal: no rule of replication breaks, and whatever faults leave behind heals. Method: whole clusters, every invariant at
@@ -40,8 +40,8 @@ fn an_unset_min_isr_holds_every_invariant() {
 fn a_seed_gives_the_same_history_every_time() {
     for seed in 1..=5 {
         assert_eq!(run_seed(seed), run_seed(seed));
-        let (story, result) = tell_seed(seed);
-        assert_eq!((story.clone(), result.clone()), tell_seed(seed));
+        let (story, result) = trace_seed(seed);
+        assert_eq!((story.clone(), result.clone()), trace_seed(seed));
         assert!(story.len() > 50);
         assert_eq!(result, Ok(()));
     }

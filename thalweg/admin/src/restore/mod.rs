@@ -56,7 +56,7 @@ pub async fn survey(bucket: &Bucket, url: &str) -> Result<Survey, Failure> {
     let owner = owner.unwrap_or_else(|| {
         warnings.push("the bucket has no owner object, so other old objects may be missing too".to_owned());
         let cluster_id = backup.state().cluster_id().unwrap_or_default().to_owned();
-        BucketOwner { cluster_id, life: bucket::record(&backup).life }
+        BucketOwner { cluster_id, recovery_index: bucket::record(&backup).recovery_index }
     });
     let stale = BTreeMap::from_iter(bucket::heads(&backup).filter_map(|head| Some((key_of(&head)?, head))));
     let mut found = footers(bucket, &backup, &stale).await?;

@@ -45,7 +45,7 @@ async fn a_damaged_backup_is_skipped_and_a_corrupt_footer_is_named() {
     let put = async |key: String, bytes: &[u8]| bucket.put(&key, vec![bytes.to_vec().into()]).await.unwrap();
     assert!(refusal().await.contains("no cluster has used"));
     let cluster_id = Registries::from_backup(BACKUP).unwrap().state().cluster_id().unwrap().to_owned();
-    owner::claim(&bucket, &BucketOwner { cluster_id, life: 0 }).await.unwrap();
+    owner::claim(&bucket, &BucketOwner { cluster_id, recovery_index: 0 }).await.unwrap();
     put(BackupId { owner: 2, index: 1 }.key(), &BACKUP[..100]).await;
     assert!(refusal().await.contains("no usable backup"));
     put(BackupId { owner: 1, index: 9 }.key(), BACKUP).await;

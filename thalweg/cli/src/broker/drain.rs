@@ -36,15 +36,15 @@ impl Drain {
             follow(&admin, &moves.steps).await?;
         }
 
-        let (mut progressed_at, mut told_at) = (Instant::now(), Instant::now());
+        let (mut progressed_at, mut printed_at) = (Instant::now(), Instant::now());
         while !self.is_empty(&admin).await? && !self.no_wait {
             let started = Instant::now();
             match continue_drain(&admin, &[self.id]).await {
                 Ok(progress) => {
                     progressed_at = Instant::now();
-                    if let Some(progress) = progress.filter(|_| told_at.elapsed() >= PROGRESS_INTERVAL) {
+                    if let Some(progress) = progress.filter(|_| printed_at.elapsed() >= PROGRESS_INTERVAL) {
                         note(&line(&progress, LineOptions::default()));
-                        told_at = Instant::now();
+                        printed_at = Instant::now();
                     }
                 }
                 Err(_) if progressed_at.elapsed() < STALL_PATIENCE => {}

@@ -29,16 +29,17 @@ impl ClaimBucket {
     pub async fn run(self) -> Result<(), Failure> {
         let store = Bucket::open_new(&self.url).map_err(|cause| Failure::usage(cause.to_string()))?;
         let metadata = Registries::from_backup(&self.connect.find().await?.call(download).await?[..])?;
-        let BucketRecord { owner, life, is_read_only } = bucket::record(&metadata);
+        let BucketRecord { owner, recovery_index, is_read_only } = bucket::record(&metadata);
         if is_read_only {
             return Err(Failure::failed("this cluster only reads its bucket; restore it again without --read-only"));
         }
-        if owner == 0 && life == 0 {
+        if owner == 0 && recovery_index == 0 {
             return Err(Failure::failed(
                 "this cluster has not claimed a bucket; name one with `thalweg cluster config set remote.storage.url URL`",
             ));
         }
-        let own = BucketOwner { cluster_id: metadata.state().cluster_id().unwrap_or_default().to_owned(), life };
+        let own =
+            BucketOwner { cluster_id: metadata.state().cluster_id().unwrap_or_default().to_owned(), recovery_index };
         if let Some(other) = backed_up_cluster(&store).await?.filter(|cluster| *cluster != own.cluster_id) {
             return Err(Failure::failed(format!("the bucket belongs to cluster {other}; use another prefix")));
         }
@@ -50,7 +51,7 @@ impl ClaimBucket {
         self.confirm.ask()?;
         // A recovery has reset the number. Its index lies above all earlier numbers, and so new objects outrank the old
         // ones.
-        let number = if owner == 0 { life } else { owner };
+        let number = if owner == 0 { recovery_index } else { owner };
         owner::reinstate(&store, number, &own).await.map_err(failed)?;
         note("The bucket has this cluster's owner object. If its URL is new, set remote.storage.url now.");
         Ok(())

@@ -184,7 +184,7 @@ impl Promotion<'_> {
                 self.order(new, false).await?;
             }
             let lines = waits(&status, &waiting);
-            if last_printed.as_ref().is_none_or(|(at, last)| *last != lines && at.elapsed() >= TELL_INTERVAL) {
+            if last_printed.as_ref().is_none_or(|(at, last)| *last != lines && at.elapsed() >= PRINT_INTERVAL) {
                 lines.iter().for_each(|line| note(line));
                 last_printed = Some((Instant::now(), lines));
             }
@@ -341,6 +341,6 @@ fn names<'a>(topics: impl IntoIterator<Item = &'a TopicStatus>) -> Vec<String> {
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const TELL_INTERVAL: Duration = Duration::from_secs(2);
+const PRINT_INTERVAL: Duration = Duration::from_secs(2);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const SHOWN_MAX: usize = 10;

@@ -88,7 +88,7 @@ impl Remove {
 
 async fn carry_out(admin: &Admin, coordinators: &Coordinators, request: &RemoveNodesRequest) -> Result<(), Failure> {
     let ids = &request.broker_ids;
-    let mut told_at = None::<Instant>;
+    let mut printed_at = None::<Instant>;
     loop {
         let started = Instant::now();
         let step = async || {
@@ -99,9 +99,9 @@ async fn carry_out(admin: &Admin, coordinators: &Coordinators, request: &RemoveN
             Ok(progress)
         };
         let Some(progress) = retrying(STALL_PATIENCE, step).await? else { return Ok(()) };
-        if told_at.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL) {
+        if printed_at.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL) {
             note(&line(&progress, LineOptions::default()));
-            told_at = Some(Instant::now());
+            printed_at = Some(Instant::now());
         }
         // Each step reads the placement of the whole cluster.
         sleep((started.elapsed() * 4).clamp(PAUSE, PROGRESS_INTERVAL)).await;

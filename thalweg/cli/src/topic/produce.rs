@@ -168,7 +168,7 @@ impl Produce {
             biased;
             () = stop.asked() => if is_typed { Ok(()) } else { Err(End::Interrupted) },
             sent = self.send_all(&producer, &client, &mut records, &deliveries) => sent,
-            never = tell_retries(&producer, &mut reported) => match never {},
+            never = report_retries(&producer, &mut reported) => match never {},
         };
         if matches!(sent, Err(End::Interrupted)) {
             note("waiting for records in flight; press Ctrl-C again to exit immediately");
@@ -180,7 +180,7 @@ impl Produce {
                 return Err(Failure::interrupted("stopped at once; records without an acknowledgement may or may not be written"));
             }
             () = producer.flush() => {}
-            never = tell_retries(&producer, &mut reported) => match never {},
+            never = report_retries(&producer, &mut reported) => match never {},
         }
         producer.close().await;
         drop(deliveries);
@@ -395,7 +395,7 @@ impl Produce {
 }
 
 /// Says why records are being retried, once for each error code that is not in `reported`.
-async fn tell_retries(producer: &Producer, reported: &mut Vec<Option<ErrorCode>>) -> Infallible {
+async fn report_retries(producer: &Producer, reported: &mut Vec<Option<ErrorCode>>) -> Infallible {
     loop {
         tokio::time::sleep(SHOW_EVERY).await;
         if let Some((error, age)) = producer.retry_cause()

@@ -156,8 +156,8 @@ impl NodeConfig {
         if config.roles.is_empty() {
             bail!("roles is empty; name broker, coordinator or both");
         }
-        let is_told = !config.broker.coordinators.is_empty() || config.join.join.is_some();
-        if !config.has_role(Role::Coordinator) && !is_told {
+        let names_coordinators = !config.broker.coordinators.is_empty() || config.join.join.is_some();
+        if !config.has_role(Role::Coordinator) && !names_coordinators {
             bail!(
                 "a broker without the role coordinator needs broker.coordinators = [\"host:9093\", ...], or --join HOST"
             );

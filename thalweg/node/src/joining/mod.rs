@@ -99,7 +99,7 @@ async fn token_in(path: &Path) -> Result<JoinToken> {
     }
     let named = || format!("--token-file {}", secret_input_name(path));
     let deadline = Instant::now() + TOKEN_PATIENCE;
-    let mut is_told = false;
+    let mut is_logged = false;
     loop {
         match thalweg_common::text_file::read(path) {
             Ok(text) if !text.trim().is_empty() => return text.trim().parse().with_context(named),
@@ -114,7 +114,7 @@ async fn token_in(path: &Path) -> Result<JoinToken> {
                 named()
             );
         }
-        if !std::mem::replace(&mut is_told, true) {
+        if !std::mem::replace(&mut is_logged, true) {
             info!(path = %secret_input_name(path), "waiting for a token");
         }
         sleep(TOKEN_INTERVAL).await;

@@ -43,7 +43,7 @@ pub(super) async fn read(
         if plan.incremental && (reads.is_empty() || !super::is_enough(&reads, 1)) && Instant::now() < deadline {
             tokio::select! {
                 biased;
-                slots = tokio::time::timeout_at(deadline, watch.parked.told()) => {
+                slots = tokio::time::timeout_at(deadline, watch.parked.signalled()) => {
                     watch.signalled(slots.unwrap_or_default());
                 }
                 () = services.until_turn(prompter.prompts) => watch.set_all_ready(),
@@ -54,7 +54,7 @@ pub(super) async fn read(
         let ends = reads.iter().zip(reader.partitions()).map(|(read, partition)| {
             // Each fetch of `__consumer_offsets` must count as a reader, or its writer stops.
             let stays = reading.is_some() && partition.is_some_and(|partition| partition.topic.as_str() == NAME);
-            (!stays && !read.error.is_error() && !read.is_told_more()).then_some(read.visible.high_watermark)
+            (!stays && !read.error.is_error() && !read.has_redirect()).then_some(read.visible.high_watermark)
         });
         watch.answered(&plan.wanted, ends);
         reader.count_out(&reads);

@@ -85,14 +85,14 @@ impl TierCache {
         let is_ticking = !(state.footers.is_empty() && state.failures.is_empty() && state.chunks.is_empty());
         state.is_ticking = is_ticking;
         drop(state);
-        pending.values().for_each(tell);
+        pending.values().for_each(signal_waiters);
         is_ticking
     }
 }
 
-pub(super) fn tell(partition: &Weak<Partition>) {
+pub(super) fn signal_waiters(partition: &Weak<Partition>) {
     if let Some(partition) = partition.upgrade() {
-        partition.waiters.tell();
+        partition.waiters.signal();
     }
 }
 

@@ -12,7 +12,7 @@ use thalweg_storage::ReadError;
 use thalweg_world::descriptors::Budget;
 use tracing::warn;
 
-use super::cache::{Origin, TierCache, tell};
+use super::cache::{Origin, TierCache, signal_waiters};
 use super::chunk::Chunk;
 use super::failures::Item;
 use super::footers::{Footer, Role};
@@ -128,7 +128,7 @@ impl Download {
         }
         state.chunks.advance(&cache, now);
         drop(state);
-        tell(&origin.partition);
+        signal_waiters(&origin.partition);
     }
 
     async fn load(self) -> Result<Chunk, BucketError> {

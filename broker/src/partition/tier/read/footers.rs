@@ -12,7 +12,7 @@ use thalweg_bucket::{Bucket, BucketError, footer, manifest, remains, scan};
 use thalweg_model::{LeaderEpoch, MonoTime, Offset, ProducerId};
 use thalweg_proto::v1::{BucketHead, ObjectChunk, ObjectEntry, ObjectFooter};
 
-use super::cache::{Origin, TierCache, tell};
+use super::cache::{Origin, TierCache, signal_waiters};
 use super::chunk::Extent;
 use super::failures::{Item, Rank};
 use super::holes::is_older;
@@ -291,7 +291,7 @@ async fn download(
         }
     }
     drop(state);
-    tell(&origin.partition);
+    signal_waiters(&origin.partition);
 }
 
 async fn read_footer(

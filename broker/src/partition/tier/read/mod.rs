@@ -153,7 +153,7 @@ impl<'a> TierReader<'a> {
                 Err(Miss::Pending) => {}
             }
             if let Some(parked) = &parked
-                && (Instant::now() >= deadline || tokio::time::timeout_at(deadline, parked.told()).await.is_err())
+                && (Instant::now() >= deadline || tokio::time::timeout_at(deadline, parked.signalled()).await.is_err())
             {
                 return Err(ErrorCode::KafkaStorageError);
             }

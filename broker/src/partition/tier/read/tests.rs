@@ -43,7 +43,7 @@ async fn fetch(broker: &Broker, wanted: &[Wanted]) -> Vec<PartitionRead> {
             reader.count_out(&reads);
             return reads;
         }
-        tokio::time::timeout_at(deadline(), parked.told()).await.unwrap();
+        tokio::time::timeout_at(deadline(), parked.signalled()).await.unwrap();
     }
 }
 

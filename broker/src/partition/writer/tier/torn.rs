@@ -31,7 +31,7 @@ impl PartitionWriter {
             self.log_grew(self.env.clock.mono());
         }
         self.advance();
-        self.partition.followers.tell();
+        self.partition.followers.signal();
         Ok(())
     }
 

@@ -76,7 +76,7 @@ fn merge(backup: &State, footers: Vec<ObjectFooter>, broker_count: Option<usize>
 
 fn records(merged: &Merged) -> Vec<Record> {
     let plan = recovery::plan(&merged.state, SOURCE, NOW, &[]).unwrap();
-    merged.records(&plan, BucketRecord { owner: 2, life: plan.index, is_read_only: false }, NOW).collect()
+    merged.records(&plan, BucketRecord { owner: 2, recovery_index: plan.index, is_read_only: false }, NOW).collect()
 }
 
 fn restored(broker_count: Option<usize>) -> State {

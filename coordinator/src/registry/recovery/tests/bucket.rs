@@ -34,7 +34,7 @@ fn plain(at_level: u32) -> Vec<Kind> {
 /// Partition 0 has a head, and the topic [`OTHER`] was deleted.
 fn tiered(is_read_only: bool) -> State {
     let tiering = [
-        Kind::Bucket(BucketRecord { owner: 3, life: 0, is_read_only }),
+        Kind::Bucket(BucketRecord { owner: 3, recovery_index: 0, is_read_only }),
         Kind::BucketHead(BucketHead { topic_id: id_bytes(TOPIC), commit: 5, ..Default::default() }),
         Kind::BucketTopic(BucketTopicRecord { topic_id: id_bytes(OTHER), ..Default::default() }),
     ];
@@ -75,7 +75,10 @@ fn set_url() -> Command {
 #[test]
 fn the_bucket_is_claimed_again_and_every_tiered_partition_is_unverified() {
     let state = restored(&tiered(false), old_catalog(), true);
-    assert_eq!(state.tiering.bucket, BucketRecord { owner: 0, life: state.recovery_index(), is_read_only: false });
+    assert_eq!(
+        state.tiering.bucket,
+        BucketRecord { owner: 0, recovery_index: state.recovery_index(), is_read_only: false }
+    );
     assert_eq!(heads(&state), [(5, true), (0, true)]);
     assert_eq!(state.tiering.head(TOPIC, 1).unwrap().last_epoch, -1);
     assert!(describe(&tiered(false)).last().unwrap().contains(URL));
@@ -107,7 +110,7 @@ fn a_bucket_that_only_the_catalog_names_is_distrusted_once_the_level_allows() {
             });
             apply(&mut state, &raise);
         }
-        assert_eq!((state.tiering.bucket.life, heads(&state)), (state.recovery_index(), vec![(0, true); 2]));
+        assert_eq!((state.tiering.bucket.recovery_index, heads(&state)), (state.recovery_index(), vec![(0, true); 2]));
     }
 }
 
@@ -116,7 +119,7 @@ fn a_bucket_that_is_set_after_a_recovery_is_claimed_for_that_recovery() {
     let mut state = restored(&replayed(plain(12)), old_catalog(), true);
     assert_eq!(state.tiering.records().count(), 0);
     apply(&mut state, &set_url());
-    assert_eq!(state.tiering.bucket.life, state.recovery_index());
+    assert_eq!(state.tiering.bucket.recovery_index, state.recovery_index());
 }
 
 #[test]
@@ -149,7 +152,7 @@ fn a_late_broker_makes_only_the_partitions_that_it_adds_unverified() {
 fn a_later_record_replaces_a_recovered_one_in_the_state_and_in_the_store() {
     let source = tiered(false);
     let plan = plan(&source, Source::default(), NOW, &[]).unwrap();
-    let claimed = BucketRecord { owner: 4, life: plan.index, is_read_only: false };
+    let claimed = BucketRecord { owner: 4, recovery_index: plan.index, is_read_only: false };
     let head = BucketHead { topic_id: id_bytes(TOPIC), commit: 9, ..Default::default() };
     let later = [Kind::BucketHead(head), Kind::Bucket(claimed)];
     let all: Vec<Kind> = records(&source, &plan, NOW).filter_map(|record| record.kind).chain(later).collect();

@@ -20,7 +20,7 @@ use tonic::{Request, Response, Status};
 use super::{Services, mismatch, refusal};
 use crate::registry::admission::AccessReport;
 use crate::registry::outcome::Outcome;
-use crate::session::Life;
+use crate::session::BrokerRegistration;
 use crate::session::events::{Call, Reply};
 use crate::shell::grpc::access::require_broker;
 use crate::shell::grpc::connections::Connection;
@@ -57,7 +57,7 @@ impl Registry for Services {
         let connection = request.extensions().get::<Connection>().cloned();
         match self.ask(Call::RegisterBroker(request.into_inner())).await? {
             Reply::RegisterBroker(answer) => {
-                let registered = Life { id: NodeId(answer.broker_id), epoch: answer.broker_epoch };
+                let registered = BrokerRegistration { id: NodeId(answer.broker_id), epoch: answer.broker_epoch };
                 self.connections.heard(registered, connection.as_ref().filter(|_| answer.broker_id >= 0));
                 if answer.broker_id >= 0 {
                     self.access_reports().record(registered.id, AccessReport { epoch: registered.epoch, access });
@@ -79,7 +79,8 @@ impl Registry for Services {
         require_broker(&request, request.get_ref().broker_id)?;
         self.fail_beside_older_broker(request.get_ref()).await?;
         let connection = request.extensions().get::<Connection>().cloned();
-        let registered = Life { id: NodeId(request.get_ref().broker_id), epoch: request.get_ref().broker_epoch };
+        let registered =
+            BrokerRegistration { id: NodeId(request.get_ref().broker_id), epoch: request.get_ref().broker_epoch };
         let access = request.get_ref().access;
         if request.get_ref().want_shutdown
             && let Some(broker) =

@@ -60,7 +60,7 @@ struct Scenario<'a> {
 impl Scenario<'_> {
     fn step(&mut self) -> Result<(), Violation> {
         self.coordinator.now_ms += STEP_MS;
-        self.coordinator.tell(Event::Tick);
+        self.coordinator.notify(Event::Tick);
         let now_ms = self.coordinator.now_ms;
         let is_faulty = now_ms < FAULTS_END_MS;
         if is_faulty && self.rng.chance(60) {

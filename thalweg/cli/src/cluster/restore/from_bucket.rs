@@ -41,10 +41,10 @@ impl Restore {
         self.explain(&prepared.report);
         self.target.confirm.ask()?;
 
-        let life = prepared.restoration.life(prepared.survey.owner.life, time::now())?;
-        let mut record = BucketRecord { owner: 0, life, is_read_only: self.read_only };
+        let recovery_index = prepared.restoration.recovery_index(prepared.survey.owner.recovery_index, time::now())?;
+        let mut record = BucketRecord { owner: 0, recovery_index, is_read_only: self.read_only };
         if !self.read_only {
-            let claimant = BucketOwner { cluster_id: prepared.report.cluster_id.clone(), life };
+            let claimant = BucketOwner { cluster_id: prepared.report.cluster_id.clone(), recovery_index };
             record.owner = owner::claim(&bucket, &claimant).await.map_err(failed)?;
             note("The bucket is claimed. If this command fails now, run it again.");
             // The earlier owner could delete objects until the claim (REPLICATION S9).

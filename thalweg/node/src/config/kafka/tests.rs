@@ -520,7 +520,7 @@ fn a_new_container_advertises_localhost_to_its_host_only() {
         container.start(variables).unwrap();
         let listener = container.start(variables).unwrap().0.listeners().unwrap().remove(0);
         let local = "198.51.100.2:9092".parse().unwrap();
-        ["198.51.100.1", "198.51.100.3"].map(|peer| listener.told(peer.parse().unwrap(), local).host)
+        ["198.51.100.1", "198.51.100.3"].map(|peer| listener.advertised_address(peer.parse().unwrap(), local).host)
     };
     assert_eq!(advertised_hosts("", false), ["localhost", "198.51.100.2"]);
     assert_eq!(advertised_hosts("", true), ["198.51.100.2"; 2]);
