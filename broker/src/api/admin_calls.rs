@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use thalweg_model::ErrorCode;
+use thalweg_model::Refusal;
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_client::AdminClient;
 use tonic::transport::Channel;
@@ -13,9 +13,6 @@ use super::group_gateway::code_and_message;
 use super::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::stamp::StampedChannel;
-
-/// The error code and message of a refused change.
-pub type Refusal = (ErrorCode, String);
 
 type Admin = AdminClient<StampedChannel>;
 
@@ -127,7 +124,7 @@ pub async fn describe_coordinators(services: &Services) -> Result<v1::DescribeCo
 
 pub(super) fn refused(error: Option<&v1::KafkaError>) -> Result<(), Refusal> {
     let (code, message) = code_and_message(error);
-    if code.is_error() { Err((code, message.unwrap_or_default())) } else { Ok(()) }
+    if code.is_error() { Err(Refusal::new(code, message.unwrap_or_default())) } else { Ok(()) }
 }
 
 async fn call<Q, A, F, Fut>(services: &Services, request: Q, send: F) -> Result<A, Refusal>
@@ -146,7 +143,7 @@ where
 
 fn failed(error: CoordinatorError) -> Refusal {
     error.log("admin");
-    (error.admin_code(), error.to_string())
+    Refusal::new(error.admin_code(), error.to_string())
 }
 
 /// The time that an admin call may take, given the client's timeout.

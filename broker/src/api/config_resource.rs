@@ -1,9 +1,8 @@
 //! The resources that have a configuration, and the keys that a client may change while the broker runs.
 
 use thalweg_model::limits::prefix;
-use thalweg_model::{ErrorCode, NodeId};
+use thalweg_model::{ErrorCode, NodeId, Refusal};
 
-use crate::api::admin_calls::Refusal;
 use crate::config::connections;
 use crate::config::kafka_keys::{Support, support, why_not_a_property};
 use crate::config::properties::{self, PropertyError, Scope};
@@ -30,7 +29,7 @@ pub fn broker_scope(name: &str, own: NodeId) -> Result<ConfigScope, Refusal> {
     if name.parse() == Ok(own.0) {
         return Ok(ConfigScope::Broker(own));
     }
-    Err((ErrorCode::InvalidRequest, format!("this is broker {own}; '{name}' is to be asked itself")))
+    Err(Refusal::new(ErrorCode::InvalidRequest, format!("this is broker {own}; '{name}' is to be asked itself")))
 }
 
 /// Checks a value for a broker's key; `None` is a deletion. A key of Kafka that is not needed here passes.
@@ -38,13 +37,13 @@ pub fn broker_scope(name: &str, own: NodeId) -> Result<ConfigScope, Refusal> {
 /// # Errors
 /// 40 for an unknown key (with the nearest) or a bad value, 42 for a key that is fixed while the broker runs.
 pub fn check_broker_value(scope: &ConfigScope, key: &str, value: Option<&str>) -> Result<(), Refusal> {
-    connections::check_key(key).map_err(|message| (ErrorCode::InvalidConfig, message))?;
+    connections::check_key(key).map_err(|message| Refusal::new(ErrorCode::InvalidConfig, message))?;
     let Some(property) = connections::dynamic_property(key) else {
         // A suggestion of the key alone would turn 48 hours of retention into 48 ms.
         if let Some((name, unit_ms)) = properties::key_in_millis(key) {
             let message =
                 format!("{key} is read only at start; set {name}, in milliseconds ({unit_ms} times the number)");
-            return Err((ErrorCode::InvalidConfig, message));
+            return Err(Refusal::new(ErrorCode::InvalidConfig, message));
         }
         let value = value.unwrap_or_default();
         match support(key, value) {
@@ -55,33 +54,32 @@ pub fn check_broker_value(scope: &ConfigScope, key: &str, value: Option<&str>) -
             Support::NotNeeded => return Ok(()),
             Support::Supported => return Err(static_key(key)),
             Support::Layout(_) | Support::Refused(_) => {
-                return Err((ErrorCode::InvalidConfig, why_not_a_property(key, value).unwrap_or_default()));
+                return Err(Refusal::new(ErrorCode::InvalidConfig, why_not_a_property(key, value).unwrap_or_default()));
             }
             Support::Unknown => {}
         }
         let nearest = properties::nearest_property(prefix(key, KEY_BYTES_MAX));
         let error = PropertyError::UnknownKey { key: key.to_owned(), nearest };
-        return Err((ErrorCode::InvalidConfig, error.to_string()));
+        return Err(Refusal::new(ErrorCode::InvalidConfig, error.to_string()));
     };
     let is_of_cluster = property.scope == Scope::Cluster || properties::is_bucket_setting(key);
     if is_of_cluster && *scope != ConfigScope::BrokerDefault {
         let message = format!("{key} is the cluster's, not that of one broker; set it for all brokers");
-        return Err((ErrorCode::InvalidConfig, message));
+        return Err(Refusal::new(ErrorCode::InvalidConfig, message));
     }
     if !matches!(property.scope, Scope::TopicDefault(_) | Scope::Running | Scope::Cluster) {
         return Err(static_key(key));
     }
     match value {
-        Some(value) => {
-            properties::check(property, value).map_err(|error| (ErrorCode::InvalidConfig, error.to_string()))
-        }
+        Some(value) => properties::check(property, value)
+            .map_err(|error| Refusal::new(ErrorCode::InvalidConfig, error.to_string())),
         None => Ok(()),
     }
 }
 
 fn static_key(key: &str) -> Refusal {
     let message = format!("{key} cannot be changed while the broker runs; set it in its configuration file");
-    (ErrorCode::InvalidRequest, message)
+    Refusal::new(ErrorCode::InvalidRequest, message)
 }
 
 /// The current value of a broker's list, which APPEND and SUBTRACT start from.
@@ -97,7 +95,10 @@ pub fn broker_list<'a>(
     let is_list =
         properties::property(key).is_some_and(|known| known.kind == thalweg_model::topic_config::ConfigType::List);
     if !is_list {
-        return Err((ErrorCode::InvalidConfig, format!("{key} is no list; only lists take APPEND and SUBTRACT")));
+        return Err(Refusal::new(
+            ErrorCode::InvalidConfig,
+            format!("{key} is no list; only lists take APPEND and SUBTRACT"),
+        ));
     }
     let set = image.overrides(scope).get(key).or_else(|| image.overrides(&ConfigScope::BrokerDefault).get(key));
     let default = || properties::property(key).map_or("", |known| known.default);
@@ -116,11 +117,11 @@ mod tests {
             check_broker_value(&ConfigScope::BrokerDefault, "follower.replication.throttled.rate", Some("5")),
             Ok(())
         );
-        let code = |key, value| check_broker_value(&ConfigScope::BrokerDefault, key, Some(value)).unwrap_err().0;
+        let code = |key, value| check_broker_value(&ConfigScope::BrokerDefault, key, Some(value)).unwrap_err().code;
         assert_eq!(check_broker_value(&ConfigScope::BrokerDefault, "coordinators", Some("5")), Ok(()));
         for key in ["coordinators", "remote.storage.url", "log.local.retention.ms"] {
             let of_one = check_broker_value(&ConfigScope::Broker(NodeId(1)), key, Some("5")).unwrap_err();
-            assert!(of_one.1.contains("the cluster's"), "{}", of_one.1);
+            assert!(of_one.message.contains("the cluster's"), "{}", of_one.message);
         }
         assert_eq!(code("log.retention.ms", "never"), ErrorCode::InvalidConfig);
         assert_eq!(code("max.connections", "5"), ErrorCode::InvalidRequest);
@@ -128,7 +129,7 @@ mod tests {
         assert!(
             check_broker_value(&ConfigScope::BrokerDefault, "log.retention.m", None)
                 .unwrap_err()
-                .1
+                .message
                 .contains("log.retention.ms")
         );
     }
@@ -143,7 +144,7 @@ mod tests {
             ("log.dir", "--data-dir"),
             ("num.partition", "did you mean 'num.partitions'"),
         ] {
-            let (_, message) = check(key).unwrap_err();
+            let message = check(key).unwrap_err().message;
             assert!(message.contains(advice), "{message}");
         }
     }
@@ -153,7 +154,7 @@ mod tests {
         assert_eq!(broker_scope("3", NodeId(3)), Ok(ConfigScope::Broker(NodeId(3))));
         assert_eq!(broker_scope("", NodeId(3)), Ok(ConfigScope::BrokerDefault));
         for name in ["4", "x", "03x"] {
-            assert_eq!(broker_scope(name, NodeId(3)).unwrap_err().0, ErrorCode::InvalidRequest, "{name}");
+            assert_eq!(broker_scope(name, NodeId(3)).unwrap_err().code, ErrorCode::InvalidRequest, "{name}");
         }
     }
 }

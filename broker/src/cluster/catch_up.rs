@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::debug;
@@ -41,12 +41,12 @@ impl CatchUp {
     ///
     /// # Errors
     /// No coordinator answers, or this broker is far behind the feed (7). The request must have no effect.
-    pub async fn require(&self) -> Result<(), (ErrorCode, String)> {
+    pub async fn require(&self) -> Result<(), Refusal> {
         let (round, _) = self.want();
         timeout(REQUIRED_WAIT, self.finished(round)).await.map_err(|_| {
             let message = "the broker cannot confirm that its metadata is current, so it changed nothing; \
                            see `thalweg cluster health` and try again";
-            (ErrorCode::RequestTimedOut, message.to_owned())
+            Refusal::new(ErrorCode::RequestTimedOut, message)
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_proto::v1::share_retention_client::ShareRetentionClient;
 use thalweg_proto::v1::shares_client::SharesClient;
@@ -12,12 +12,9 @@ use super::context::ClusterContext;
 use super::coordinator_client::Lane;
 use super::rpc::{in_time, kafka_code};
 
-/// The error code and message for the client. After `COORDINATOR_NOT_AVAILABLE` the outcome is unknown.
-pub(crate) type Failure = (ErrorCode, String);
-
 macro_rules! calls {
     ($client:ident: $($lane:ident $name:ident($request:ident) -> $response:ident;)+) => {$(
-        pub(crate) async fn $name(cluster: &ClusterContext, request: v1::$request) -> Result<v1::$response, Failure> {
+        pub(crate) async fn $name(cluster: &ClusterContext, request: v1::$request) -> Result<v1::$response, Refusal> {
             let attempt = |channel| {
                 let mut client = $client::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
                 let request = request.clone();
@@ -27,7 +24,7 @@ macro_rules! calls {
                 debug!(%error, "share group call failed");
                 failure(error.group_code())
             })?;
-            response.error.take().map_or(Ok(response), |error| Err((kafka_code(Some(&error)), error.message)))
+            response.error.take().map_or(Ok(response), |error| Err(Refusal::new(kafka_code(Some(&error)), error.message)))
         }
     )+};
 }
@@ -47,8 +44,8 @@ calls! { ShareRetentionClient:
     Groups report_drained(DrainedReport) -> ShareResults;
 }
 
-pub(crate) fn failure(code: ErrorCode) -> Failure {
-    (code, code.message().to_owned())
+pub(crate) fn failure(code: ErrorCode) -> Refusal {
+    Refusal::new(code, code.message())
 }
 
 const ELECTION_WAIT: Duration = Duration::from_secs(5);

@@ -1,7 +1,7 @@
 //! The keys of group configurations, and the checks of their values.
 
 use thalweg_model::topic_config::ConfigType;
-use thalweg_model::{ErrorCode, TopicName};
+use thalweg_model::{ErrorCode, Refusal, TopicName};
 use thalweg_proto::v1::Assignor;
 
 use super::key::{Key, Value, is_joined};
@@ -42,21 +42,21 @@ pub(crate) fn keys() -> impl Iterator<Item = &'static str> {
 }
 
 /// Refuses a member of a `consumer` or `streams` group if that protocol is turned off.
-pub(crate) fn check_protocol_is_on(properties: &Properties, protocol: &str) -> Result<(), (ErrorCode, String)> {
+pub(crate) fn check_protocol_is_on(properties: &Properties, protocol: &str) -> Result<(), Refusal> {
     let listed = properties.given(keys::GROUP_COORDINATOR_REBALANCE_PROTOCOLS.name());
     if listed.is_none_or(|list| list.split(',').any(|name| name.trim().eq_ignore_ascii_case(protocol))) {
         return Ok(());
     }
     let message =
         format!("the broker's group.coordinator.rebalance.protocols lacks {protocol}; set group.protocol=classic");
-    Err((ErrorCode::UnsupportedVersion, message))
+    Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
 }
 
-pub(crate) fn check_shares_are_on(properties: &Properties) -> Result<(), (ErrorCode, String)> {
+pub(crate) fn check_shares_are_on(properties: &Properties) -> Result<(), Refusal> {
     if properties.read(keys::GROUP_SHARE_ENABLE) {
         return Ok(());
     }
-    Err((ErrorCode::UnsupportedVersion, "share groups are turned off by the broker's group.share.enable".to_owned()))
+    Err(Refusal::new(ErrorCode::UnsupportedVersion, "share groups are turned off by the broker's group.share.enable"))
 }
 
 /// Checks a text value of a group key or node property. The error says what is expected.

@@ -12,13 +12,13 @@ use futures_util::future::join_all;
 use serde_json::json;
 use thalweg_inspect::link::LoginOffer;
 use thalweg_inspect::{TypedQuestion, typed};
-use thalweg_model::{BrokerEpoch, ErrorCode, NodeId};
+use thalweg_model::{BrokerEpoch, ErrorCode, NodeId, Refusal};
 use thalweg_node_tls::Mode;
 use thalweg_proto::v1::LinkRecord;
 use tracing::info;
 
 use super::Links;
-use super::orders::{self, Refused};
+use super::orders;
 use super::report::summary;
 use crate::cluster::peers::PeerPool;
 
@@ -64,10 +64,10 @@ async fn supply(links: &Links, peers: &PeerPool, link: &LinkRecord, broker: Node
 }
 
 /// Never replaces a login.
-pub(crate) async fn take_offer(links: &Links, subject: &str) -> Result<bool, Refused> {
+pub(crate) async fn take_offer(links: &Links, subject: &str) -> Result<bool, Refusal> {
     // The parser's message could quote a secret.
     let offer: LoginOffer =
-        serde_json::from_str(subject).map_err(|_| (ErrorCode::InvalidRequest, "the offer is malformed".to_owned()))?;
+        serde_json::from_str(subject).map_err(|_| Refusal::new(ErrorCode::InvalidRequest, "the offer is malformed"))?;
     let link = orders::link_with_login(links, &offer.link_id, offer.login_version)?;
     if links.logins.read(&link).await.is_some() {
         return Ok(true);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use thalweg_client::{Client, ClientConfig};
 use thalweg_inspect::link::{CreatedLink, Held, LinkChanges, LinkLogin, LinkOrder, LinkSettings, Missing};
-use thalweg_model::{ErrorCode, TopicId};
+use thalweg_model::{ErrorCode, Refusal, TopicId};
 use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::{LinkPromotion, LinkRecord, LinkRemoval, LinkUpdate, LinkedTopicNames, TopicRewind};
 use thalweg_wire::re2::{Alphabet, translate};
@@ -19,9 +19,7 @@ use crate::cluster::rpc::kafka_code;
 use crate::config::Advertised;
 use crate::machine::link::follow::{Local, Selection};
 
-pub(super) type Refused = (ErrorCode, String);
-
-pub(crate) async fn carry_out(links: &Arc<Links>, subject: &str) -> Result<Value, Refused> {
+pub(crate) async fn carry_out(links: &Arc<Links>, subject: &str) -> Result<Value, Refusal> {
     // The parser's message could quote a secret.
     let order =
         serde_json::from_str(subject).map_err(|_| invalid("this order about a link is unknown or malformed"))?;
@@ -70,9 +68,9 @@ async fn create(
     is_dry_run: bool,
     is_reversed: bool,
     source_link: Option<LinkRecord>,
-) -> Result<CreatedLink, Refused> {
+) -> Result<CreatedLink, Refusal> {
     if find(links, &name).is_ok() && !(is_reversed && is_dry_run) {
-        return Err((
+        return Err(Refusal::new(
             ErrorCode::DuplicateResource,
             format!("link '{name}' exists already; see `thalweg link status {name}`"),
         ));
@@ -116,7 +114,7 @@ async fn update(
     name: &str,
     changes: LinkChanges,
     login: Option<LinkLogin>,
-) -> Result<LinkRecord, Refused> {
+) -> Result<LinkRecord, Refusal> {
     let before = LinkRecord::clone(&*find(links, name)?);
     let kept = before.clone();
     let is_finished = Local::of(Arc::clone(&links.manager.next_image()), Arc::new(before.clone())).is_finished();
@@ -170,16 +168,18 @@ async fn update(
     change(links, &after, Kind::Update(Box::new(update))).await.map(|()| after)
 }
 
-pub(super) fn link_with_login(links: &Links, link_id: &str, version: u32) -> Result<Arc<LinkRecord>, Refused> {
+pub(super) fn link_with_login(links: &Links, link_id: &str, version: u32) -> Result<Arc<LinkRecord>, Refusal> {
     let is_meant =
         |link: &&Arc<LinkRecord>| link.has_login && link.login_version == version && summary(link).id == link_id;
     let link = links.manager.image().links().find(is_meant).cloned();
     link.ok_or_else(|| invalid("the link or its login was replaced meanwhile"))
 }
 
-pub(super) async fn store_login(links: &Links, link: &LinkRecord, login: &LinkLogin) -> Result<(), Refused> {
+pub(super) async fn store_login(links: &Links, link: &LinkRecord, login: &LinkLogin) -> Result<(), Refusal> {
     let stored = links.logins.store(link, login).await;
-    stored.map_err(|error| (ErrorCode::KafkaStorageError, format!("no log directory takes the login: {error}")))
+    stored.map_err(|error| {
+        Refusal::new(ErrorCode::KafkaStorageError, format!("no log directory takes the login: {error}"))
+    })
 }
 
 fn record_of(settings: LinkSettings) -> LinkRecord {
@@ -200,7 +200,7 @@ fn record_of(settings: LinkSettings) -> LinkRecord {
 }
 
 /// Gives addresses their default port.
-fn checked(mut link: LinkRecord) -> Result<LinkRecord, Refused> {
+fn checked(mut link: LinkRecord) -> Result<LinkRecord, Refusal> {
     link.bootstrap = ClientConfig::new(&link.bootstrap.join(",")).bootstrap;
     link.check_settings().map_err(invalid)?;
     if link.copies_wide_acls && !link.copies_acls {
@@ -217,20 +217,20 @@ fn checked(mut link: LinkRecord) -> Result<LinkRecord, Refused> {
     Ok(link)
 }
 
-async fn try_source(link: &LinkRecord, login: Option<&LinkLogin>) -> Result<Client, Refused> {
+async fn try_source(link: &LinkRecord, login: Option<&LinkLogin>) -> Result<Client, Refusal> {
     let connected = timeout(CONNECT_TIMEOUT, source::connect(&link.name, &link.bootstrap, login)).await;
     connected.map_err(|_| silent(link, CONNECT_TIMEOUT))?.map_err(invalid)
 }
 
-async fn change(links: &Links, link: &LinkRecord, kind: Kind) -> Result<(), Refused> {
+async fn change(links: &Links, link: &LinkRecord, kind: Kind) -> Result<(), Refusal> {
     let results = link_client::change(&links.manager, &link.link_id, kind).await;
-    results.map(drop).map_err(|refusal| (kafka_code(Some(&refusal)), refusal.message))
+    results.map(drop).map_err(|refusal| Refusal::new(kafka_code(Some(&refusal)), refusal.message))
 }
 
-fn find(links: &Links, name: &str) -> Result<Arc<LinkRecord>, Refused> {
+fn find(links: &Links, name: &str) -> Result<Arc<LinkRecord>, Refusal> {
     let found = links.manager.image().links().find(|link| link.name == name).cloned();
     found.ok_or_else(|| {
-        (ErrorCode::ResourceNotFound, format!("link '{name:.100}' does not exist; see `thalweg link list`"))
+        Refusal::new(ErrorCode::ResourceNotFound, format!("link '{name:.100}' does not exist; see `thalweg link list`"))
     })
 }
 
@@ -238,12 +238,12 @@ fn is_needed(login: &LinkLogin) -> bool {
     login.uses_tls || login.mechanism.is_some() || login.registry.is_some()
 }
 
-fn silent(link: &LinkRecord, waited: Duration) -> Refused {
+fn silent(link: &LinkRecord, waited: Duration) -> Refusal {
     invalid(format!("the source at {} did not answer within {} s", link.bootstrap.join(","), waited.as_secs()))
 }
 
-fn invalid(message: impl Into<String>) -> Refused {
-    (ErrorCode::InvalidRequest, message.into())
+fn invalid(message: impl Into<String>) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRequest, message)
 }
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);

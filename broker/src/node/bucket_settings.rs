@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use thalweg_bucket::BucketError;
 use thalweg_bucket::probe::Endpoints;
+use thalweg_model::Refusal;
 use thalweg_proto::BUCKET_URL_KEY;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -75,7 +76,7 @@ enum Obstacle {
 }
 
 async fn attempt(services: &Services) -> Result<(), Obstacle> {
-    let failed = |(_, message)| Obstacle::Failed(message);
+    let failed = |refusal: Refusal| Obstacle::Failed(refusal.message);
     let mut values = missing(services);
     if !values.is_empty() {
         let url = values.iter().find_map(|(key, url)| (*key == BUCKET_URL_KEY).then_some(*url));

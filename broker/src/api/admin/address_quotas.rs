@@ -1,11 +1,12 @@
 //! Kafka's quotas on `ip` entities (KIP-612), which are stored as settings of all brokers.
 
+use thalweg_model::Refusal;
 use thalweg_proto::v1;
 use thalweg_proto::v1::config_change::Op;
 use thalweg_wire::messages::alter_client_quotas::{EntityData, OpData};
 use thalweg_wire::messages::describe_client_quotas::{EntryData, ValueData};
 
-use crate::api::admin_calls::{self, Refusal};
+use crate::api::admin_calls;
 use crate::api::config_resource::KIND_BROKER;
 use crate::api::services::Services;
 use crate::config::connections::{ADDRESS_QUOTA as KEY, ADDRESS_RATE, address_in, address_key, parse_address};

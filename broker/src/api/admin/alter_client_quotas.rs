@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_model::ErrorCode;
 use thalweg_model::quota::{QuotaEntity, QuotaKey};
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_proto::v1::alter_security_request::Change;
 use thalweg_wire::messages::alter_client_quotas::{EntityData, QuotaAlteration, QuotaAlterationResult};
@@ -14,7 +14,6 @@ use thalweg_wire::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse
 
 use super::address_quotas::{self, IP};
 use super::security_calls::call;
-use crate::api::admin_calls::Refusal;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
@@ -57,8 +56,9 @@ pub async fn handle(
     }
     let results = entries.into_iter().map(|(parts, changes)| {
         let refusal = if matches!(parts[..], [(IP, _)]) { &address_refusal } else { &refusal };
-        let invalid = changes.err().map(|message| (ErrorCode::InvalidRequest, message));
-        let (code, error_message) = invalid.or_else(|| refusal.clone()).unzip();
+        let invalid = changes.err().map(|message| Refusal::new(ErrorCode::InvalidRequest, message));
+        let (code, error_message) =
+            invalid.or_else(|| refusal.clone()).map(|refusal| (refusal.code, refusal.message)).unzip();
         let entity = parts.into_iter().map(EntityData::new).collect();
         QuotaAlterationResult { error_code: code.unwrap_or(ErrorCode::None).code(), error_message, entity }
     });

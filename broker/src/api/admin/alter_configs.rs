@@ -6,15 +6,15 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use thalweg_model::ErrorCode;
 use thalweg_model::limits::CHANGES_MAX;
 use thalweg_model::topic_config::protection::RETENTION_KEYS;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_wire::messages::alter_configs::{AlterConfigsResource, AlterConfigsResourceResponse};
 use thalweg_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 use super::broker_loggers;
-use crate::api::admin_calls::{self, Refusal};
+use crate::api::admin_calls;
 use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_LOGGER, KIND_TOPIC, broker_scope, check_broker_value};
 use crate::api::group_gateway::code_and_message;
 use crate::api::ignored_settings;
@@ -70,16 +70,19 @@ fn check_each<R>(
     let mut refusal_count = 0;
     let checked = named.into_iter().map(|(id, resource)| {
         let result = if mentions.get(&id) != Some(&1) {
-            Err((ErrorCode::InvalidRequest, format!("'{}' is named more than once", id.1)))
+            Err(Refusal::new(ErrorCode::InvalidRequest, format!("'{}' is named more than once", id.1)))
         } else if refusal_count >= CHANGES_MAX {
-            Err((ErrorCode::PolicyViolation, format!("the request has {CHANGES_MAX} invalid resources; correct them")))
+            Err(Refusal::new(
+                ErrorCode::PolicyViolation,
+                format!("the request has {CHANGES_MAX} invalid resources; correct them"),
+            ))
         } else {
             check(resource).and_then(|mut resource| {
                 if id.0 == KIND_GROUP {
                     super::group_configs::check(services, &mut resource)?;
                 }
                 if id.0 == KIND_TOPIC && offsets_topic::is_managed(services, &id.1) && !is_throttle(&resource) {
-                    return Err((ErrorCode::PolicyViolation, READ_ONLY.to_owned()));
+                    return Err(Refusal::new(ErrorCode::PolicyViolation, READ_ONLY));
                 }
                 if id.0 == KIND_TOPIC {
                     // Kafka ignores spaces around a value, and the coordinators do not for every key.
@@ -146,15 +149,17 @@ pub(super) async fn alter<R>(
     };
     let mut decided = match altered {
         Ok(altered) => altered.iter().map(|altered| code_and_message(altered.error.as_ref())).collect(),
-        Err((code, message)) => vec![(code, Some(message)); count],
+        Err(Refusal { code, message }) => vec![(code, Some(message)); count],
     }
     .into_iter();
     let image = services.image();
     let outcomes = checked.into_iter().zip(removed).map(|(((resource_type, resource_name), resource), removed)| {
         let (code, error_message) = match resource {
             Ok(resource) if resource_type == KIND_LOGGER => {
-                let (code, message) = broker_loggers::alter(&resource, services.node_id(), validate_only).err().unzip();
-                (code.unwrap_or(ErrorCode::None), message)
+                match broker_loggers::alter(&resource, services.node_id(), validate_only) {
+                    Ok(()) => (ErrorCode::None, None),
+                    Err(Refusal { code, message }) => (code, Some(message)),
+                }
             }
             Ok(resource) => {
                 let (code, message) = decided.next().unwrap_or((ErrorCode::UnknownServerError, None));
@@ -166,7 +171,7 @@ pub(super) async fn alter<R>(
                 }
                 (code, message)
             }
-            Err((code, message)) => (code, Some(message)),
+            Err(Refusal { code, message }) => (code, Some(message)),
         };
         Outcome { error_code: code.code(), error_message, resource_type, resource_name }
     });

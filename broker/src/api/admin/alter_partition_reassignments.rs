@@ -3,7 +3,7 @@
 //! Null replicas cancel the move (error 85 if there is none). The response is sent when the moves have begun, and each
 //! continues independently. Version 1 can require that the replication factor stays the same (KIP-860).
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_wire::messages::alter_partition_reassignments::{
     ReassignablePartitionResponse, ReassignableTopic, ReassignableTopicResponse,
@@ -27,7 +27,7 @@ pub async fn handle(
     };
     let (code, error_message, answers) = match admin_calls::alter_reassignments(services, forwarded).await {
         Ok(answers) => (ErrorCode::None, None, answers),
-        Err((code, message)) => (code, Some(message), Vec::new()),
+        Err(Refusal { code, message }) => (code, Some(message), Vec::new()),
     };
     let mut answers = answers.into_iter();
     let responses = request.topics.into_iter().map(|topic| {

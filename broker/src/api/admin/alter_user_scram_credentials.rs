@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1::alter_security_request::Change;
 use thalweg_proto::{LEVEL_OF_SAFE_DEFAULTS, v1};
 use thalweg_security::scram::{Credential, ITERATIONS, Mechanism};
@@ -14,7 +14,6 @@ use thalweg_wire::messages::alter_user_scram_credentials::{
 use thalweg_wire::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
 use super::security_calls::alter;
-use crate::api::admin_calls::Refusal;
 use crate::api::group_gateway::code_and_message;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -56,7 +55,7 @@ pub(super) async fn apply(
                 names.push(user);
                 users.push(v1::UserChange { credentials, closes_connections });
             }
-            Err((code, message)) => results.push(result(user, code, Some(message))),
+            Err(Refusal { code, message }) => results.push(result(user, code, Some(message))),
         }
     }
     let decoy_key = Some(v1::DecoyKeyRecord { key: rand::random::<[u8; 32]>().to_vec().into() });
@@ -94,11 +93,11 @@ fn upsertion(request: &ScramCredentialUpsertion) -> Checked {
     let mechanism = mechanism(request.mechanism)?;
     let Some(iterations) = u32::try_from(request.iterations).ok().filter(|count| ITERATIONS.contains(count)) else {
         let message = format!("iterations must be from {} to {}", ITERATIONS.start(), ITERATIONS.end());
-        return Err((ErrorCode::UnacceptableCredential, message));
+        return Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
     };
     if request.salted_password.len() != mechanism.key_bytes() {
         let message = format!("a salted password of {} has {} bytes", mechanism.name(), mechanism.key_bytes());
-        return Err((ErrorCode::UnacceptableCredential, message));
+        return Err(Refusal::new(ErrorCode::UnacceptableCredential, message));
     }
     let credential = Credential::from_salted_password(mechanism, &request.salted_password, &request.salt, iterations);
     Ok(v1::ScramCredentialRecord {
@@ -113,5 +112,6 @@ fn upsertion(request: &ScramCredentialUpsertion) -> Checked {
 }
 
 fn mechanism(code: i8) -> Result<Mechanism, Refusal> {
-    Mechanism::from_code(code).ok_or_else(|| (ErrorCode::UnsupportedSaslMechanism, format!("unknown mechanism {code}")))
+    Mechanism::from_code(code)
+        .ok_or_else(|| Refusal::new(ErrorCode::UnsupportedSaslMechanism, format!("unknown mechanism {code}")))
 }

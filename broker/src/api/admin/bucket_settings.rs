@@ -1,11 +1,11 @@
 //! Checks changes of the bucket's URL and of the cluster's tiering defaults, before the coordinators see them.
 
 use thalweg_bucket::BucketError;
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1::config_change::Op;
 use thalweg_proto::{BUCKET_URL_KEY, v1};
 
-use crate::api::admin_calls::{self, Refusal};
+use crate::api::admin_calls;
 use crate::api::config_resource::KIND_BROKER;
 use crate::api::services::Services;
 use crate::config::properties::is_bucket_setting;
@@ -31,7 +31,8 @@ pub(super) async fn check(services: &Services, resource: &mut v1::ConfigResource
     // The coordinators refuse a key that is named twice.
     match values.find(|(key, _)| *key == BUCKET_URL_KEY) {
         Some((_, url)) => {
-            let refusal = |error| (ErrorCode::InvalidConfig, format!("{BUCKET_URL_KEY} is refused: {error}"));
+            let refusal =
+                |error| Refusal::new(ErrorCode::InvalidConfig, format!("{BUCKET_URL_KEY} is refused: {error}"));
             probe_if_new(services, url).await?.map_err(refusal)
         }
         None => Ok(()),
@@ -51,7 +52,10 @@ pub(crate) async fn probe_if_new(services: &Services, url: &str) -> Result<Resul
     services.catch_up.require().await?;
     let after = current();
     if after != before && after.as_deref() != Some(url) {
-        return Err((ErrorCode::InvalidConfig, format!("another request has changed {BUCKET_URL_KEY}; try again")));
+        return Err(Refusal::new(
+            ErrorCode::InvalidConfig,
+            format!("another request has changed {BUCKET_URL_KEY}; try again"),
+        ));
     }
     Ok(Ok(()))
 }

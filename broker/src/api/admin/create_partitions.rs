@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_wire::messages::create_partitions::{CreatePartitionsTopic, CreatePartitionsTopicResult};
 use thalweg_wire::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use crate::api::admin_calls::{self, Refusal};
+use crate::api::admin_calls;
 use crate::api::group_gateway::code_and_message;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -30,13 +30,13 @@ pub async fn handle(
     let grown = if count == 0 { Ok(Vec::new()) } else { admin_calls::create_partitions(services, forwarded).await };
     let mut decided = match grown {
         Ok(grown) => grown.iter().map(|topic| code_and_message(topic.error.as_ref())).collect(),
-        Err((code, message)) => vec![(code, Some(message)); count],
+        Err(Refusal { code, message }) => vec![(code, Some(message)); count],
     }
     .into_iter();
     let results = names.into_iter().zip(checked).map(|(name, topic)| {
         let (code, error_message) = match topic {
             Ok(_) => decided.next().unwrap_or((ErrorCode::UnknownServerError, None)),
-            Err((code, message)) => (code, Some(message)),
+            Err(Refusal { code, message }) => (code, Some(message)),
         };
         CreatePartitionsTopicResult { name, error_code: code.code(), error_message }
     });
@@ -55,7 +55,7 @@ fn check(image: &Image, topics: Vec<CreatePartitionsTopic>) -> (Vec<String>, Vec
         let Some(count) = counts.remove(&topic.name) else { continue };
         names.push(topic.name.clone());
         checked.push(if count > 1 {
-            Err((ErrorCode::InvalidRequest, format!("'{}' is named more than once", topic.name)))
+            Err(Refusal::new(ErrorCode::InvalidRequest, format!("'{}' is named more than once", topic.name)))
         } else {
             grow(image, topic)
         });
@@ -65,21 +65,21 @@ fn check(image: &Image, topics: Vec<CreatePartitionsTopic>) -> (Vec<String>, Vec
 
 fn grow(image: &Image, topic: CreatePartitionsTopic) -> Result<v1::GrowTopic, Refusal> {
     let Some(known) = image.topic(&topic.name) else {
-        return Err((ErrorCode::UnknownTopicOrPartition, format!("there is no topic '{}'", topic.name)));
+        return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, format!("there is no topic '{}'", topic.name)));
     };
     if offsets_topic::is_managed(image, &topic.name) {
-        return Err((ErrorCode::PolicyViolation, offsets_topic::READ_ONLY.to_owned()));
+        return Err(Refusal::new(ErrorCode::PolicyViolation, offsets_topic::READ_ONLY));
     }
     let before = i32::try_from(known.partitions.len()).unwrap_or(i32::MAX);
     if topic.count <= before {
         let message = format!("'{}' has {before} partitions; {} are no more", topic.name, topic.count);
-        return Err((ErrorCode::InvalidPartitions, message));
+        return Err(Refusal::new(ErrorCode::InvalidPartitions, message));
     }
     let added = usize::try_from(topic.count - before).unwrap_or(0);
     let assignments = match topic.assignments {
         Some(given) if given.len() != added => {
             let message = format!("{added} partitions are to be added, but {} assignments given", given.len());
-            return Err((ErrorCode::InvalidReplicaAssignment, message));
+            return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
         }
         given => given.unwrap_or_default(),
     };
@@ -118,7 +118,7 @@ mod tests {
         let (names, checked) = check(&image, topics);
         assert_eq!(names, ["a", "b", "c", "d"]);
         let codes: Vec<i16> =
-            checked.iter().map(|topic| topic.as_ref().err().map_or(0, |(code, _)| code.code())).collect();
+            checked.iter().map(|topic| topic.as_ref().err().map_or(0, |refusal| refusal.code.code())).collect();
         assert_eq!(codes, [0, 42, 37, 3]);
         let grow = checked[0].as_ref().unwrap();
         let placed: Vec<_> = grow.assignments.iter().map(|given| (given.partition, given.replicas.clone())).collect();
@@ -129,7 +129,7 @@ mod tests {
     fn null_places_automatically_and_an_empty_list_does_not_fit() {
         let image = testing::image(&[("a", 2)]);
         assert!(grow(&image, topic("a", 3, None)).unwrap().assignments.is_empty());
-        assert_eq!(grow(&image, topic("a", 3, Some(vec![]))).unwrap_err().0, ErrorCode::InvalidReplicaAssignment);
-        assert_eq!(grow(&image, topic("a", i32::MIN, None)).unwrap_err().0, ErrorCode::InvalidPartitions);
+        assert_eq!(grow(&image, topic("a", 3, Some(vec![]))).unwrap_err().code, ErrorCode::InvalidReplicaAssignment);
+        assert_eq!(grow(&image, topic("a", i32::MIN, None)).unwrap_err().code, ErrorCode::InvalidPartitions);
     }
 }

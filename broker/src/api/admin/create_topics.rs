@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use thalweg_model::collect::CollectTree;
-use thalweg_model::{ErrorCode, TopicId};
+use thalweg_model::{ErrorCode, Refusal, TopicId};
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_wire::messages::create_topics::{
@@ -41,7 +41,7 @@ impl Services {
         partition_count: Option<i32>,
         replication_factor: Option<i16>,
         configs: &BTreeMap<String, String>,
-    ) -> Result<(), (ErrorCode, String)> {
+    ) -> Result<(), Refusal> {
         let config =
             |(name, value): (&String, &String)| CreatableTopicConfig { name: name.clone(), value: Some(value.clone()) };
         let topic = CreatableTopic {
@@ -56,7 +56,7 @@ impl Services {
         let failed = respond(self, request).await.topics.into_iter().find(|result| result.error_code != 0);
         failed.map_or(Ok(()), |failed| {
             let code = ErrorCode::from_code(failed.error_code).unwrap_or(ErrorCode::UnknownServerError);
-            Err((code, failed.error_message.unwrap_or_default()))
+            Err(Refusal::new(code, failed.error_message.unwrap_or_default()))
         })
     }
 }

@@ -1,20 +1,19 @@
 //! DescribeAcls (key 29, versions 0-3): the ACLs that this broker enforces. Without an authorizer the error is 54.
 
-use thalweg_model::ErrorCode;
 use thalweg_model::acl::Acl;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_wire::messages::describe_acls::{AclDescription, DescribeAclsResource};
 use thalweg_wire::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
 use super::security_calls::require_authorizer;
-use crate::api::admin_calls::Refusal;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: DescribeAclsRequest) -> DescribeAclsResponse {
     match describe(services, request) {
         Ok(resources) => DescribeAclsResponse { resources, ..Default::default() },
-        Err((code, message)) => {
+        Err(Refusal { code, message }) => {
             DescribeAclsResponse { error_code: code.code(), error_message: Some(message), ..Default::default() }
         }
     }
@@ -32,7 +31,7 @@ fn describe(services: &Services, request: DescribeAclsRequest) -> Result<Vec<Des
         permission: request.permission_type.into(),
     };
     let invalid = "the resource type, pattern type, operation or permission is not valid";
-    let filter = filter.to_filter().ok_or_else(|| (ErrorCode::InvalidRequest, invalid.to_owned()))?;
+    let filter = filter.to_filter().ok_or_else(|| Refusal::new(ErrorCode::InvalidRequest, invalid))?;
     let image = services.next_image();
     let acls: Vec<&Acl> = image.acls.iter().filter(|acl| filter.matches(acl)).collect();
     let by_resource =

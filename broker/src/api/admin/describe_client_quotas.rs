@@ -1,13 +1,12 @@
 //! DescribeClientQuotas (key 48, versions 0-1).
 
-use thalweg_model::ErrorCode;
 use thalweg_model::quota::QuotaEntity;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_wire::messages::alter_client_quotas::EntityData;
 use thalweg_wire::messages::describe_client_quotas::{ComponentData, EntryData, ValueData};
 use thalweg_wire::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
 use super::address_quotas::{self, IP};
-use crate::api::admin_calls::Refusal;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::config::connections::parse_address;
@@ -17,7 +16,7 @@ pub async fn handle(
     _: &RequestContext,
     mut request: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
-    if let Err((code, message)) = check(&request.components) {
+    if let Err(Refusal { code, message }) = check(&request.components) {
         return DescribeClientQuotasResponse {
             error_code: code.code(),
             error_message: Some(message),
@@ -41,7 +40,7 @@ pub async fn handle(
 }
 
 fn check(components: &[ComponentData]) -> Result<(), Refusal> {
-    let invalid = |message: &str| Err((ErrorCode::InvalidRequest, message.to_owned()));
+    let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
     for (index, component) in components.iter().enumerate() {
         let entity_type = component.entity_type.as_str();
         if entity_type.is_empty() || components[..index].iter().any(|earlier| earlier.entity_type == entity_type) {
@@ -49,7 +48,7 @@ fn check(components: &[ComponentData]) -> Result<(), Refusal> {
         }
         if ![QuotaEntity::USER, QuotaEntity::CLIENT_ID, IP].contains(&entity_type) {
             let message = format!("unknown entity type '{entity_type:.64}'; use user, client-id or ip");
-            return Err((ErrorCode::UnsupportedVersion, message));
+            return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
         }
         if !matches!((component.match_type, &component.r#match), (EXACT, Some(_)) | (DEFAULT | ANY, None)) {
             return invalid("a component has match type 0 with a name, or 1 or 2 without one");

@@ -15,14 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::limits::CHANGES_MAX;
 use thalweg_model::topic_config::{self, ConfigKey, ConfigType};
-use thalweg_model::{ErrorCode, MinIsr, NodeId, TopicName, file_defaults};
+use thalweg_model::{ErrorCode, MinIsr, NodeId, Refusal, TopicName, file_defaults};
 use thalweg_wire::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use thalweg_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 use super::broker_loggers;
-use crate::api::admin_calls::Refusal;
 use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_LOGGER, KIND_TOPIC, broker_scope};
 use crate::api::ignored_settings;
 use crate::api::request::RequestContext;
@@ -133,12 +132,12 @@ impl View<'_> {
                 let message = format!(
                     "resource type {kind} has no configuration here; topics (2), brokers (4), loggers (8) and groups (32) have"
                 );
-                Err((ErrorCode::InvalidRequest, message))
+                Err(Refusal::new(ErrorCode::InvalidRequest, message))
             }
         };
         let (code, error_message, mut configs) = match configs {
             Ok(configs) => (ErrorCode::None, None, configs),
-            Err((code, message)) => (code, Some(message), Vec::new()),
+            Err(Refusal { code, message }) => (code, Some(message), Vec::new()),
         };
         if let Some(keys) = asked.configuration_keys.filter(|keys| !keys.is_empty()) {
             let keys = BTreeSet::from_iter(keys);
@@ -154,9 +153,9 @@ impl View<'_> {
     }
 
     fn topic(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
-        TopicName::new(name).map_err(|error| (ErrorCode::InvalidTopicException, error.to_string()))?;
+        TopicName::new(name).map_err(|error| Refusal::new(ErrorCode::InvalidTopicException, error.to_string()))?;
         let Some(topic) = self.image.topic(name) else {
-            return Err((ErrorCode::UnknownTopicOrPartition, format!("there is no topic '{name}'")));
+            return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, format!("there is no topic '{name}'")));
         };
         Ok(self.topic_entries(self.image.overrides(&ConfigScope::Topic(name.to_owned())), topic.factor_max()))
     }

@@ -3,7 +3,7 @@
 //! Only Kafka's metadata topic is answered. Voters are the coordinators that vote, and observers are the learners.
 //! Coordinator ids are separate from broker ids.
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_wire::messages::describe_quorum::{
     DescribeQuorumTopic, QuorumListener, QuorumNode, QuorumPartition, QuorumReplica, QuorumTopic,
@@ -17,7 +17,7 @@ use crate::api::services::Services;
 pub async fn handle(services: &Services, _: &RequestContext, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     match admin_calls::describe_coordinators(services).await {
         Ok(known) => answer(&known, &request.topics),
-        Err((code, message)) => {
+        Err(Refusal { code, message }) => {
             DescribeQuorumResponse { error_code: code.code(), error_message: Some(message), ..Default::default() }
         }
     }

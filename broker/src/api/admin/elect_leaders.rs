@@ -3,7 +3,7 @@
 //! A null list asks for all partitions, and the response then lists only those with an election or a failure. Version 0
 //! has only preferred elections, and no top-level error.
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_wire::messages::elect_leaders::{PartitionResult, ReplicaElectionResult};
 use thalweg_wire::messages::{ElectLeadersRequest, ElectLeadersResponse};
@@ -40,7 +40,7 @@ pub async fn handle(services: &Services, _: &RequestContext, request: ElectLeade
             });
             (ErrorCode::None, results.collect())
         }
-        Err((code, message)) => (code, refused(named, code, &message)),
+        Err(Refusal { code, message }) => (code, refused(named, code, &message)),
     };
     let results = by_topic(results).into_iter();
     let results = results.map(|(topic, partition_result)| ReplicaElectionResult { topic, partition_result });

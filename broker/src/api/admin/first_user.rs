@@ -1,6 +1,6 @@
 //! Creates the first user of a cluster whose listeners all need a login.
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_security::Secret;
 use thalweg_security::scram::{ITERATIONS, Mechanism, random_salt, salted_password};
 use thalweg_wire::messages::AlterUserScramCredentialsRequest;
@@ -20,7 +20,7 @@ impl Services {
     ///
     /// # Errors
     /// The coordinators refuse the user, or do not respond.
-    pub async fn create_first_user(&self, name: &str, password: &Secret) -> Result<(), (ErrorCode, String)> {
+    pub async fn create_first_user(&self, name: &str, password: &Secret) -> Result<(), Refusal> {
         let upsertions = Mechanism::ALL.map(|mechanism| {
             // Brokers that start together all get here. With different salts, the later ones would break logins in progress.
             let mut salt = salted_password(mechanism, name.as_bytes(), self.next_image().cluster_id.as_bytes(), 1);
@@ -37,7 +37,7 @@ impl Services {
         let request = AlterUserScramCredentialsRequest { upsertions: upsertions.into(), ..Default::default() };
         if let Some(failed) = apply(self, request).await.results.into_iter().find(|result| result.error_code != 0) {
             let code = ErrorCode::from_code(failed.error_code).unwrap_or(ErrorCode::UnknownServerError);
-            return Err((code, failed.error_message.unwrap_or_default()));
+            return Err(Refusal::new(code, failed.error_message.unwrap_or_default()));
         }
         info!(target: "audit", event = "admin", change = format!("create the first user {name}"));
         Ok(())

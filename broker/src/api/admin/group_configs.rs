@@ -1,11 +1,10 @@
 //! Checks changes of a group's configuration. The group need not exist.
 
-use thalweg_model::ErrorCode;
 use thalweg_model::limits::{STRING_BYTES_MAX, prefix};
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_proto::v1::config_change::Op;
 
-use crate::api::admin_calls::Refusal;
 use crate::api::services::Services;
 use crate::config::kafka_keys::is_needless_group_key;
 use crate::machine::api::group_config::GroupConfig;
@@ -18,7 +17,7 @@ pub(super) fn check(services: &Services, resource: &mut v1::ConfigResource) -> R
     if let Some(name) = overlong_name(&image, &resource.name) {
         resource.name = name.to_owned();
     }
-    let invalid = |message| (ErrorCode::InvalidConfig, message);
+    let invalid = |message| Refusal::new(ErrorCode::InvalidConfig, message);
     let config = GroupConfig::new(&image, &services.config.properties, services.node_id(), &resource.name);
     let kept = image.group_configs.get(&resource.name).filter(|_| !resource.replace_all);
     let mut own = kept.map(|own| own.as_ref().clone()).unwrap_or_default();
@@ -49,9 +48,9 @@ fn overlong_name<'a>(image: &'a Image, shown: &str) -> Option<&'a str> {
 
 pub(super) fn check_name(group_id: &str) -> Result<(), Refusal> {
     if group_id.is_empty() {
-        return Err((
+        return Err(Refusal::new(
             ErrorCode::InvalidRequest,
-            "name a group; the defaults of all groups are broker properties".to_owned(),
+            "name a group; the defaults of all groups are broker properties",
         ));
     }
     Ok(())

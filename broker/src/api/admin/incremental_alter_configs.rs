@@ -5,8 +5,8 @@
 
 use std::collections::HashSet;
 
-use thalweg_model::ErrorCode;
 use thalweg_model::topic_config::edited_list;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig,
@@ -15,7 +15,6 @@ use thalweg_wire::messages::{IncrementalAlterConfigsRequest, IncrementalAlterCon
 use v1::config_change::Op;
 
 use super::alter_configs::alter;
-use crate::api::admin_calls::Refusal;
 use crate::api::config_resource::{KIND_BROKER, broker_list, broker_scope, check_broker_value};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -66,8 +65,9 @@ fn changes(services: &Services, resource: AlterConfigsResource) -> Result<v1::Co
 fn check_distinct(configs: &[AlterableConfig]) -> Result<(), Refusal> {
     let mut seen = HashSet::new();
     let repeated = configs.iter().find(|config| !seen.insert(&config.name));
-    repeated
-        .map_or(Ok(()), |config| Err((ErrorCode::InvalidRequest, format!("{} is changed more than once", config.name))))
+    repeated.map_or(Ok(()), |config| {
+        Err(Refusal::new(ErrorCode::InvalidRequest, format!("{} is changed more than once", config.name)))
+    })
 }
 
 fn change(config: AlterableConfig) -> Result<v1::ConfigChange, Refusal> {
@@ -77,11 +77,14 @@ fn change(config: AlterableConfig) -> Result<v1::ConfigChange, Refusal> {
         OPERATION_APPEND => Op::Append,
         OPERATION_SUBTRACT => Op::Subtract,
         unknown => {
-            return Err((ErrorCode::InvalidRequest, format!("{}: unknown operation {unknown}", config.name)));
+            return Err(Refusal::new(
+                ErrorCode::InvalidRequest,
+                format!("{}: unknown operation {unknown}", config.name),
+            ));
         }
     };
     if op != Op::Delete && config.value.is_none() {
-        return Err((ErrorCode::InvalidRequest, format!("{}: this operation needs a value", config.name)));
+        return Err(Refusal::new(ErrorCode::InvalidRequest, format!("{}: this operation needs a value", config.name)));
     }
     Ok(v1::ConfigChange { key: config.name, op: op.into(), value: config.value.filter(|_| op != Op::Delete) })
 }
@@ -138,10 +141,10 @@ mod tests {
 
     #[test]
     fn only_known_operations_with_what_they_need_pass() {
-        assert_eq!(change(config("k", 4, Some("v"))).unwrap_err().0, ErrorCode::InvalidRequest);
-        assert_eq!(change(config("k", -1, Some("v"))).unwrap_err().0, ErrorCode::InvalidRequest);
+        assert_eq!(change(config("k", 4, Some("v"))).unwrap_err().code, ErrorCode::InvalidRequest);
+        assert_eq!(change(config("k", -1, Some("v"))).unwrap_err().code, ErrorCode::InvalidRequest);
         for op in [0, 2, 3] {
-            assert_eq!(change(config("k", op, None)).unwrap_err().0, ErrorCode::InvalidRequest, "{op}");
+            assert_eq!(change(config("k", op, None)).unwrap_err().code, ErrorCode::InvalidRequest, "{op}");
         }
         assert_eq!(change(config("k", 1, Some("left over"))).unwrap().value, None);
     }
@@ -154,7 +157,7 @@ mod tests {
         let added = change(config("log.cleanup.policy", 2, Some("compact"))).unwrap();
         assert_eq!((added.op(), added.value.as_deref()), (Op::Set, Some("delete,compact")));
         let emptied = change(config("log.cleanup.policy", 3, Some("delete"))).unwrap_err();
-        assert_eq!(emptied.0, ErrorCode::InvalidConfig, "no policy at all is none");
-        assert_eq!(change(config("log.retention.ms", 2, Some("1"))).unwrap_err().0, ErrorCode::InvalidConfig);
+        assert_eq!(emptied.code, ErrorCode::InvalidConfig, "no policy at all is none");
+        assert_eq!(change(config("log.retention.ms", 2, Some("1"))).unwrap_err().code, ErrorCode::InvalidConfig);
     }
 }

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use prost::Message;
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1::alter_security_request::Change;
 use thalweg_proto::v1::security_client::SecurityClient;
 use thalweg_proto::{SECURITY_CHANGES_MAX, v1};
 
-use crate::api::admin_calls::{ANSWER_BYTES_MAX, Refusal, refused};
+use crate::api::admin_calls::{ANSWER_BYTES_MAX, refused};
 use crate::api::services::Services;
 use crate::cluster::rpc::in_time;
 
@@ -16,9 +16,9 @@ pub fn require_authorizer(services: &Services) -> Result<(), Refusal> {
     if services.authorizer.is_enabled {
         return Ok(());
     }
-    Err((
+    Err(Refusal::new(
         ErrorCode::SecurityDisabled,
-        "no authorizer is configured; start the brokers with authorizer.enable=true".to_owned(),
+        "no authorizer is configured; start the brokers with authorizer.enable=true",
     ))
 }
 
@@ -33,7 +33,7 @@ pub async fn alter(services: &Services, change: Change) -> Vec<v1::SecurityResul
     if count == 0 {
         return Vec::new();
     }
-    call(services, change, count).await.unwrap_or_else(|(code, message)| {
+    call(services, change, count).await.unwrap_or_else(|Refusal { code, message }| {
         let error = Some(v1::KafkaError { code: code.code().into(), message });
         vec![v1::SecurityResult { error, deleted: Vec::new() }; count]
     })
@@ -49,14 +49,14 @@ pub(super) async fn call(
     }
     let request = v1::AlterSecurityRequest { change: Some(change) };
     if count > SECURITY_CHANGES_MAX || request.encoded_len() > REQUEST_BYTES_MAX {
-        return Err((ErrorCode::PolicyViolation, "the request is too large; split it".to_owned()));
+        return Err(Refusal::new(ErrorCode::PolicyViolation, "the request is too large; split it"));
     }
     let call = services.coordinators.call_change(TIMEOUT, |channel| {
         let request = request.clone();
         let mut client = SecurityClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
         async move { in_time(TIMEOUT, client.alter_security(request)).await }
     });
-    let response = call.await.map_err(|error| (error.admin_code(), error.to_string()))?;
+    let response = call.await.map_err(|error| Refusal::new(error.admin_code(), error.to_string()))?;
     refused(response.error.as_ref())?;
     services.applied(response.index).await;
     Ok(response.results)

@@ -4,11 +4,11 @@
 //! the message names that node. A request's updates succeed or fail together, so there is at most one, and its error is
 //! the top-level error.
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_wire::messages::update_features::{FeatureUpdateKey, UpdatableFeatureResult};
 use thalweg_wire::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use crate::api::admin_calls::{self, Refusal};
+use crate::api::admin_calls;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::image::VERSION_FEATURE;
@@ -26,7 +26,7 @@ pub async fn handle(
         },
     };
     match outcome {
-        Err((code, message)) => UpdateFeaturesResponse {
+        Err(Refusal { code, message }) => UpdateFeaturesResponse {
             error_code: code.code(),
             error_message: Some(message),
             ..UpdateFeaturesResponse::default()
@@ -46,10 +46,10 @@ fn done(update: FeatureUpdateKey) -> UpdatableFeatureResult {
 
 /// The level that is asked for.
 fn wanted(updates: &[FeatureUpdateKey]) -> Result<u32, Refusal> {
-    let invalid = |message: String| Err((ErrorCode::InvalidUpdateVersion, message));
+    let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidUpdateVersion, message));
     let [update] = updates else {
         let message = format!("one update is taken at a time, of {VERSION_FEATURE}; the request has {}", updates.len());
-        return Err((ErrorCode::InvalidRequest, message));
+        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     };
     if update.feature != VERSION_FEATURE {
         return invalid(format!("feature '{}' cannot be updated; only {VERSION_FEATURE} can", update.feature));
@@ -70,12 +70,12 @@ mod tests {
 
     #[test]
     fn only_one_raise_of_the_one_feature_is_passed_on() {
-        let message = |updates: &[FeatureUpdateKey]| wanted(updates).unwrap_err();
+        let refusal = |updates: &[FeatureUpdateKey]| wanted(updates).unwrap_err();
         assert_eq!(wanted(&[update(VERSION_FEATURE, 4)]), Ok(4));
-        assert_eq!(message(&[update("metadata.version", 4)]).0.code(), 95);
+        assert_eq!(refusal(&[update("metadata.version", 4)]).code.code(), 95);
         for level in [0, -1] {
-            assert!(message(&[update(VERSION_FEATURE, level)]).1.contains("switched off"));
+            assert!(refusal(&[update(VERSION_FEATURE, level)]).message.contains("switched off"));
         }
-        assert!(message(&[update(VERSION_FEATURE, 4), update(VERSION_FEATURE, 5)]).1.contains("has 2"));
+        assert!(refusal(&[update(VERSION_FEATURE, 4), update(VERSION_FEATURE, 5)]).message.contains("has 2"));
     }
 }

@@ -31,7 +31,7 @@ pub async fn handle(services: &Services, _: &RequestContext, request: DeleteReco
     // Else: 1. a topic becomes compacted or protected, or is deleted and created again; 2. this broker has not applied
     // that yet; 3. it deletes the records.
     let is_current = match services.may_lead() {
-        true => services.catch_up.require().await.map_err(|(code, _)| code),
+        true => services.catch_up.require().await.map_err(|refusal| refusal.code),
         false => Err(ErrorCode::NotLeaderOrFollower),
     };
     let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));

@@ -6,15 +6,14 @@
 use std::time::Duration;
 
 use prost::Message;
-use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_wire::messages::consumer_group_heartbeat::{Assignment, TopicPartitions};
 use thalweg_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use super::member_request::MemberRequest;
 use crate::api::access::Access;
-use crate::api::admin_calls::Refusal;
 use crate::api::group_gateway::code_and_message;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -37,7 +36,7 @@ pub async fn handle(
             record.answered(group_id, response.member_id.clone().unwrap_or(member_id), Beat::Consumer { interval });
             response
         }
-        Err((code, message)) => {
+        Err(Refusal { code, message }) => {
             record.answered(group_id, member_id, Beat::Failed);
             // The message may quote the request, and must fit into a string field.
             let error_message = Some(format!("{message:.1000}"));
@@ -57,7 +56,7 @@ async fn heartbeat(
     if cx.version() == 0 && request.member_epoch == 0 && request.member_id.is_empty() {
         request.member_id = uuid::Uuid::new_v4().to_string();
     }
-    validate(&request).map_err(|message| (ErrorCode::InvalidRequest, message.to_owned()))?;
+    validate(&request).map_err(|message| Refusal::new(ErrorCode::InvalidRequest, message))?;
     let mut pattern = request.subscribed_topic_regex.take().filter(|_| request.member_epoch >= 0);
     let (mut forwarded, interval_ms) = forwarded(services, cx, request)?;
     let catalog = services.patterns.catalog(&services.next_image());
@@ -71,17 +70,17 @@ async fn heartbeat(
         if forwarded.encoded_len() > FORWARDED_BYTES_MAX {
             let message =
                 format!("the subscribed topics' names take over {FORWARDED_BYTES_MAX} bytes; split the group");
-            return Err((ErrorCode::InvalidRequest, message));
+            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
         let result = services.consumers.heartbeat(forwarded.clone()).await;
-        let mut result = result.map_err(|code| (code, code.message().to_owned()))?;
+        let mut result = result.map_err(|code| Refusal::new(code, code.message()))?;
         pattern = result.unresolved_pattern.take();
         if pattern.is_none() {
             break result;
         }
     };
     if let (code, Some(message)) = code_and_message(result.error.as_ref()) {
-        return Err((code, message));
+        return Err(Refusal::new(code, message));
     }
     // librdkafka asks this broker for the names. It skips an unknown topic, and then never reports that topic's revocation.
     let is_unknown = |set: &v1::PartitionSet| services.image().topic_by_id(set.topic_id()).is_none();
@@ -147,7 +146,10 @@ fn forwarded(
         None => v1::Assignor::Unset,
         Some(name) => config.assignors().find(|known| known.name() == name).ok_or_else(|| {
             let known = config.of_broker(keys::GROUP_CONSUMER_ASSIGNORS);
-            (ErrorCode::UnsupportedAssignor, format!("assignor '{name:.100}' is not supported; choose from {known}"))
+            Refusal::new(
+                ErrorCode::UnsupportedAssignor,
+                format!("assignor '{name:.100}' is not supported; choose from {known}"),
+            )
         })?,
     };
     let settings = config.consumer_settings();
@@ -187,7 +189,10 @@ async fn resolve(
         return Ok(v1::ResolvedPattern::default());
     }
     let matches = services.patterns.matches(catalog, &pattern).await.map_err(|reason| {
-        (ErrorCode::InvalidRegularExpression, format!("'{pattern:.100}' is not a valid regular expression: {reason}"))
+        Refusal::new(
+            ErrorCode::InvalidRegularExpression,
+            format!("'{pattern:.100}' is not a valid regular expression: {reason}"),
+        )
     })?;
     let access = Access::of(services, cx);
     let is_visible = |name: &&str| access.as_ref().is_none_or(|access| access.allows(ResourceType::Topic, name));

@@ -7,7 +7,7 @@
 //! - Share state keys, which only Kafka's brokers use, and unknown kinds: 42.
 //! - Version 4 asks for several keys at once (KIP-699).
 
-use thalweg_model::{ErrorCode, NodeId};
+use thalweg_model::{ErrorCode, NodeId, Refusal};
 use thalweg_wire::messages::find_coordinator::Coordinator;
 use thalweg_wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
@@ -44,34 +44,38 @@ fn find(
     image: &Image,
     key_type: i8,
     key: &str,
-) -> Result<(NodeId, String, u16), (ErrorCode, &'static str)> {
+) -> Result<(NodeId, String, u16), Refusal> {
     match key_type {
         KEY_GROUP | KEY_TRANSACTION => {}
         KEY_SHARE => {
-            return Err((ErrorCode::InvalidRequest, "share state has no coordinator of its own; use the group's"));
+            return Err(Refusal::new(
+                ErrorCode::InvalidRequest,
+                "share state has no coordinator of its own; use the group's",
+            ));
         }
-        _ => return Err((ErrorCode::InvalidRequest, "unknown kind of coordinator")),
+        _ => return Err(Refusal::new(ErrorCode::InvalidRequest, "unknown kind of coordinator")),
     }
     let is_reachable = |id, broker: &_| !services.is_cut_off(id) && cx.address_of(services, id, broker).is_some();
     let front = front_of(image, key, is_reachable);
     let address = front.and_then(|id| Some((id, cx.address_of(services, id, image.brokers.get(&id)?)?)));
-    let (id, (host, port)) = address.ok_or((ErrorCode::CoordinatorNotAvailable, "no broker is live"))?;
+    let (id, (host, port)) =
+        address.ok_or_else(|| Refusal::new(ErrorCode::CoordinatorNotAvailable, "no broker is live"))?;
     Ok((id, host, port))
 }
 
-fn answer(key: &str, found: Result<(NodeId, String, u16), (ErrorCode, &'static str)>) -> Coordinator {
+fn answer(key: &str, found: Result<(NodeId, String, u16), Refusal>) -> Coordinator {
     let key = key.to_owned();
     match found {
         Ok((id, host, port)) => {
             Coordinator { key, node_id: id.0, host, port: i32::from(port), error_code: 0, error_message: None }
         }
-        Err((code, message)) => Coordinator {
+        Err(Refusal { code, message }) => Coordinator {
             key,
             node_id: NodeId::NONE.0,
             host: String::new(),
             port: -1,
             error_code: code.code(),
-            error_message: Some(message.to_owned()),
+            error_message: Some(message),
         },
     }
 }
@@ -86,7 +90,7 @@ mod tests {
 
     #[test]
     fn an_error_names_no_node() {
-        let found = answer("g", Err((ErrorCode::CoordinatorNotAvailable, "why")));
+        let found = answer("g", Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, "why")));
         assert_eq!((found.node_id, found.host.as_str(), found.port, found.error_code), (-1, "", -1, 15));
     }
 }

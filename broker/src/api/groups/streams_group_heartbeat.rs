@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use prost::Message;
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_proto::v1::streams_status::Code;
 use thalweg_wire::messages::streams_group_heartbeat::{
@@ -17,7 +17,7 @@ use thalweg_wire::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeat
 use super::consumer_group_heartbeat::WAITING_INTERVAL_MS;
 use super::streams_topology;
 use crate::api::access::{Access, audit};
-use crate::api::admin_calls::{self, Refusal};
+use crate::api::admin_calls;
 use crate::api::group_gateway::code_and_message;
 use crate::api::ignored_settings::warn_of_stored;
 use crate::api::request::RequestContext;
@@ -31,7 +31,7 @@ pub async fn handle(
     cx: &RequestContext,
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
-    heartbeat(services, cx, request).await.unwrap_or_else(|(code, message)| StreamsGroupHeartbeatResponse {
+    heartbeat(services, cx, request).await.unwrap_or_else(|Refusal { code, message }| StreamsGroupHeartbeatResponse {
         error_code: code.code(),
         // It may quote the request.
         error_message: Some(format!("{message:.1000}")),
@@ -45,14 +45,14 @@ async fn heartbeat(
     request: StreamsGroupHeartbeatRequest,
 ) -> Result<StreamsGroupHeartbeatResponse, Refusal> {
     check_protocol_is_on(&services.config.properties, "streams")?;
-    validate(&request).map_err(|message| (ErrorCode::InvalidRequest, message.to_owned()))?;
+    validate(&request).map_err(|message| Refusal::new(ErrorCode::InvalidRequest, message))?;
     let (settings, mut response) = configured(services, &request);
     let group_id = request.group_id.clone();
     let forwarded = forwarded(cx, request, settings)?;
     let result = services.consumers.streams_heartbeat(forwarded).await;
-    let mut result = result.map_err(|code| (code, code.message().to_owned()))?;
+    let mut result = result.map_err(|code| Refusal::new(code, code.message()))?;
     if let (code, Some(message)) = code_and_message(result.error.as_ref()) {
-        return Err((code, message));
+        return Err(Refusal::new(code, message));
     }
     if result.member_epoch < 0 {
         let (member_id, member_epoch) = (response.member_id, result.member_epoch);
@@ -218,7 +218,8 @@ async fn create_topics(
     let creation = admin_calls::create_topics(services, topics.iter().map(new_topic).collect());
     // The member's session must not expire meanwhile. Its next heartbeat shows what is still missing.
     let Ok(created) = tokio::time::timeout(CREATION_WAIT, creation).await else { return outcome };
-    let created = created.map_err(|(_, cause)| failure(first, format!("their creation failed: {cause}")))?;
+    let created =
+        created.map_err(|Refusal { message: cause, .. }| failure(first, format!("their creation failed: {cause}")))?;
     let image = services.image();
     for (topic, result) in topics.iter().zip(created) {
         let (code, cause) = code_and_message(result.error.as_ref());

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_model::{ErrorCode, TopicName};
+use thalweg_model::{ErrorCode, Refusal, TopicName};
 use thalweg_proto::v1;
 use thalweg_wire::messages::streams_group_describe as describe;
 use thalweg_wire::messages::streams_group_heartbeat::{CopartitionGroup, KeyValue, Subtopology, TopicInfo, Topology};
-
-use crate::api::admin_calls::Refusal;
 
 /// # Errors
 /// The member's fault. The coordinator checks how the subtopologies fit together.
@@ -24,7 +22,7 @@ pub(super) fn read(topology: Topology) -> Result<v1::StreamsTopology, Refusal> {
 fn read_subtopology(subtopology: Subtopology, budget: &mut usize) -> Result<v1::StreamsSubtopology, Refusal> {
     if !subtopology.source_topic_regex.is_empty() {
         let message = "a streams group cannot read a topic pattern; name the topics, or use group.protocol=classic";
-        return Err((ErrorCode::InvalidRequest, message.to_owned()));
+        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     let internal = subtopology.repartition_source_topics.iter().chain(&subtopology.state_changelog_topics);
     let others = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
@@ -97,11 +95,14 @@ pub(super) fn described(topology: v1::StreamsTopology) -> describe::Topology {
 }
 
 pub(super) fn too_large() -> Refusal {
-    (ErrorCode::InvalidRequest, format!("a member's topology and reports may take at most {BYTES_MAX} bytes"))
+    Refusal::new(
+        ErrorCode::InvalidRequest,
+        format!("a member's topology and reports may take at most {BYTES_MAX} bytes"),
+    )
 }
 
 fn invalid(message: String) -> Refusal {
-    (ErrorCode::StreamsInvalidTopology, message)
+    Refusal::new(ErrorCode::StreamsInvalidTopology, message)
 }
 
 /// The size limit of a whole heartbeat.

@@ -2,26 +2,27 @@
 
 use serde_json::{Value, json};
 use thalweg_inspect::compaction::{CompactionRequest, ReplicaCompaction};
-use thalweg_model::{ErrorCode, Offset, PartitionIndex};
+use thalweg_model::{ErrorCode, Offset, PartitionIndex, Refusal};
 
-use crate::api::admin_calls::Refusal;
 use crate::api::services::Services;
 use crate::partition::cleaner::{self, digest, report};
 use crate::partition::manager::HasReplicaManager;
 
 pub(crate) async fn handle(services: &Services, subject: &str) -> Result<Value, Refusal> {
-    match serde_json::from_str(subject).map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))? {
+    match serde_json::from_str(subject).map_err(|error| Refusal::new(ErrorCode::InvalidRequest, error.to_string()))? {
         CompactionRequest::Status { topic } => Ok(json!(status(services, &topic).await)),
         CompactionRequest::Compact { topic, partitions } => {
             services.catch_up.require().await?;
             compact(services, &topic, &partitions).map(|()| Value::Null)
         }
         CompactionRequest::Digest { topic, partition, from, to, id } => {
-            let absent =
-                (ErrorCode::ReplicaNotAvailable, format!("it has no replica of {topic}-{partition} in service"));
+            let absent = Refusal::new(
+                ErrorCode::ReplicaNotAvailable,
+                format!("it has no replica of {topic}-{partition} in service"),
+            );
             let partition = services.partitions.partition(&topic, PartitionIndex(partition)).ok_or(absent)?;
             let digest = digest::poll(services.replica_manager(), &partition, id, Offset(from)..Offset(to));
-            Ok(json!(digest.transpose().map_err(|error| (ErrorCode::KafkaStorageError, error))?))
+            Ok(json!(digest.transpose().map_err(|error| Refusal::new(ErrorCode::KafkaStorageError, error))?))
         }
     }
 }
@@ -43,9 +44,10 @@ fn compact(services: &Services, topic: &str, ends: &[(i32, i64)]) -> Result<(), 
             "topic {topic} is not compacted; to delete its keyless records and all but the last of each key, run: \
              thalweg topic alter {topic} --append cleanup.policy=compact"
         );
-        return Err((ErrorCode::PolicyViolation, message));
+        return Err(Refusal::new(ErrorCode::PolicyViolation, message));
     }
-    cleaner::check_enabled(services).map_err(|disabled| (ErrorCode::PolicyViolation, disabled.to_string()))?;
+    cleaner::check_enabled(services)
+        .map_err(|disabled| Refusal::new(ErrorCode::PolicyViolation, disabled.to_string()))?;
     for &(index, end) in ends {
         if let Some(partition) = services.partitions.partition(topic, PartitionIndex(index)) {
             services.cleaner.request(&partition, Offset(end));

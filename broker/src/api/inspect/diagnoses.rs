@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use thalweg_inspect::diagnosis::{Diagnoses, Diagnosis, EventMember, OffsetChange, TimelineEvent};
-use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_wire::Api;
 
@@ -17,16 +17,13 @@ use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::diagnosis_client;
 
 /// Of all groups if `group_id` is empty.
-pub async fn report(
-    services: &Services,
-    cx: &RequestContext,
-    group_id: String,
-) -> Result<Diagnoses, (ErrorCode, String)> {
+pub async fn report(services: &Services, cx: &RequestContext, group_id: String) -> Result<Diagnoses, Refusal> {
     let request =
         v1::DiagnoseGroupsRequest { group_id: Some(group_id).filter(|id| !id.is_empty()), metrics_broker_id: None };
     let response = diagnosis_client::diagnose(services, &request).await.map_err(|error| {
         let is_old = matches!(error, CoordinatorError::Refused { .. });
-        (if is_old { ErrorCode::InvalidRequest } else { ErrorCode::CoordinatorNotAvailable }, error.to_string())
+        let code = if is_old { ErrorCode::InvalidRequest } else { ErrorCode::CoordinatorNotAvailable };
+        Refusal::new(code, error.to_string())
     })?;
 
     let access = Access::of(services, cx).map(|access| access.to(Action::Api(Api::OffsetFetch)));

@@ -1,7 +1,7 @@
 //! The Inspect requests of `thalweg group rebalance`.
 
 use thalweg_inspect::group_rebalance::{GroupPlan, MemberLoad, PlannedMove};
-use thalweg_model::ErrorCode;
+use thalweg_model::Refusal;
 use thalweg_proto::v1;
 
 use crate::api::access::Access;
@@ -13,10 +13,10 @@ pub(super) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: v1::RebalanceConsumersRequest,
-) -> Result<GroupPlan, (ErrorCode, Option<String>)> {
-    let response = services.consumers.rebalance(request).await.map_err(|code| (code, None))?;
+) -> Result<GroupPlan, Refusal> {
+    let response = services.consumers.rebalance(request).await?;
     if let (code, Some(message)) = code_and_message(response.error.as_ref()) {
-        return Err((code, Some(message)));
+        return Err(Refusal::new(code, message));
     }
     let assignor = response.assignor().name().to_owned();
     let members = response.members.into_iter().map(|member| MemberLoad {

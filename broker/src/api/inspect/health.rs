@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use thalweg_inspect::health::{BrokerHealth, QuorumReport, Stray, VoterRack};
 use thalweg_inspect::obstacles::{Obstacles, Slowness};
-use thalweg_model::{ErrorCode, PartitionIndex};
+use thalweg_model::{ErrorCode, PartitionIndex, Refusal};
 use thalweg_proto::v1::SlowStage;
 use tracing::info;
 
 use crate::api::access::Access;
-use crate::api::admin_calls::{self, Refusal};
+use crate::api::admin_calls;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::quorum_probe;
@@ -85,13 +85,15 @@ pub async fn delete_stray(services: &Services, name: String) -> Result<(), Refus
     {
         let message =
             format!("{topic}-{index} has no leader, so {name} may hold its last copy; recover the partition first");
-        return Err((ErrorCode::PolicyViolation, message));
+        return Err(Refusal::new(ErrorCode::PolicyViolation, message));
     }
     let delete = move |dirs: &LogDirs| {
         let stray = strays(dirs).into_iter().find(|stray| stray.name == name);
-        let stray = stray.ok_or_else(|| (ErrorCode::InvalidRequest, format!("there is no stray directory {name}")))?;
+        let stray = stray
+            .ok_or_else(|| Refusal::new(ErrorCode::InvalidRequest, format!("there is no stray directory {name}")))?;
         let path = Path::new(&stray.log_dir).join(&stray.name);
-        let failed = |error| (ErrorCode::KafkaStorageError, format!("cannot delete {}: {error}", path.display()));
+        let failed =
+            |error| Refusal::new(ErrorCode::KafkaStorageError, format!("cannot delete {}: {error}", path.display()));
         // One by one, because a single long operation would count as a stuck disk.
         for file in dirs.disk().list(&path).map_err(failed)?.iter().filter(|entry| !entry.is_dir) {
             dirs.disk().remove_file(&path.join(&file.name)).map_err(failed)?;
@@ -102,7 +104,7 @@ pub async fn delete_stray(services: &Services, name: String) -> Result<(), Refus
     };
     on_disks(services, delete)
         .await
-        .unwrap_or_else(|| Err((ErrorCode::KafkaStorageError, "the broker is shutting down".to_owned())))
+        .unwrap_or_else(|| Err(Refusal::new(ErrorCode::KafkaStorageError, "the broker is shutting down")))
 }
 
 /// `None` before the directories are open, and at shutdown.

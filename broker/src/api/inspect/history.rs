@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use thalweg_inspect::history::GroupLag;
-use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_wire::Api;
 use tokio::time::timeout;
 
-use super::Refused;
 use crate::api::access::Access;
 use crate::api::access::table::Action;
 use crate::api::request::RequestContext;
@@ -17,7 +16,7 @@ use crate::api::services::Services;
 use crate::machine::api::history::GroupTopic;
 
 /// The current lag of each group.
-pub(super) async fn lags(services: &Services, cx: &RequestContext) -> Result<BTreeMap<String, GroupLag>, Refused> {
+pub(super) async fn lags(services: &Services, cx: &RequestContext) -> Result<BTreeMap<String, GroupLag>, Refusal> {
     refresh(services, CURRENT_AGE_MAX).await?;
     let is_allowed = permission(services, cx);
     let history = services.history.lock();
@@ -29,20 +28,20 @@ pub(super) async fn lag_history(
     services: &Services,
     cx: &RequestContext,
     group: &str,
-) -> Result<BTreeMap<i64, GroupLag>, Refused> {
+) -> Result<BTreeMap<i64, GroupLag>, Refusal> {
     refresh(services, HISTORY_AGE_MAX).await?;
     let is_allowed = permission(services, cx);
     Ok(services.history.lock().lag_history(|key| key.group == group && is_allowed(key)))
 }
 
 /// Waits for a new measurement if the last one is older than `age_max`.
-async fn refresh(services: &Services, age_max: Duration) -> Result<(), Refused> {
+async fn refresh(services: &Services, age_max: Duration) -> Result<(), Refusal> {
     let mut measured_at = services.history.lag_measured_at.subscribe();
     let is_stale = measured_at.borrow_and_update().is_none_or(|at| at.elapsed() > age_max);
     if is_stale {
         services.history.lag_requested.notify_one();
         if timeout(MEASURE_TIMEOUT, measured_at.changed()).await.is_err() {
-            return Err((ErrorCode::CoordinatorNotAvailable, None));
+            return Err(ErrorCode::CoordinatorNotAvailable.into());
         }
     }
     Ok(())

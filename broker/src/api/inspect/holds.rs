@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 use thalweg_inspect::holds::GroupHold;
 use thalweg_inspect::report::SegmentReport;
 use thalweg_model::topic_config::retention_groups;
-use thalweg_model::{ErrorCode, Offset, Timestamp};
+use thalweg_model::{ErrorCode, Offset, Refusal, Timestamp};
 use thalweg_storage::LogConfig;
 use thalweg_storage::retention::{KeepReason, SegmentAge, Verdict};
 
-use super::{Refused, segment_report};
+use super::segment_report;
 use crate::api::access::Access;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
@@ -38,8 +38,9 @@ pub(super) async fn report(services: &Services, cx: &RequestContext, topic: &str
     holds
 }
 
-pub(super) async fn make_space(services: &Services, subject: &str) -> Result<Value, Refused> {
-    let wanted = serde_json::from_str(subject).map_err(|error| (ErrorCode::InvalidRequest, Some(error.to_string())))?;
+pub(super) async fn make_space(services: &Services, subject: &str) -> Result<Value, Refusal> {
+    let wanted =
+        serde_json::from_str(subject).map_err(|error| Refusal::new(ErrorCode::InvalidRequest, error.to_string()))?;
     retention::make_space(services, wanted).await;
     Ok(json!({}))
 }

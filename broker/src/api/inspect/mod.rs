@@ -33,7 +33,7 @@ use thalweg_inspect::report::{
 };
 use thalweg_inspect::{Question, TypedQuestion, typed};
 use thalweg_model::acl::ResourceType;
-use thalweg_model::{ErrorCode, Timestamp};
+use thalweg_model::{ErrorCode, Refusal, Timestamp};
 use thalweg_proto::v1;
 use thalweg_storage::retention::{DeleteReason, KeepReason, SegmentAge, Verdict};
 use thalweg_storage::{LogConfig, LogError};
@@ -58,11 +58,12 @@ use crate::tier::reach;
 pub(crate) async fn handle(services: &Services, cx: &RequestContext, request: InspectRequest) -> InspectResponse {
     let answer = match Question::from_code(request.kind) {
         Some(question) => answer(services, cx, question, request.subject).await,
-        None => Err((ErrorCode::InvalidRequest, Some(format!("nothing is known of kind {}", request.kind)))),
+        None => Err(Refusal::new(ErrorCode::InvalidRequest, format!("nothing is known of kind {}", request.kind))),
     };
     match answer {
         Ok(document) => InspectResponse { document: document.to_string(), ..InspectResponse::default() },
-        Err((code, error_message)) => {
+        Err(Refusal { code, message }) => {
+            let error_message = Some(message).filter(|message| !message.is_empty());
             InspectResponse { error_code: code.code(), error_message, ..InspectResponse::default() }
         }
     }
@@ -86,7 +87,7 @@ async fn answer(
     cx: &RequestContext,
     question: Question,
     subject: String,
-) -> Result<Value, Refused> {
+) -> Result<Value, Refusal> {
     let moves = |group_id, dry_run| v1::RebalanceConsumersRequest { group_id, dry_run };
     match_question! {
         question,
@@ -94,21 +95,21 @@ async fn answer(
             Group => group(services, cx, subject).await?,
             Topic => topic(services, &subject).await?,
             Holds => Box::pin(holds::report(services, cx, &subject)).await,
-            Placement => placement::answer(services, &subject).await.map_err(explained)?,
+            Placement => placement::answer(services, &subject).await?,
             Access => access::explain(services, cx, &subject).ok_or(INVALID)?,
             Caller => access::caller(services, cx),
             Rights => access::rights(services, cx, &subject).ok_or(INVALID)?,
             Exposure => services.exposure.get().ok_or(INVALID)?.report(services.clock.wall()),
-            Queues => reports::visible(services, cx, &subject).await.map_err(explained)?,
-            LedQueues => reports::led(services, &subject).await.map_err(explained)?,
+            Queues => reports::visible(services, cx, &subject).await?,
+            LedQueues => reports::led(services, &subject).await?,
             GroupPlan => group_rebalance::handle(services, cx, moves(subject, true)).await?,
             GroupRebalance => group_rebalance::handle(services, cx, moves(subject, false)).await?,
-            Diagnoses => Box::pin(diagnoses::report(services, cx, subject)).await.map_err(explained)?,
+            Diagnoses => Box::pin(diagnoses::report(services, cx, subject)).await?,
             ChangePause => Box::pin(pauses::change(services, cx, &subject)).await?,
             Pause => Some(Box::pin(pauses::status(services, cx, subject)).await?),
             LastReset => Box::pin(resets::last(services, cx, subject)).await?,
             Limits => services.limit_usage.report(services),
-            ChangeLimit => Box::pin(limits::change(services, &subject)).await.map(|()| true).map_err(explained)?,
+            ChangeLimit => Box::pin(limits::change(services, &subject)).await.map(|()| true)?,
             Traffic => traffic(services),
             Usage => usage(services, cx),
             RecentArrivals => recent_arrivals::report(services, cx, subject.parse().map_err(|_| INVALID)?),
@@ -118,7 +119,7 @@ async fn answer(
             Node => node::report(services, cx).await,
             Clocks => services.clock_report().ok_or(INVALID)?,
             Quorum => health::quorum(services).await,
-            VoterRacks => Box::pin(health::voter_racks(services)).await.map_err(explained)?,
+            VoterRacks => Box::pin(health::voter_racks(services)).await?,
             BrokerHealth => health::broker(services).await,
             Obstacles => health::obstacles(services, cx),
             Identity => paths::identity(services),
@@ -134,25 +135,21 @@ async fn answer(
             ReadsBucket => Box::pin(reach::reads_steadily(services)).await,
             Links => link::report::of_links(&services.links, &subject).await,
             TopicLink => link::report::of_topic(&services.image(), &subject),
-            FollowerLease => follower_lease::reply(services, &subject).map_err(|code| (code, None))?,
-            LoginOffer => Box::pin(link::login_sharing::take_offer(&services.links, &subject)).await.map_err(explained)?,
+            FollowerLease => follower_lease::reply(services, &subject)?,
+            LoginOffer => Box::pin(link::login_sharing::take_offer(&services.links, &subject)).await?,
         }
         untyped {
             WantedSpace => Box::pin(holds::make_space(services, &subject)).await,
-            Order => placement::carry_out(services, &subject).await.map(|()| json!({})).map_err(explained),
-            Replicas => replicas::handle(services, &subject).await.map_err(explained),
-            Compaction => compaction::handle(services, &subject).await.map_err(explained),
+            Order => placement::carry_out(services, &subject).await.map(|()| json!({})),
+            Replicas => replicas::handle(services, &subject).await,
+            Compaction => compaction::handle(services, &subject).await,
             WantedUploads => tier::want_uploads(services, &subject),
             LostOffsets => tier::note_loss(services, &subject),
-            LinkOrder => Box::pin(link::orders::carry_out(&services.links, &subject)).await.map_err(explained),
-            LinkedSchemas => Box::pin(schemas::answer(services, cx, subject)).await.map_err(explained),
-            DeleteStray => health::delete_stray(services, subject).await.map(|()| json!({})).map_err(explained),
+            LinkOrder => Box::pin(link::orders::carry_out(&services.links, &subject)).await,
+            LinkedSchemas => Box::pin(schemas::answer(services, cx, subject)).await,
+            DeleteStray => health::delete_stray(services, subject).await.map(|()| json!({})),
         }
     }
-}
-
-fn explained((code, message): (ErrorCode, String)) -> Refused {
-    (code, Some(message))
 }
 
 /// Idle partitions are left out, so an entry of two zeros says that the traffic is not known yet.
@@ -184,15 +181,13 @@ fn usage(services: &Services, cx: &RequestContext) -> BTreeMap<String, TopicUsag
     topics
 }
 
-type Refused = (ErrorCode, Option<String>);
+const INVALID: ErrorCode = ErrorCode::InvalidRequest;
 
-const INVALID: Refused = (ErrorCode::InvalidRequest, None);
-
-async fn group(services: &Services, cx: &RequestContext, group_id: String) -> Result<GroupReport, Refused> {
-    let answer = services.groups.explain(v1::ExplainRequest { group_id }).await.map_err(|code| (code, None))?;
+async fn group(services: &Services, cx: &RequestContext, group_id: String) -> Result<GroupReport, Refusal> {
+    let answer = services.groups.explain(v1::ExplainRequest { group_id }).await?;
     let (code, message) = code_and_message(answer.error.as_ref());
     if code.is_error() {
-        return Err((code, message));
+        return Err(Refusal::new(code, message.unwrap_or_default()));
     }
     let progress = |one: v1::CommitProgress| ProgressReport {
         topic: one.topic,
@@ -255,9 +250,9 @@ fn rebalance(one: v1::Rebalance) -> RebalanceReport {
     }
 }
 
-async fn topic(services: &Services, name: &str) -> Result<TopicReport, Refused> {
+async fn topic(services: &Services, name: &str) -> Result<TopicReport, Refusal> {
     if services.image().topic(name).is_none() {
-        return Err((ErrorCode::UnknownTopicOrPartition, None));
+        return Err(ErrorCode::UnknownTopicOrPartition.into());
     }
     let (now, began) = (services.clock.bounds().earliest, services.clock.mono());
     let mut report = TopicReport::default();
@@ -272,7 +267,7 @@ async fn topic(services: &Services, name: &str) -> Result<TopicReport, Refused> 
             Ok::<_, LogError>((segments, writer.log().config().clone()))
         });
         let Ok(Ok((segments, config))) = asked.await else {
-            return Err((ErrorCode::KafkaStorageError, Some(format!("{} cannot be read", partition.tp()))));
+            return Err(Refusal::new(ErrorCode::KafkaStorageError, format!("{} cannot be read", partition.tp())));
         };
         report.left_out_count += segments.len().saturating_sub(room) as u64;
         let answer = services.answer_for(&partition, began).await;

@@ -1,11 +1,11 @@
 //! The Inspect requests of `thalweg group pause` and `resume`, without the topics that the caller may not describe.
 
 use thalweg_inspect::pause::{Holder, Pause, PauseOrder, PauseOutcome, PauseStatus, Topics};
-use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 
-use super::{INVALID, Refused, diagnoses};
+use super::{INVALID, diagnoses};
 use crate::api::access::Access;
 use crate::api::access::table::Action;
 use crate::api::group_gateway::code_and_message;
@@ -13,11 +13,11 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::share::queue::with_config;
 
-pub(super) async fn change(services: &Services, cx: &RequestContext, subject: &str) -> Result<PauseOutcome, Refused> {
+pub(super) async fn change(services: &Services, cx: &RequestContext, subject: &str) -> Result<PauseOutcome, Refusal> {
     let order: PauseOrder = serde_json::from_str(subject).map_err(|_| INVALID)?;
     let access = Access::of(services, cx).map(|access| access.to(ORDER));
     let check = |topic: &String| match access.as_ref().and_then(|access| access.denial(ResourceType::Topic, topic)) {
-        Some(code) => Err((code, Some("a pause needs Describe on its topics".to_owned()))),
+        Some(code) => Err(Refusal::new(code, "a pause needs Describe on its topics")),
         None => Ok(()),
     };
     order.topics.keys().chain(order.first_offsets.iter().map(|(topic, ..)| topic)).try_for_each(check)?;
@@ -40,18 +40,18 @@ pub(super) async fn change(services: &Services, cx: &RequestContext, subject: &s
         subscribed_topics: Vec::new(),
     };
     let request = v1::ChangePauseRequest { change: Some(change), dry_run: order.dry_run, settings };
-    let response = services.consumers.change_pause(request).await.map_err(|code| (code, None))?;
+    let response = services.consumers.change_pause(request).await?;
     check_response(response.error.as_ref())?;
     response.without_offset.iter().map(|topic| &topic.name).try_for_each(check)?;
     Ok(PauseOutcome { without_offset: topics(response.without_offset, |_| true) })
 }
 
-pub(super) async fn status(services: &Services, cx: &RequestContext, group_id: String) -> Result<PauseStatus, Refused> {
+pub(super) async fn status(services: &Services, cx: &RequestContext, group_id: String) -> Result<PauseStatus, Refusal> {
     let settings = Some(with_config(services, &group_id, |config| config.consumer_settings()));
     let request = v1::DescribePausesRequest { group_id, settings };
-    let response = services.consumers.describe_pauses(request).await.map_err(|code| (code, None))?;
+    let response = services.consumers.describe_pauses(request).await?;
     check_response(response.error.as_ref())?;
-    let found = response.group.ok_or((ErrorCode::GroupIdNotFound, None))?;
+    let found = response.group.ok_or(ErrorCode::GroupIdNotFound)?;
 
     let access = Access::of(services, cx).map(|access| access.to(ORDER));
     let shows = |topic: &str| access.as_ref().is_none_or(|access| access.allows(ResourceType::Topic, topic));
@@ -82,9 +82,9 @@ fn topics(selected: Vec<v1::SelectedTopic>, shows: impl Fn(&str) -> bool) -> Top
     shown.map(|topic| (topic.name, topic.partitions.into_iter().collect())).collect()
 }
 
-fn check_response(error: Option<&v1::KafkaError>) -> Result<(), Refused> {
+fn check_response(error: Option<&v1::KafkaError>) -> Result<(), Refusal> {
     let (code, message) = code_and_message(error);
-    if code.is_error() { Err((code, message)) } else { Ok(()) }
+    if code.is_error() { Err(Refusal::new(code, message.unwrap_or_default())) } else { Ok(()) }
 }
 
 const ORDER: Action = Action::Inspect("group-pause");

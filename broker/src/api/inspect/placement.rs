@@ -4,11 +4,11 @@ use thalweg_inspect::placement::{
     Order, PlacedBroker, PlacedPartition, PlacedTopic, PlacementReport, PlanReport, PlanStep, StepProgress,
 };
 use thalweg_inspect::replicas::AutomaticPlan;
-use thalweg_model::{ErrorCode, MinIsr, NodeId, PartitionIndex, TopicId};
+use thalweg_model::{ErrorCode, MinIsr, NodeId, PartitionIndex, Refusal, TopicId};
 use thalweg_proto::v1;
 use v1::operate_request::Kind;
 
-use crate::api::admin_calls::{self, Refusal};
+use crate::api::admin_calls;
 use crate::api::services::Services;
 use crate::config::keys;
 use crate::machine::image::{Image, PartitionImage, TopicImage};
@@ -20,7 +20,7 @@ use crate::machine::image::{Image, PartitionImage, TopicImage};
 pub async fn answer(services: &Services, subject: &str) -> Result<PlacementReport, Refusal> {
     if subject == "current" {
         let message = "it cannot confirm that its metadata is current; see `thalweg cluster health`";
-        services.catch_up.require().await.map_err(|(code, _)| (code, message.to_owned()))?;
+        services.catch_up.require().await.map_err(|refusal| Refusal::new(refusal.code, message))?;
     }
     Ok(report(services))
 }
@@ -70,7 +70,8 @@ pub(super) fn automatic_plans(services: &Services) -> Vec<AutomaticPlan> {
 /// # Errors
 /// The order is malformed (42), or as [`admin_calls::operate`].
 pub async fn carry_out(services: &Services, order: &str) -> Result<(), Refusal> {
-    let order = serde_json::from_str(order).map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))?;
+    let order =
+        serde_json::from_str(order).map_err(|error| Refusal::new(ErrorCode::InvalidRequest, error.to_string()))?;
     let kind = match order {
         Order::Mark { broker, cordoned, draining } => {
             Kind::MarkBroker(v1::MarkBroker { broker_id: broker, cordoned, draining })
@@ -86,7 +87,7 @@ pub async fn carry_out(services: &Services, order: &str) -> Result<(), Refusal> 
 
 fn step(step: PlanStep) -> Result<v1::PlanStep, Refusal> {
     let id = TopicId::from_base64(&step.topic_id)
-        .ok_or_else(|| (ErrorCode::InvalidRequest, format!("'{}' is no topic id", step.topic_id)))?;
+        .ok_or_else(|| Refusal::new(ErrorCode::InvalidRequest, format!("'{}' is no topic id", step.topic_id)))?;
     Ok(v1::PlanStep {
         topic: step.topic,
         topic_id: id.0.to_vec().into(),

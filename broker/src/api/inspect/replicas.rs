@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use thalweg_inspect::replicas::{ReplicaChecksum, ReplicaExtent, ReplicaProblem, ReplicaRequest};
-use thalweg_model::{ErrorCode, Offset, PartitionIndex, ProducerId, TopicName, TopicPartition};
+use thalweg_model::{ErrorCode, Offset, PartitionIndex, ProducerId, Refusal, TopicName, TopicPartition};
 use thalweg_proto::v1;
 use thalweg_proto::v1::replicas_client::ReplicasClient;
 use thalweg_storage::LogConfig;
 
-use crate::api::admin_calls::{Refusal, refused};
+use crate::api::admin_calls::refused;
 use crate::api::services::Services;
 use crate::cluster::rpc::in_time;
 use crate::partition::partitions::Partition;
@@ -19,7 +19,7 @@ use crate::partition::replication::integrity::{Cause, Job};
 use crate::partition::replication::scrubber::{self, CheckError};
 
 pub(crate) async fn handle(services: &Services, subject: &str) -> Result<Value, Refusal> {
-    let invalid = |message: String| (ErrorCode::InvalidRequest, message);
+    let invalid = |message: String| Refusal::new(ErrorCode::InvalidRequest, message);
     let tp = |topic: &str, index| match TopicName::new(topic) {
         Ok(name) => Ok(TopicPartition::new(name, PartitionIndex(index))),
         Err(error) => Err(invalid(error.to_string())),
@@ -83,8 +83,8 @@ fn extent(services: &Services, tp: &TopicPartition, survey: bool) -> Result<Repl
         // Given out once: the operator may put files back before the next request.
         (Job::Surveyed(result), Some(_)) => {
             replica.job = Job::None;
-            let found =
-                result.map_err(|error| (ErrorCode::KafkaStorageError, format!("{tp} cannot be read: {error}")))?;
+            let found = result
+                .map_err(|error| Refusal::new(ErrorCode::KafkaStorageError, format!("{tp} cannot be read: {error}")))?;
             (extent.log_start_offset, extent.log_end_offset) = (found.offsets.start.0, found.offsets.end.0);
             extent.lost = found.lost.iter().map(|lost| (lost.start.0, lost.end.0)).collect();
             extent.is_pending = false;
@@ -111,7 +111,7 @@ async fn verify(services: &Services, tp: &TopicPartition, offsets: Range<Offset>
             damage: None,
         }),
         Err(CheckError::Damaged(reason)) => Ok(ReplicaChecksum { damage: Some(reason), ..ReplicaChecksum::default() }),
-        Err(error) => Err((ErrorCode::KafkaStorageError, error.to_string())),
+        Err(error) => Err(Refusal::new(ErrorCode::KafkaStorageError, error.to_string())),
     }
 }
 
@@ -121,7 +121,7 @@ async fn elect(services: &Services, topic: String, partition: i32) -> Result<(),
         let request = request.clone();
         async move { in_time(CALL_TIMEOUT, ReplicasClient::new(channel).elect_replica(request)).await }
     });
-    let response = call.await.map_err(|error| (error.admin_code(), error.to_string()))?;
+    let response = call.await.map_err(|error| Refusal::new(error.admin_code(), error.to_string()))?;
     refused(response.error.as_ref())?;
     services.applied(response.index).await;
     Ok(())
@@ -132,7 +132,7 @@ async fn rebuild(services: &Services, tp: &TopicPartition) -> Result<(), Refusal
     let (image, partition) = (Arc::clone(&services.image()), local(services, tp)?);
     let registered = image.partition(tp.topic.as_str(), tp.partition);
     if !registered.is_some_and(|found| found.isr.iter().any(|id| *id != services.node_id())) {
-        return Err((
+        return Err(Refusal::new(
             ErrorCode::NotEnoughReplicas,
             format!("no other replica of {tp} is in sync, so there is nothing to copy from"),
         ));
@@ -147,7 +147,7 @@ fn local(services: &Services, tp: &TopicPartition) -> Result<Arc<Partition>, Ref
 }
 
 fn not_here(tp: &TopicPartition) -> Refusal {
-    (ErrorCode::ReplicaNotAvailable, format!("it has no replica of {tp} in service"))
+    Refusal::new(ErrorCode::ReplicaNotAvailable, format!("it has no replica of {tp} in service"))
 }
 
 /// The same on every broker, so that equal replicas end a step at the same offset.

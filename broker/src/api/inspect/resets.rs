@@ -1,11 +1,11 @@
 //! The Inspect request of `thalweg group seek --undo`, without the topics that OffsetFetch would hide.
 
 use thalweg_inspect::reset::{LastReset, ResetPartition};
+use thalweg_model::Refusal;
 use thalweg_model::acl::ResourceType;
 use thalweg_proto::v1;
 use thalweg_wire::Api;
 
-use super::Refused;
 use crate::api::access::Access;
 use crate::api::access::table::Action;
 use crate::api::group_gateway::code_and_message;
@@ -16,11 +16,11 @@ pub(super) async fn last(
     services: &Services,
     cx: &RequestContext,
     group_id: String,
-) -> Result<Option<LastReset>, Refused> {
-    let response = services.consumers.describe_reset(group_id).await.map_err(|code| (code, None))?;
+) -> Result<Option<LastReset>, Refusal> {
+    let response = services.consumers.describe_reset(group_id).await?;
     let (code, message) = code_and_message(response.error.as_ref());
     if code.is_error() {
-        return Err((code, message));
+        return Err(Refusal::new(code, message.unwrap_or_default()));
     }
     let Some(v1::GroupReset { user, reset_at_ms, mut topics, is_too_large, lacks_metadata }) = response.reset else {
         return Ok(None);

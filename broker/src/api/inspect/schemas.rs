@@ -3,7 +3,7 @@
 use std::sync::Weak;
 
 use serde_json::Value;
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 
 use crate::api::SchemaAccess;
 use crate::api::request::RequestContext;
@@ -17,14 +17,10 @@ impl Services {
     }
 }
 
-pub(super) async fn answer(
-    services: &Services,
-    cx: &RequestContext,
-    question: String,
-) -> Result<Value, (ErrorCode, String)> {
+pub(super) async fn answer(services: &Services, cx: &RequestContext, question: String) -> Result<Value, Refusal> {
     let registry = services.links.registry();
-    let registry = registry.ok_or_else(|| (ErrorCode::InvalidRequest, "this broker has no registry".to_owned()))?;
+    let registry = registry.ok_or_else(|| Refusal::new(ErrorCode::InvalidRequest, "this broker has no registry"))?;
     let (caller, host) = (cx.caller(), cx.connection.peer.ip());
     let may_read = |subject: &str| SchemaAccess::may_read(services, &caller, host, subject);
-    registry.answer(question, &may_read).await.map_err(|cause| (ErrorCode::CoordinatorNotAvailable, cause))
+    registry.answer(question, &may_read).await.map_err(|cause| Refusal::new(ErrorCode::CoordinatorNotAvailable, cause))
 }

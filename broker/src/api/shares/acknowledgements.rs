@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_model::{ErrorCode, NodeId};
+use thalweg_model::{ErrorCode, NodeId, Refusal};
 use thalweg_wire::messages::ShareFetchResponse;
 use thalweg_wire::messages::share_fetch::{
     AcknowledgementBatch, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
@@ -15,11 +15,11 @@ use super::{GROUP_ID_BYTES_MAX, MEMBER_ID_BYTES_MAX};
 use crate::api::access::Access;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
-use crate::cluster::share_client::{Failure, failure};
+use crate::cluster::share_client::failure;
 use crate::config::group_keys;
 use crate::config::groups::check_shares_are_on;
 use crate::machine::api::fetch_session::TopicKey;
-use crate::machine::share::partition::{Acknowledgement, Acknowledgements, NOT_HELD, Refusal, Version};
+use crate::machine::share::partition::{Acknowledgement, Acknowledgements, Version, not_held};
 use crate::machine::share::sessions::{Member, PartitionId, Session};
 use crate::share::queue::{Queue, with_config};
 use crate::share::queues::Connection;
@@ -39,7 +39,7 @@ impl<'a> Exchange<'a> {
         cx: &'a RequestContext,
         group_id: Option<&str>,
         member_id: Option<&str>,
-    ) -> Result<Exchange<'a>, Failure> {
+    ) -> Result<Exchange<'a>, Refusal> {
         check_shares_are_on(&services.config.properties)?;
         let (group, id) = (group_id.unwrap_or_default(), member_id.unwrap_or_default());
         check_ids(group, id)?;
@@ -51,7 +51,7 @@ impl<'a> Exchange<'a> {
         &self,
         epoch: i32,
         update: impl FnOnce(&mut Session<Connection>) -> T,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, Refusal> {
         let connection = Arc::downgrade(&self.cx.connection);
         self.services.queues.advance_session(&self.member, epoch, connection, update).map_err(failure)
     }
@@ -77,12 +77,12 @@ impl<'a> Exchange<'a> {
     }
 
     fn apply(&mut self, id: PartitionId, batches: &[AcknowledgementBatch], is_renewal: bool) -> Result<(), Refusal> {
-        let queue = self.open(id).map_err(|code| (code, code.message()))?;
+        let queue = self.open(id).map_err(failure)?;
         let acks = Acknowledgements::parse(batches, is_renewal)?;
         let now = self.services.clock.mono();
         let (start_offset, version) = queue
             .update(|machine| (machine.start_offset(), machine.acknowledge(now, &self.member.id, &acks)))
-            .ok_or(NOT_HELD)?;
+            .ok_or_else(not_held)?;
         self.unconfirmed.push((id, queue, version?));
         let metrics = &self.services.metrics.shares;
         metrics.accepted.inc_by(acks.count_from(start_offset, Acknowledgement::Accept));
@@ -91,10 +91,10 @@ impl<'a> Exchange<'a> {
         Ok(())
     }
 
-    fn refuse(&mut self, id: PartitionId, (code, message): Refusal) {
+    fn refuse(&mut self, id: PartitionId, Refusal { code, message }: Refusal) {
         let partition = self.partition(id);
         partition.acknowledge_error_code = code.code();
-        partition.acknowledge_error_message = Some(message.to_owned());
+        partition.acknowledge_error_message = Some(message);
     }
 
     /// Waits until the acknowledgements are durable.
@@ -102,7 +102,10 @@ impl<'a> Exchange<'a> {
         let deadline = Instant::now() + WRITE_TIMEOUT;
         for (id, queue, version) in std::mem::take(&mut self.unconfirmed) {
             if !queue.wait_durable(version, deadline).await {
-                self.refuse(id, (ErrorCode::NotLeaderOrFollower, "the acknowledgements may not have been stored"));
+                self.refuse(
+                    id,
+                    Refusal::new(ErrorCode::NotLeaderOrFollower, "the acknowledgements may not have been stored"),
+                );
             }
         }
     }
@@ -147,23 +150,23 @@ impl<'a> Exchange<'a> {
     }
 }
 
-pub fn check_ids(group_id: &str, member_id: &str) -> Result<(), Failure> {
+pub fn check_ids(group_id: &str, member_id: &str) -> Result<(), Refusal> {
     for (name, id, max) in [("group", group_id, GROUP_ID_BYTES_MAX), ("member", member_id, MEMBER_ID_BYTES_MAX)] {
         if id.trim().is_empty() || id.len() > max {
-            return Err((ErrorCode::InvalidRequest, format!("the {name} id must have 1 to {max} bytes")));
+            return Err(Refusal::new(ErrorCode::InvalidRequest, format!("the {name} id must have 1 to {max} bytes")));
         }
     }
     Ok(())
 }
 
 /// Bounds a request's work: each list of acknowledgements costs a pass over its partition's unfinished records.
-pub fn check_acknowledged(mut partitions: impl Iterator<Item = PartitionId>) -> Result<(), Failure> {
+pub fn check_acknowledged(mut partitions: impl Iterator<Item = PartitionId>) -> Result<(), Refusal> {
     let mut seen = BTreeSet::new();
     if partitions.all(|id| seen.insert(id) && seen.len() <= SESSION_PARTITIONS_MAX) {
         return Ok(());
     }
     let message = format!("a request may acknowledge at most {SESSION_PARTITIONS_MAX} partitions, each once");
-    Err((ErrorCode::InvalidRequest, message))
+    Err(Refusal::new(ErrorCode::InvalidRequest, message))
 }
 
 pub const SESSION_PARTITIONS_MAX: usize = 10_000;

@@ -1,6 +1,6 @@
 //! AlterShareGroupOffsets (key 91, version 0): sets the start offsets of a share group without members or of paused partitions, or creates the group.
 
-use thalweg_model::{ErrorCode, TopicId, TopicName};
+use thalweg_model::{ErrorCode, Refusal, TopicId, TopicName};
 use thalweg_proto::v1;
 use thalweg_wire::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -37,7 +37,7 @@ pub async fn handle(
     }
     let mut results = match share_client::reset(services, reset).await {
         Ok(response) => response.results.into_iter(),
-        Err((code, message)) => return refused(code, message),
+        Err(Refusal { code, message }) => return refused(code, message),
     };
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(&mut results).map(|(partition, result)| {

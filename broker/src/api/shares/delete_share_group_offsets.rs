@@ -1,6 +1,6 @@
 //! DeleteShareGroupOffsets (key 92, version 0): deletes the state that a share group without members has for some topics.
 
-use thalweg_model::TopicId;
+use thalweg_model::{Refusal, TopicId};
 use thalweg_proto::v1;
 use thalweg_wire::messages::delete_share_group_offsets::DeleteShareGroupOffsetsResponseTopic;
 use thalweg_wire::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
@@ -31,7 +31,7 @@ pub async fn handle(
             });
             DeleteShareGroupOffsetsResponse { responses: topics.collect(), ..Default::default() }
         }
-        Err((code, message)) => DeleteShareGroupOffsetsResponse {
+        Err(Refusal { code, message }) => DeleteShareGroupOffsetsResponse {
             error_code: code.code(),
             error_message: Some(message),
             ..Default::default()

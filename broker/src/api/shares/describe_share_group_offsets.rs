@@ -5,7 +5,7 @@
 use std::collections::HashSet;
 
 use thalweg_inspect::queues::QueueReport;
-use thalweg_model::{ErrorCode, PartitionIndex, TopicId};
+use thalweg_model::{ErrorCode, PartitionIndex, Refusal, TopicId};
 use thalweg_wire::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequestTopic as RequestTopic, DescribeShareGroupOffsetsResponseGroup as Group,
     DescribeShareGroupOffsetsResponsePartition as Partition, DescribeShareGroupOffsetsResponseTopic as Topic,
@@ -15,7 +15,6 @@ use thalweg_wire::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGrou
 use super::reports;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
-use crate::cluster::share_client::Failure;
 use crate::machine::image::Image;
 
 pub async fn handle(
@@ -25,16 +24,16 @@ pub async fn handle(
 ) -> DescribeShareGroupOffsetsResponse {
     let mut seen = HashSet::new();
     request.groups.retain(|group| seen.insert(group.group_id.clone()));
-    let (mut groups, mut outage) = (Vec::new(), None::<Failure>);
+    let (mut groups, mut outage) = (Vec::new(), None::<Refusal>);
     for asked in request.groups {
         let result = match outage {
             Some(failure) => Err(failure),
             None => reports::gather(services, &asked.group_id).await,
         };
-        outage = result.as_ref().err().filter(|(code, _)| code.is_retriable()).cloned();
+        outage = result.as_ref().err().filter(|refusal| refusal.code.is_retriable()).cloned();
         let group = Group { group_id: asked.group_id, ..Default::default() };
         groups.push(match result {
-            Err((code, message)) if code != ErrorCode::GroupIdNotFound => {
+            Err(Refusal { code, message }) if code != ErrorCode::GroupIdNotFound => {
                 Group { error_code: code.code(), error_message: Some(message), ..group }
             }
             result => {

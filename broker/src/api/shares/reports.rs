@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use thalweg_inspect::Question;
 use thalweg_inspect::queues::QueueReport;
 use thalweg_model::acl::ResourceType;
-use thalweg_model::{LeaderEpoch, NodeId, Offset, PartitionIndex};
+use thalweg_model::{LeaderEpoch, NodeId, Offset, PartitionIndex, Refusal};
 use thalweg_proto::v1;
 use thalweg_wire::Api;
 use tokio::time::Instant;
@@ -16,7 +16,7 @@ use crate::api::access::Access;
 use crate::api::access::table::Action;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
-use crate::cluster::share_client::{self, Failure};
+use crate::cluster::share_client;
 use crate::machine::share::partition::SharePartition;
 use crate::partition::fetch::unread::{FirstUnread, first_unread};
 use crate::partition::tier::read::{TierReader, UNREAD_TIMEOUT, client_id};
@@ -25,13 +25,13 @@ use crate::share::queues::led_partition;
 use crate::share::{queue, store};
 
 /// The group's partitions that this broker leads.
-pub async fn led(services: &Services, group: &str) -> Result<Vec<QueueReport>, Failure> {
+pub async fn led(services: &Services, group: &str) -> Result<Vec<QueueReport>, Refusal> {
     let reports = local_reports(services, group).await?.into_iter();
     Ok(reports.filter_map(|(report, is_complete)| is_complete.then_some(report)).collect())
 }
 
 /// As [`gather`], without the topics that the caller may not describe.
-pub async fn visible(services: &Services, cx: &RequestContext, group: &str) -> Result<Vec<QueueReport>, Failure> {
+pub async fn visible(services: &Services, cx: &RequestContext, group: &str) -> Result<Vec<QueueReport>, Refusal> {
     let mut reports = gather(services, group).await?;
     if let Some(access) = Access::of(services, cx) {
         let access = access.to(Action::Api(Api::DescribeShareGroupOffsets));
@@ -41,7 +41,7 @@ pub async fn visible(services: &Services, cx: &RequestContext, group: &str) -> R
 }
 
 /// All partitions of the group, ordered by topic name and index.
-pub async fn gather(services: &Services, group: &str) -> Result<Vec<QueueReport>, Failure> {
+pub async fn gather(services: &Services, group: &str) -> Result<Vec<QueueReport>, Refusal> {
     let (mut reports, mut leaders) = (BTreeMap::new(), BTreeSet::new());
     for (mut report, is_complete) in local_reports(services, group).await? {
         if !is_complete {
@@ -69,7 +69,7 @@ async fn ask(services: &Services, leader: NodeId, group: &str) -> Option<Vec<Que
 }
 
 /// The flag is `false` for a report that lacks what only another broker knows.
-pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(QueueReport, bool)>, Failure> {
+pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(QueueReport, bool)>, Refusal> {
     let stored = share_client::read(services, v1::ShareGroupRequest { group_id: group.to_owned() }).await?;
     let (rules, group) = (queue::rules(services, group), group.into());
     let (now, moment) = (services.clock.wall(), queue::moment(services));

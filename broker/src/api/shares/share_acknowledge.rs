@@ -1,13 +1,13 @@
 //! ShareAcknowledge (key 79, versions 1-2): responds once the acknowledgements are durable. It cannot open a session.
 
-use thalweg_model::{ErrorCode, PartitionIndex};
+use thalweg_model::{ErrorCode, PartitionIndex, Refusal};
 use thalweg_wire::messages::share_acknowledge::{PartitionData, ShareAcknowledgeTopicResponse};
 use thalweg_wire::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 
 use super::acknowledgements::{Exchange, check_acknowledged};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
-use crate::cluster::share_client::{Failure, failure};
+use crate::cluster::share_client::failure;
 use crate::machine::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH};
 
 pub async fn handle(
@@ -15,7 +15,7 @@ pub async fn handle(
     cx: &RequestContext,
     request: ShareAcknowledgeRequest,
 ) -> ShareAcknowledgeResponse {
-    acknowledge(services, cx, request).await.unwrap_or_else(|(code, message)| ShareAcknowledgeResponse {
+    acknowledge(services, cx, request).await.unwrap_or_else(|Refusal { code, message }| ShareAcknowledgeResponse {
         error_code: code.code(),
         error_message: Some(message),
         ..Default::default()
@@ -26,7 +26,7 @@ async fn acknowledge(
     services: &Services,
     cx: &RequestContext,
     request: ShareAcknowledgeRequest,
-) -> Result<ShareAcknowledgeResponse, Failure> {
+) -> Result<ShareAcknowledgeResponse, Refusal> {
     let mut exchange = Exchange::new(services, cx, request.group_id.as_deref(), request.member_id.as_deref())?;
     if request.share_session_epoch == INITIAL_EPOCH {
         return Err(failure(ErrorCode::InvalidShareSessionEpoch));

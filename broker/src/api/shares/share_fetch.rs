@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_model::{ErrorCode, PartitionIndex};
+use thalweg_model::{ErrorCode, PartitionIndex, Refusal};
 use thalweg_wire::messages::{ShareFetchRequest, ShareFetchResponse};
 use tokio::time::Instant;
 
@@ -16,7 +16,6 @@ use super::acquisition::{self, Budget, Delivery};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::api::{offsets_topic, quotas};
-use crate::cluster::share_client::Failure;
 use crate::config::keys;
 use crate::machine::share::partition::{Demand, SharePartition};
 use crate::machine::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH, PartitionId};
@@ -25,7 +24,7 @@ use crate::share::queue::Queue;
 
 pub async fn handle(services: &Services, cx: &RequestContext, mut request: ShareFetchRequest) -> ShareFetchResponse {
     request.max_bytes = request.max_bytes.min(quotas::fetch_allowance(services, cx).try_into().unwrap_or(i32::MAX));
-    fetch(services, cx, &request).await.unwrap_or_else(|(code, message)| ShareFetchResponse {
+    fetch(services, cx, &request).await.unwrap_or_else(|Refusal { code, message }| ShareFetchResponse {
         error_code: code.code(),
         error_message: Some(message),
         ..Default::default()
@@ -36,15 +35,15 @@ async fn fetch(
     services: &Services,
     cx: &RequestContext,
     request: &ShareFetchRequest,
-) -> Result<ShareFetchResponse, Failure> {
+) -> Result<ShareFetchResponse, Refusal> {
     let mut exchange = Exchange::new(services, cx, request.group_id.as_deref(), request.member_id.as_deref())?;
-    check(request).map_err(|message| (ErrorCode::InvalidRequest, message.to_owned()))?;
+    check(request).map_err(|message| Refusal::new(ErrorCode::InvalidRequest, message))?;
     let deadline = Instant::now() + Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
     let order = match begin(&mut exchange, request) {
         Ok(order) => order,
         Err(failure) => {
             // Clients retry at once.
-            if failure.0 == ErrorCode::ShareSessionLimitReached {
+            if failure.code == ErrorCode::ShareSessionLimitReached {
                 tokio::time::sleep_until(deadline).await;
             }
             return Err(failure);
@@ -75,7 +74,7 @@ fn check(request: &ShareFetchRequest) -> Result<(), &'static str> {
 }
 
 /// Updates the session and applies the acknowledgements. Returns the partitions to acquire records from.
-fn begin(exchange: &mut Exchange<'_>, request: &ShareFetchRequest) -> Result<Vec<PartitionId>, Failure> {
+fn begin(exchange: &mut Exchange<'_>, request: &ShareFetchRequest) -> Result<Vec<PartitionId>, Refusal> {
     let queues = &exchange.services.queues;
     let named = request.topics.iter().flat_map(|topic| {
         topic
@@ -99,7 +98,7 @@ fn begin(exchange: &mut Exchange<'_>, request: &ShareFetchRequest) -> Result<Vec
     if order.len().max(added.len()) > SESSION_PARTITIONS_MAX {
         queues.end_session(&exchange.member);
         let message = format!("a share session has at most {SESSION_PARTITIONS_MAX} partitions; add consumers");
-        return Err((ErrorCode::InvalidRequest, message));
+        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     // An operator may have reset the offsets while the group was empty, or the partition paused.
     for queue in added.into_iter().filter_map(|id| queues.find(&exchange.member.group, id)) {

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use thalweg_model::Refusal;
 use thalweg_proto::v1;
 use thalweg_wire::messages::share_group_describe::{Assignment, DescribedGroup, Member, TopicPartitions};
 use thalweg_wire::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
@@ -10,7 +11,7 @@ use super::topic_id;
 use crate::api::authorized_operations::{GROUP_OPERATIONS, if_requested};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
-use crate::cluster::share_client::{self, Failure};
+use crate::cluster::share_client;
 
 pub async fn handle(
     services: &Services,
@@ -19,13 +20,13 @@ pub async fn handle(
 ) -> ShareGroupDescribeResponse {
     let mut seen = HashSet::new();
     request.group_ids.retain(|id| seen.insert(id.clone()));
-    let (mut groups, mut outage) = (Vec::new(), None::<Failure>);
+    let (mut groups, mut outage) = (Vec::new(), None::<Refusal>);
     for group_id in request.group_ids {
         let result = match outage {
             Some(failure) => Err(failure),
             None => share_client::describe(services, v1::ShareGroupRequest { group_id: group_id.clone() }).await,
         };
-        outage = result.as_ref().err().filter(|(code, _)| code.is_retriable()).cloned();
+        outage = result.as_ref().err().filter(|refusal| refusal.code.is_retriable()).cloned();
         groups.push(match result {
             Ok(group) => DescribedGroup {
                 group_id,
@@ -37,7 +38,7 @@ pub async fn handle(
                 authorized_operations: if_requested(GROUP_OPERATIONS, request.include_authorized_operations),
                 ..Default::default()
             },
-            Err((code, message)) => {
+            Err(Refusal { code, message }) => {
                 DescribedGroup { group_id, error_code: code.code(), error_message: Some(message), ..Default::default() }
             }
         });

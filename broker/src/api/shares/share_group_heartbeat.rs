@@ -1,6 +1,6 @@
 //! ShareGroupHeartbeat (key 76, version 1): joins, stays in or leaves a share group.
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use thalweg_proto::v1;
 use thalweg_wire::messages::share_group_heartbeat::{Assignment, TopicPartitions};
 use thalweg_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
@@ -9,7 +9,7 @@ use super::acknowledgements::check_ids;
 use super::topic_id;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
-use crate::cluster::share_client::{self, Failure};
+use crate::cluster::share_client;
 use crate::config::groups::check_shares_are_on;
 use crate::config::{group_keys, keys};
 use crate::share::queue::with_config;
@@ -19,7 +19,7 @@ pub async fn handle(
     cx: &RequestContext,
     request: ShareGroupHeartbeatRequest,
 ) -> ShareGroupHeartbeatResponse {
-    heartbeat(services, cx, request).await.unwrap_or_else(|(code, message)| ShareGroupHeartbeatResponse {
+    heartbeat(services, cx, request).await.unwrap_or_else(|Refusal { code, message }| ShareGroupHeartbeatResponse {
         error_code: code.code(),
         error_message: Some(message),
         ..Default::default()
@@ -30,10 +30,10 @@ async fn heartbeat(
     services: &Services,
     cx: &RequestContext,
     request: ShareGroupHeartbeatRequest,
-) -> Result<ShareGroupHeartbeatResponse, Failure> {
+) -> Result<ShareGroupHeartbeatResponse, Refusal> {
     check_shares_are_on(&services.config.properties)?;
     check_ids(&request.group_id, &request.member_id)?;
-    check(&request).map_err(|message| (ErrorCode::InvalidRequest, message.to_owned()))?;
+    check(&request).map_err(|message| Refusal::new(ErrorCode::InvalidRequest, message))?;
     let ShareGroupHeartbeatRequest { group_id, member_id, member_epoch, rack_id, subscribed_topic_names } = request;
     let [session_timeout_ms, interval_ms, member_count_max] = with_config(services, &group_id, |config| {
         [

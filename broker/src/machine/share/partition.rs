@@ -26,7 +26,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset, Timestamp, mutant};
+use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset, Refusal, Timestamp, mutant};
 use thalweg_proto::v1::share_range::Status as StoredStatus;
 use thalweg_proto::v1::{SharePartitionRecord, ShareRange, ShareState};
 
@@ -136,8 +136,6 @@ pub struct Counts {
     pub dead_lettered: u64,
     pub discarded: u64,
 }
-
-pub type Refusal = (ErrorCode, &'static str);
 
 #[derive(Clone, Debug)]
 struct Entry {
@@ -556,8 +554,10 @@ fn length(offsets: &Range<Offset>) -> i64 {
     offsets.end.since(offsets.start).max(0)
 }
 
-pub(crate) const NOT_HELD: Refusal =
-    (ErrorCode::InvalidRecordState, "the member does not hold the record; its lock may have expired");
+pub(crate) fn not_held() -> Refusal {
+    Refusal::new(ErrorCode::InvalidRecordState, "the member does not hold the record; its lock may have expired")
+}
+
 const LEASE_MS: u64 = 200;
 /// How far the rest of a batch may exceed the fetch's and the group's limits.
 const BATCH_EXCESS_MAX: i64 = 10_000;

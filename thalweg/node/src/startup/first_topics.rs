@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use thalweg_broker::{Broker, Services};
 use thalweg_client::NewTopic;
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Refusal};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info};
 
@@ -19,19 +19,21 @@ pub async fn create(broker: Option<&Broker>, topics: &[NewTopic]) {
         for topic in &topics {
             match create_one(&services, topic, deadline).await {
                 Ok(()) => info!(topic = topic.name, "created a topic of KAFKA_CREATE_TOPICS"),
-                Err((ErrorCode::TopicAlreadyExists, _)) => {}
-                Err((_, error)) => error!(topic = topic.name, %error, "cannot create a topic of KAFKA_CREATE_TOPICS"),
+                Err(Refusal { code: ErrorCode::TopicAlreadyExists, .. }) => {}
+                Err(Refusal { message: error, .. }) => {
+                    error!(topic = topic.name, %error, "cannot create a topic of KAFKA_CREATE_TOPICS")
+                }
             }
         }
     });
     let _ = timeout(START_DELAY_MAX, creation).await;
 }
 
-async fn create_one(services: &Services, topic: &NewTopic, deadline: Instant) -> Result<(), (ErrorCode, String)> {
+async fn create_one(services: &Services, topic: &NewTopic, deadline: Instant) -> Result<(), Refusal> {
     loop {
         let NewTopic { name, partition_count, replication_factor, configs, .. } = topic;
         match services.create_configured_topic(name, *partition_count, *replication_factor, configs).await {
-            Err((code, _))
+            Err(Refusal { code, .. })
                 if (code == ErrorCode::InvalidReplicationFactor || code.is_retriable())
                     && Instant::now() < deadline =>
             {

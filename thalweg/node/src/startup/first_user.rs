@@ -7,6 +7,7 @@ use thalweg_broker::Broker;
 use thalweg_broker::config::key::{Key, Text};
 use thalweg_broker::config::keys;
 use thalweg_common::password_file::{outer_spaces_warning, password_in};
+use thalweg_model::Refusal;
 use thalweg_security::Secret;
 use thalweg_world::lasting::{LEADER_CHANGE, Lasting};
 use tracing::warn;
@@ -28,7 +29,9 @@ pub async fn create(broker: Option<&Broker>) -> Result<()> {
     let password = Secret::new(password);
     let failures = Lasting::new();
     while !services.has_had_users() {
-        let Err((_, cause)) = services.create_first_user(ADMIN, &password).await else { break };
+        let Err(Refusal { message: cause, .. }) = services.create_first_user(ADMIN, &password).await else {
+            break;
+        };
         if let Some(lasted_seconds) = failures.failed_for(LEADER_CHANGE) {
             warn!(cause, lasted_seconds, "the user {ADMIN} cannot be created yet; retrying");
         }

@@ -106,7 +106,7 @@ async fn before_share_change(
     after: impl Fn(&str, i32) -> Option<i64>,
 ) -> Result<(), ErrorCode> {
     let read = share_client::read(services, v1::ShareGroupRequest { group_id: group_id.to_owned() }).await;
-    let stored = unless_unavailable(read.map_err(|(code, _)| code))?.results;
+    let stored = unless_unavailable(read.map_err(|refusal| refusal.code))?.results;
 
     let (image, mut topics) = (services.next_image(), BTreeMap::<&str, Vec<_>>::new());
     for record in stored.iter().filter_map(|result| result.partition.as_ref()) {

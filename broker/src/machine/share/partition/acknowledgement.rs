@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use thalweg_model::{ErrorCode, MonoTime, Offset, mutant};
+use thalweg_model::{ErrorCode, MonoTime, Offset, Refusal, mutant};
 use thalweg_wire::messages::share_fetch::AcknowledgementBatch;
 
-use super::{Entry, NOT_HELD, Refusal, SharePartition, Version, length, split};
+use super::{Entry, SharePartition, Version, length, not_held, split};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acknowledgement {
@@ -29,7 +29,7 @@ impl Acknowledgements {
     /// # Errors
     /// The client's fault (42).
     pub fn parse(batches: &[AcknowledgementBatch], is_renewal: bool) -> Result<Acknowledgements, Refusal> {
-        let invalid = |message| Err((ErrorCode::InvalidRequest, message));
+        let invalid = |message| Err(Refusal::new(ErrorCode::InvalidRequest, message));
         let mut spans: Vec<(Range<Offset>, Acknowledgement)> = Vec::new();
         for AcknowledgementBatch { first_offset, last_offset, acknowledge_types } in batches {
             let floor = spans.last().map_or(0, |(span, _)| span.end.0);
@@ -125,22 +125,28 @@ impl SharePartition {
         pieces: &[(Entry, Option<Acknowledgement>)],
     ) -> Result<(), Refusal> {
         if !self.entries.is_empty() && acks.0.last().is_some_and(|(offsets, _)| offsets.end > self.end_offset) {
-            return Err((ErrorCode::InvalidRequest, "an acknowledged offset lies beyond the acquired records"));
+            return Err(Refusal::new(
+                ErrorCode::InvalidRequest,
+                "an acknowledged offset lies beyond the acquired records",
+            ));
         }
         let mut held_count = 0;
         for (entry, ack) in pieces.iter().filter(|(_, ack)| ack.is_some()) {
             if !entry.is_held_by(member) && !mutant!("share-holder") {
-                return Err(NOT_HELD);
+                return Err(not_held());
             }
             if *ack == Some(Acknowledgement::Renew) && !self.rules.may_renew {
-                return Err((ErrorCode::InvalidRecordState, "share.renew.acknowledge.enable is false for the group"));
+                return Err(Refusal::new(
+                    ErrorCode::InvalidRecordState,
+                    "share.renew.acknowledge.enable is false for the group",
+                ));
             }
             held_count += if *ack == Some(Acknowledgement::Gap) { 0 } else { length(&entry.offsets) };
         }
         let named = acks.0.iter().filter(|(_, ack)| *ack != Acknowledgement::Gap);
         let named_count: i64 =
             named.map(|(offsets, _)| length(&(offsets.start.max(self.start_offset())..offsets.end))).sum();
-        if named_count == held_count { Ok(()) } else { Err(NOT_HELD) }
+        if named_count == held_count { Ok(()) } else { Err(not_held()) }
     }
 }
 

@@ -41,7 +41,7 @@ fn ack(machine: &mut SharePartition, first_offset: i64, last_offset: i64, types:
     let batch = AcknowledgementBatch { first_offset, last_offset, acknowledge_types: types.to_vec() };
     let now = MonoTime::ZERO.plus_ms(500);
     let result = Acknowledgements::parse(&[batch], true).and_then(|acks| machine.acknowledge(now, &"a".into(), &acks));
-    result.err().map(|(code, _)| code)
+    result.err().map(|refusal| refusal.code)
 }
 
 #[test]
