@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use thalweg_calls::link::catalog::{LogBound, log_offsets};
-use thalweg_calls::link::fetch::Source;
+use thalweg_calls::link::fetch::LinkSource;
 use thalweg_client::Client;
 use thalweg_inspect::link::{LinkWarning, PlannedTopic};
 use thalweg_model::NodeId;
@@ -18,7 +18,7 @@ use crate::machine::link::follow::warning;
 
 /// Reads the first batch of one partition of each topic, as far as [`TIME_MAX`] allows. The copy itself checks every batch.
 pub(super) async fn warnings(client: &Client, cluster_id: &str, topics: &[PlannedTopic]) -> Vec<LinkWarning> {
-    let source = Source::new(client, cluster_id);
+    let source = LinkSource::new(client, cluster_id);
     let probes = timeout(TIME_MAX, probes(client, &source, topics)).await.ok().flatten().unwrap_or_default();
     let mut reads = Vec::new();
     for (leader, topics) in probes {
@@ -30,7 +30,7 @@ pub(super) async fn warnings(client: &Client, cluster_id: &str, topics: &[Planne
 /// Takes the lowest partition with records, because partitions are added at the end.
 async fn probes(
     client: &Client,
-    source: &Source,
+    source: &LinkSource,
     topics: &[PlannedTopic],
 ) -> Option<BTreeMap<NodeId, Vec<FetchTopic>>> {
     let names: Vec<String> =
@@ -57,7 +57,7 @@ async fn probes(
 }
 
 /// One request for each topic, because only the first batch of a response may exceed the size limit (KIP-74).
-async fn read(source: &Source, leader: NodeId, topics: Vec<FetchTopic>) -> Vec<LinkWarning> {
+async fn read(source: &LinkSource, leader: NodeId, topics: Vec<FetchTopic>) -> Vec<LinkWarning> {
     let mut warnings = Vec::new();
     let reading = async {
         let broker = source.connect(leader).await.ok()?;

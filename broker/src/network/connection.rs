@@ -58,7 +58,7 @@ use crate::partition::worker::{Append, RequiredAcks};
 use crate::transport::frame_reader::{Frame, Input, broken};
 use crate::transport::on_wake::OnWake;
 use crate::transport::request_budget::ByteBudget;
-use crate::transport::socket::{Socket, Source, abandoned};
+use crate::transport::socket::{ByteSource, Socket, abandoned};
 
 /// Serves one connection until either side ends it.
 pub struct Connection {

@@ -34,7 +34,7 @@ use crate::machine::network::libraries::Library;
 use crate::machine::network::password_login::PasswordLogin;
 use crate::transport::frame_reader::{Input, InputError};
 use crate::transport::request_budget::ByteBudget;
-use crate::transport::socket::{Socket, Source, abandoned};
+use crate::transport::socket::{ByteSource, Socket, abandoned};
 use crate::transport::tls::TlsSession;
 
 /// The result of a login.

@@ -13,7 +13,7 @@ use crate::api::services::Services;
 use crate::api::{ConnectionInfo, DenialLimit};
 use crate::config::keys;
 use crate::transport::crypto_pool::CryptoPool;
-use crate::transport::socket::{Socket, Source};
+use crate::transport::socket::{ByteSource, Socket};
 use crate::transport::tls::TlsSession;
 
 #[derive(Debug)]

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
 use super::request_budget::{BudgetShare, ByteBudget, RequestKind};
-use super::socket::Source;
+use super::socket::ByteSource;
 use super::spare_buffers::{self, Loan};
 
 /// The bytes that a connection has sent and the broker has not parsed yet.
@@ -89,7 +89,7 @@ impl Input {
         self.next_from(stream).await
     }
 
-    pub(crate) async fn next_from(&mut self, stream: &impl Source) -> Result<Option<Frame>, InputError> {
+    pub(crate) async fn next_from(&mut self, stream: &impl ByteSource) -> Result<Option<Frame>, InputError> {
         loop {
             let missing = self.decoder.missing(&self.buffer)?;
             let size = self.buffer.first_chunk::<4>().map(|prefix| u32::from_be_bytes(*prefix) as usize);
@@ -144,7 +144,7 @@ impl Input {
     }
 
     /// Waits for the first byte of the next frame, or the end of the input. Cancellation loses nothing.
-    pub(crate) async fn first_byte(&mut self, stream: &impl Source) -> io::Result<()> {
+    pub(crate) async fn first_byte(&mut self, stream: &impl ByteSource) -> io::Result<()> {
         while self.buffer.is_empty() && !self.ended {
             stream.wait_readable().await?;
             self.read(stream, self.read_bytes)?;
@@ -153,7 +153,7 @@ impl Input {
     }
 
     /// Waits for more input. Within a request the wait is limited, because its share may block other connections.
-    async fn more(&self, stream: &impl Source) -> Result<(), InputError> {
+    async fn more(&self, stream: &impl ByteSource) -> Result<(), InputError> {
         if self.buffer.is_empty() {
             return Ok(stream.wait_readable().await?);
         }
@@ -189,7 +189,7 @@ impl Input {
         self.next_arrived_from(stream)
     }
 
-    pub(crate) fn next_arrived_from(&mut self, stream: &impl Source) -> Result<Option<Frame>, InputError> {
+    pub(crate) fn next_arrived_from(&mut self, stream: &impl ByteSource) -> Result<Option<Frame>, InputError> {
         self.next_from(stream).now_or_never().transpose().map(Option::flatten)
     }
 
@@ -203,7 +203,7 @@ impl Input {
         self.end_of(stream, arrived).await
     }
 
-    pub(crate) async fn end_of(&mut self, stream: &impl Source, arrived: &Notify) -> io::Result<()> {
+    pub(crate) async fn end_of(&mut self, stream: &impl ByteSource, arrived: &Notify) -> io::Result<()> {
         while !self.ended && self.buffer.len() < READ_AHEAD_BYTES {
             if !self.buffer.is_empty() {
                 arrived.notify_one();
@@ -220,7 +220,7 @@ impl Input {
     }
 
     /// False if nothing of another request has arrived, as far as the runtime knows.
-    pub(crate) fn may_have_more(&self, stream: &impl Source) -> bool {
+    pub(crate) fn may_have_more(&self, stream: &impl ByteSource) -> bool {
         !self.buffer.is_empty() || stream.may_have_input()
     }
 
@@ -234,7 +234,7 @@ impl Input {
         self.ended
     }
 
-    fn read(&mut self, stream: &impl Source, wanted: usize) -> io::Result<()> {
+    fn read(&mut self, stream: &impl ByteSource, wanted: usize) -> io::Result<()> {
         if self.buffer.capacity() == 0 && wanted == READ_BYTES_MIN {
             self.buffer = SPARE_BUFFER.take();
         }

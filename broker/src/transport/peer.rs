@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use super::frame_reader::{Input, InputError};
 use super::request_budget::ByteBudget;
-use super::socket::{Socket, Source};
+use super::socket::{ByteSource, Socket};
 use super::tls::TlsSession;
 use crate::machine::network::peer_claim::NODE_MARKER;
 

@@ -12,9 +12,9 @@ use tokio::net::TcpStream;
 use super::tls::TlsSession;
 
 /// What frames are read from.
-pub(crate) trait Source: Sync {
+pub(crate) trait ByteSource: Sync {
     fn tcp(&self) -> &TcpStream;
-    /// Whether [`Source::try_read_into`] may have something. Makes no system call.
+    /// Whether [`ByteSource::try_read_into`] may have something. Makes no system call.
     fn may_have_input(&self) -> bool;
     /// Resolves when it may. Only one task may wait at a time. Cancellation loses nothing.
     fn wait_readable(&self) -> impl Future<Output = io::Result<()>> + Send;
@@ -22,7 +22,7 @@ pub(crate) trait Source: Sync {
     fn try_read_into(&self, buffer: &mut BytesMut, wanted: usize) -> io::Result<usize>;
 }
 
-impl Source for TcpStream {
+impl ByteSource for TcpStream {
     fn tcp(&self) -> &TcpStream {
         self
     }
@@ -113,7 +113,7 @@ impl Socket {
     }
 }
 
-impl Source for Socket {
+impl ByteSource for Socket {
     fn tcp(&self) -> &TcpStream {
         &self.tcp
     }

@@ -85,7 +85,7 @@ impl TlsSession {
         !state.ciphertext.is_empty() || !state.connection.wants_read()
     }
 
-    /// As `Source::try_read_into`. Reads the socket at most once, and allocates in `buffer` only when there is data.
+    /// As `ByteSource::try_read_into`. Reads the socket at most once, and allocates in `buffer` only when there is data.
     pub fn try_read_into(&self, tcp: &TcpStream, buffer: &mut BytesMut, wanted: usize) -> io::Result<usize> {
         let mut state = self.state();
         let (mut done, mut has_received) = (0, false);

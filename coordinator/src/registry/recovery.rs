@@ -23,7 +23,7 @@ use super::{features, schemas, shares, tokens, transactions};
 
 /// The last position of the old registries.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Source {
+pub struct RecoverySource {
     pub index: u64,
     pub term: u64,
     /// Of the backup or the last entry, if known.
@@ -31,7 +31,7 @@ pub struct Source {
 }
 
 /// `None` if the 32-bit epochs would be used up, which means that the clock is wrong.
-pub fn plan(state: &State, source: Source, now: Timestamp, absent_brokers: &[i32]) -> Option<RecoveryRecord> {
+pub fn plan(state: &State, source: RecoverySource, now: Timestamp, absent_brokers: &[i32]) -> Option<RecoveryRecord> {
     let epochs = state.partitions().map(|(_, _, partition)| partition.leader_epoch.0.max(partition.partition_epoch.0));
     let generations = state.groups().map(|(_, group)| group.generation_id);
     let last_floor = state.recovery().map(|last| last.epoch_floor);

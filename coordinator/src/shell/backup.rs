@@ -12,7 +12,7 @@ use thalweg_proto::v1::{Applied, BackupHeader, BrokerRecord, ClusterRecord, Reco
 use super::raft::codec::{self, invalid};
 use super::raft::snapshot::{Reader, read_frame, write_frame};
 use super::raft::state_machine::{contexts, progress_from, read_applied};
-use crate::registry::recovery::{Source, registries};
+use crate::registry::recovery::{RecoverySource, registries};
 use crate::registry::state::State;
 use crate::registry::{Machine, features};
 use crate::store::{Space, View};
@@ -21,7 +21,7 @@ use crate::store::{Space, View};
 #[derive(Debug)]
 pub struct Registries {
     pub(super) state: State,
-    pub(super) source: Source,
+    pub(super) source: RecoverySource,
 }
 
 impl Registries {
@@ -47,7 +47,7 @@ impl Registries {
         }
         Registries::checked(
             state,
-            Source { index: header.index, term: header.term, time: Some(Timestamp(header.created_at_ms)) },
+            RecoverySource { index: header.index, term: header.term, time: Some(Timestamp(header.created_at_ms)) },
         )
     }
 
@@ -104,7 +104,7 @@ impl Registries {
         for kind in [Kind::Cluster(ClusterRecord { cluster_id }), Kind::Broker(broker)] {
             state.replay_record(&Record { kind: Some(kind) }).map_err(unsupported)?;
         }
-        Registries::checked(state, Source::default())
+        Registries::checked(state, RecoverySource::default())
     }
 
     pub fn state(&self) -> &State {
@@ -150,16 +150,16 @@ impl Registries {
         })
     }
 
-    fn checked(state: State, source: Source) -> io::Result<Registries> {
+    fn checked(state: State, source: RecoverySource) -> io::Result<Registries> {
         super::raft::state_machine::check_level(&state, features::LEVEL).map_err(unsupported)?;
         state.cluster_id().ok_or_else(|| invalid("the metadata is empty"))?;
         Ok(Registries { state, source })
     }
 }
 
-fn source_of(applied: &Applied) -> Source {
+fn source_of(applied: &Applied) -> RecoverySource {
     let last = applied.last_applied.unwrap_or_default();
-    Source { index: last.index, term: last.term, time: None }
+    RecoverySource { index: last.index, term: last.term, time: None }
 }
 
 fn replay(state: &mut State, bytes: &[u8]) -> io::Result<()> {

@@ -17,7 +17,7 @@ use super::membership::formation::CoordinatorPeer;
 use super::raft::identity::Identity;
 use super::raft::log_store::{PURGED, VOTE};
 use super::raft::state_machine::APPLIED;
-use crate::registry::recovery::Source;
+use crate::registry::recovery::RecoverySource;
 use crate::registry::state::State;
 use crate::registry::{features, keys, recovery, revocations};
 use crate::store::{Batch, KvStore, Space};
@@ -40,7 +40,7 @@ pub fn restore(
     write(store, state, &plan, recovery::records(state, &plan, now), node)
 }
 
-fn plan(state: &State, source: Source, absent_brokers: &[i32], now: Timestamp) -> io::Result<RecoveryRecord> {
+fn plan(state: &State, source: RecoverySource, absent_brokers: &[i32], now: Timestamp) -> io::Result<RecoveryRecord> {
     let earliest_ms = source.time.map_or(0, |time| time.0).max(recovery::EPOCH_ZERO_SECONDS * 1_000);
     recovery::plan(state, source, now, absent_brokers).filter(|_| now.0 >= earliest_ms).ok_or_else(|| {
         io::Error::other(

@@ -32,7 +32,7 @@ const VALUES_MAX: usize = 500_000;
 #[cfg(test)]
 mod tests {
     use super::VALUES_MAX;
-    use crate::{Format, Schema, Source};
+    use crate::{Format, Schema, SchemaSource};
 
     #[test]
     fn values_are_counted_across_the_schema_and_its_references() {
@@ -40,9 +40,9 @@ mod tests {
         let text = |values: &str| format!(r#"{{"type": "string", "x": [{values}]}}"#);
         let (values, quoted) = (text(&format!("0{half}")), text(&format!(r#""\"{half}""#)));
         for format in [Format::Avro, Format::Json] {
-            let error = Schema::parse(format, &values, &[Source::new("a", &values)]).unwrap_err();
+            let error = Schema::parse(format, &values, &[SchemaSource::new("a", &values)]).unwrap_err();
             assert!(error.to_string().contains("more than 500000 JSON values"), "{error}");
-            Schema::parse(format, &quoted, &[Source::new("a", &values)]).unwrap();
+            Schema::parse(format, &quoted, &[SchemaSource::new("a", &values)]).unwrap();
         }
     }
 }

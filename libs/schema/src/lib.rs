@@ -19,5 +19,5 @@ mod value;
 
 pub use self::error::{Error, Result};
 pub use self::frame::Frame;
-pub use self::schema::{Format, Incompatibility, Schema, Source};
+pub use self::schema::{Format, Incompatibility, Schema, SchemaSource};
 pub use self::value::{Field, TimeUnit, Type, Value};

@@ -53,14 +53,14 @@ impl FromStr for Format {
 /// A referenced schema, under the type name, import path or `$ref` by which another schema names it.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Source<'a> {
+pub struct SchemaSource<'a> {
     pub name: &'a str,
     pub text: &'a str,
 }
 
-impl<'a> Source<'a> {
-    pub fn new(name: &'a str, text: &'a str) -> Source<'a> {
-        Source { name, text }
+impl<'a> SchemaSource<'a> {
+    pub fn new(name: &'a str, text: &'a str) -> SchemaSource<'a> {
+        SchemaSource { name, text }
     }
 }
 
@@ -113,7 +113,7 @@ impl Schema {
     ///
     /// # Errors
     /// A text is invalid or above a limit, or names a schema that is not in `references`.
-    pub fn parse(format: Format, text: &str, references: &[Source<'_>]) -> Result<Schema> {
+    pub fn parse(format: Format, text: &str, references: &[SchemaSource<'_>]) -> Result<Schema> {
         let total_bytes = text.len() + references.iter().map(|source| source.text.len()).sum::<usize>();
         for (what, count, limit) in [
             ("bytes", text.len(), SCHEMA_BYTES_MAX),
@@ -126,7 +126,7 @@ impl Schema {
         }
         let text = without_byte_order_mark(text);
         let references = &Vec::from_iter(
-            references.iter().map(|source| Source::new(source.name, without_byte_order_mark(source.text))),
+            references.iter().map(|source| SchemaSource::new(source.name, without_byte_order_mark(source.text))),
         );
         Ok(Schema(match format {
             Format::Avro => Parsed::Avro(Box::new(AvroSchema::parse(text, references)?)),

@@ -1,13 +1,13 @@
 //! JSON Schema: the parser, the compatibility check and the records.
 
-use thalweg_schema::{Format, Schema, Source};
+use thalweg_schema::{Format, Schema, SchemaSource};
 
 /// The lines are a schema, a second schema, a record, and a reference named `other.json`.
 pub fn json_schema(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let mut lines = text.lines();
     let [first, second, record, other] = [(); 4].map(|()| lines.next().unwrap_or("true"));
-    let references = [Source::new("other.json", other)];
+    let references = [SchemaSource::new("other.json", other)];
     let parse = |text: &str| Schema::parse(Format::Json, text, &references);
     let Ok(writer) = parse(first) else { return };
     for printed in [writer.text(), writer.normalized_text()] {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_calls::link::fetch::Source;
+use thalweg_calls::link::fetch::LinkSource;
 use thalweg_client::raw::Connection;
 use thalweg_client::{ClientError, Metadata, TopicInfo};
 use thalweg_model::{ErrorCode, NodeId, Offset, TopicName};
@@ -22,7 +22,7 @@ use crate::machine::replication::catch_up_pace::{Backlog, BacklogReader};
 pub(super) struct SourceReader {
     links: Arc<Links>,
     link: Arc<LinkRecord>,
-    source: OnceCell<Source>,
+    source: OnceCell<LinkSource>,
     /// Those without a fetch in flight.
     connections: Mutex<BTreeMap<NodeId, (Connection, SourceSession)>>,
 }
@@ -69,9 +69,9 @@ impl SourceReader {
         manager.produce_latency.pause(manager.clock.mono(), BacklogReader::Link { name, source }, piece)
     }
 
-    async fn source(&self) -> Result<&Source, String> {
+    async fn source(&self) -> Result<&LinkSource, String> {
         let connect = || async {
-            self.links.connect(&self.link).await.map(|client| Source::new(&client, &self.link.source_cluster_id))
+            self.links.connect(&self.link).await.map(|client| LinkSource::new(&client, &self.link.source_cluster_id))
         };
         self.source.get_or_try_init(connect).await
     }

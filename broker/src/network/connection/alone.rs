@@ -18,7 +18,7 @@ use crate::network::ended::Ended;
 use crate::network::login::{Renewal, Session};
 use crate::network::throttle;
 use crate::transport::frame_reader::{Frame, broken};
-use crate::transport::socket::Source;
+use crate::transport::socket::ByteSource;
 
 impl Connection {
     /// Handles a request that cannot be pipelined, and sends its response. `stopped` resolves when `stop` is cancelled.

@@ -3,7 +3,7 @@ use thalweg_proto::v1::{CatalogPartition, CatalogTopic, ReportedLog, TopicLogs};
 
 use super::*;
 use crate::registry::context::Seed;
-use crate::registry::recovery::{self, Source};
+use crate::registry::recovery::{self, RecoverySource};
 
 const OLD: TopicId = TopicId([1; 16]);
 const NEW: TopicId = TopicId([2; 16]);
@@ -23,7 +23,7 @@ fn recovered(absent: &[i32], now: Timestamp) -> State {
     let old = replayed(
         brokers.chain([Kind::Topic(topic), Kind::Partition(partition)]).map(|kind| Record { kind: Some(kind) }),
     );
-    let plan = recovery::plan(&old, Source { index: 10, term: 1, time: Some(NOW) }, now, absent).unwrap();
+    let plan = recovery::plan(&old, RecoverySource { index: 10, term: 1, time: Some(NOW) }, now, absent).unwrap();
     replayed(recovery::records(&old, &plan, now))
 }
 

@@ -18,7 +18,7 @@ use thalweg_proto::v1::{
 };
 
 pub use self::groups::{Groups, Position};
-use super::{Source, vacancies};
+use super::{RecoverySource, vacancies};
 use crate::registry::protection::Protection;
 use crate::registry::state::{State, id_bytes, topic_id};
 use crate::registry::{tokens, topics};
@@ -69,7 +69,7 @@ impl Merged {
     /// The backup has fewer brokers than `broker_count`, or a footer describes no valid topic.
     pub(crate) fn new(
         backup: &State,
-        source: Source,
+        source: RecoverySource,
         contents: &Contents,
         broker_count: Option<usize>,
     ) -> Result<Merged, String> {

@@ -118,7 +118,7 @@ fn catalog_of(source: &State, level: u32, configs: Vec<ConfigRecord>) -> Catalog
 
 /// The steps of `cluster restore`, and those of the leader once every broker has reported.
 fn restored(source: &State, catalog: Catalog, is_safe_without_acls: bool) -> State {
-    let plan = plan(source, Source::default(), NOW, &[]).unwrap();
+    let plan = plan(source, RecoverySource::default(), NOW, &[]).unwrap();
     let mut state = replayed(records(source, &plan, NOW).filter_map(|record| record.kind));
     let reports = catalog.brokers.iter().map(|&broker_id| LogReport {
         broker: Some(RegisterBrokerRequest { broker_id, ..RegisterBrokerRequest::default() }),

@@ -4,7 +4,7 @@ use thalweg_proto::v1::{FeatureRecord, SchemaRecord, SchemaSettingsRecord, Schem
 
 use super::*;
 use crate::registry::limits;
-use crate::registry::recovery::{self, Source};
+use crate::registry::recovery::{self, RecoverySource};
 
 fn at_level(level: u32) -> State {
     let feature = record::Kind::Feature(FeatureRecord { name: features::VERSION.into(), level });
@@ -44,7 +44,7 @@ fn apply(state: &mut State, entries: Vec<SchemaEntry>) -> Result<(), KafkaError>
 
 fn restored(source: &State, seconds: i64) -> State {
     let now = Timestamp(1_900_000_000_000 + seconds * 1_000);
-    let plan = recovery::plan(source, Source::default(), now, &[]).unwrap();
+    let plan = recovery::plan(source, RecoverySource::default(), now, &[]).unwrap();
     replayed(recovery::records(source, &plan, now))
 }
 

@@ -330,7 +330,7 @@ fn a_classic_group_is_converted_unless_its_assignor_needs_its_own_data() {
 fn after_a_restore_members_join_again_at_a_higher_epoch() {
     let mut leader = start(1);
     let epoch = leader.send_heartbeat(beat("m", 0)).member_epoch;
-    let plan = recovery::plan(leader.machine.state(), recovery::Source::default(), Timestamp(0), &[]).unwrap();
+    let plan = recovery::plan(leader.machine.state(), recovery::RecoverySource::default(), Timestamp(0), &[]).unwrap();
     let mut state = State::default();
     recovery::records(leader.machine.state(), &plan, Timestamp(0))
         .for_each(|record| state.replay_record(&record).unwrap());

@@ -302,7 +302,7 @@ fn after_a_restore_members_join_again_above_every_earlier_epoch() {
     let mut leader = start_ready();
     let epoch = leader.stream(StreamsHeartbeat { requests_shutdown: true, ..beat("a", 0) }).member_epoch;
     let (source, now) = (leader.machine.state(), Timestamp(1_900_000_000_000));
-    let plan = recovery::plan(source, recovery::Source::default(), now, &[]).unwrap();
+    let plan = recovery::plan(source, recovery::RecoverySource::default(), now, &[]).unwrap();
     let mut state = State::default();
     recovery::records(source, &RecoveryRecord { pending: false, ..plan }, now)
         .for_each(|one| state.replay_record(&one).unwrap());

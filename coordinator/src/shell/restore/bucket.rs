@@ -9,7 +9,7 @@ use thalweg_proto::LEVEL_OF_TIERING;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{BucketHead, BucketRecord, RecoveryRecord};
 
-use crate::registry::recovery::Source;
+use crate::registry::recovery::RecoverySource;
 pub use crate::registry::recovery::from_bucket::{Contents, Groups, Merged, Position};
 use crate::registry::recovery::from_bucket::{deleted_topics, fed_kinds, isolate};
 use crate::registry::{features, tokens};
@@ -21,7 +21,7 @@ use crate::store::KvStore;
 #[derive(Debug)]
 pub struct Restoration {
     pub merged: Merged,
-    source: Source,
+    source: RecoverySource,
 }
 
 impl Restoration {
@@ -33,7 +33,7 @@ impl Restoration {
         check_level(backup)?;
         let merged = Merged::new(&backup.state, backup.source, contents, broker_count).map_err(io::Error::other)?;
         // New epochs lie above the term, and so above those of all objects.
-        let source = Source { term: backup.source.term.max(merged.highest_epoch()), ..backup.source };
+        let source = RecoverySource { term: backup.source.term.max(merged.highest_epoch()), ..backup.source };
         Ok(Restoration { merged, source })
     }
 
@@ -47,7 +47,7 @@ impl Restoration {
     /// # Errors
     /// `now` is evidently wrong.
     pub fn recovery_index(&self, last_recovery_index: u64, now: Timestamp) -> io::Result<u64> {
-        let source = Source { index: self.source.index.max(last_recovery_index), ..self.source };
+        let source = RecoverySource { index: self.source.index.max(last_recovery_index), ..self.source };
         Ok(super::plan(&self.merged.state, source, &[], now)?.index)
     }
 

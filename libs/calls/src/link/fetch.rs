@@ -12,7 +12,7 @@ use thalweg_world::sync::Mutex;
 
 /// A source cluster.
 #[derive(Debug)]
-pub struct Source {
+pub struct LinkSource {
     config: ConnectionConfig,
     cluster_id: String,
     bootstrap: Vec<String>,
@@ -20,10 +20,10 @@ pub struct Source {
     brokers: Mutex<Vec<BrokerInfo>>,
 }
 
-impl Source {
+impl LinkSource {
     /// With the addresses and the login of `client`.
-    pub fn new(client: &Client, cluster_id: &str) -> Source {
-        Source {
+    pub fn new(client: &Client, cluster_id: &str) -> LinkSource {
+        LinkSource {
             config: client.connection_config(),
             cluster_id: cluster_id.to_owned(),
             bootstrap: client.config().bootstrap.clone(),

@@ -25,7 +25,7 @@ use self::decode::Decoder;
 use self::model::Model;
 use crate::columns::hint::Hint;
 use crate::json_tree::Tree;
-use crate::{Error, Incompatibility, Result, Source, Type, Value};
+use crate::{Error, Incompatibility, Result, SchemaSource, Type, Value};
 
 pub(crate) struct AvroSchema {
     /// Without white space and comments.
@@ -35,7 +35,7 @@ pub(crate) struct AvroSchema {
 }
 
 impl AvroSchema {
-    pub(crate) fn parse(text: &str, references: &[Source<'_>]) -> Result<AvroSchema> {
+    pub(crate) fn parse(text: &str, references: &[SchemaSource<'_>]) -> Result<AvroSchema> {
         let (text, model) = parse::parse(text, references).map_err(Error::InvalidSchema)?;
         Ok(AvroSchema { text: text.into(), model, value_type: OnceLock::new() })
     }

@@ -8,7 +8,7 @@ use super::logical;
 use super::model::{
     Enum, FieldDefault, Fixed, Id, Lookup, Model, Name, Node, Record, RecordField, Union, full_name, split_name,
 };
-use crate::Source;
+use crate::SchemaSource;
 use crate::columns::conversion::Conversion;
 use crate::json_budget::JsonBudget;
 use crate::json_tree::{Kind, Tree, compact, excerpt, quoted};
@@ -18,7 +18,7 @@ use crate::scale::Scale;
 type Parsed<T> = Result<T, String>;
 
 /// Returns the compact text with the model.
-pub(super) fn parse(text: &str, references: &[Source<'_>]) -> Parsed<(String, Model)> {
+pub(super) fn parse(text: &str, references: &[SchemaSource<'_>]) -> Parsed<(String, Model)> {
     let mut parser = Parser {
         model: Model { nodes: Vec::new(), root: Id(0), imported_count: 0 },
         named: HashMap::new(),

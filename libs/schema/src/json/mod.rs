@@ -22,7 +22,7 @@ use crate::columns::hint::Hint;
 use crate::json_budget::JsonBudget;
 use crate::json_tree::{Tree, excerpt};
 use crate::schema::without_byte_order_mark;
-use crate::{Error, Incompatibility, Result, Source, Type, Value};
+use crate::{Error, Incompatibility, Result, SchemaSource, Type, Value};
 
 /// For the validation of one record, which gets two more for each of its bytes.
 const VALIDATION_STEPS: usize = 500_000;
@@ -35,7 +35,7 @@ pub(crate) struct JsonSchema {
 }
 
 impl JsonSchema {
-    pub(crate) fn parse(text: &str, references: &[Source<'_>]) -> Result<JsonSchema> {
+    pub(crate) fn parse(text: &str, references: &[SchemaSource<'_>]) -> Result<JsonSchema> {
         let mut budget = JsonBudget::new();
         budget.spend(text).map_err(Error::InvalidSchema)?;
         let invalid = |reason| Error::InvalidSchema(format!("the schema {reason}"));

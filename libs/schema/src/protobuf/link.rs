@@ -11,7 +11,7 @@ use super::descriptor::{self, Field, File, Message, Target, join};
 use super::model::{Facts, Model};
 use super::source::{self, Parsed};
 use super::{builtin, excerpt, invalid, similar_names};
-use crate::{Error, Result, Source};
+use crate::{Error, Result, SchemaSource};
 
 #[derive(Clone, Default)]
 pub(super) struct Imports {
@@ -26,7 +26,7 @@ pub(super) struct Imports {
 
 impl Imports {
     /// Reads only `references` and the built-in files.
-    pub fn load(root: &File, references: &[Source<'_>], words_left: &mut usize) -> Result<Imports> {
+    pub fn load(root: &File, references: &[SchemaSource<'_>], words_left: &mut usize) -> Result<Imports> {
         let texts: BTreeMap<&str, &str> = references.iter().map(|source| (source.name, source.text)).collect();
         let mut imports = Imports::default();
         // Each pending file has the number of its imports that were visited.

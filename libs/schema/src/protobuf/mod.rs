@@ -40,7 +40,7 @@ use self::options::OptionTexts;
 use self::source::Parsed;
 use crate::columns::hint::Hint;
 use crate::limits::SCHEMA_BYTES_MAX;
-use crate::{Error, Incompatibility, Result, Source, Type, Value};
+use crate::{Error, Incompatibility, Result, SchemaSource, Type, Value};
 
 pub(crate) struct ProtobufSchema {
     text: String,
@@ -54,7 +54,7 @@ pub(crate) struct ProtobufSchema {
 }
 
 impl ProtobufSchema {
-    pub(crate) fn parse(text: &str, references: &[Source<'_>]) -> Result<ProtobufSchema> {
+    pub(crate) fn parse(text: &str, references: &[SchemaSource<'_>]) -> Result<ProtobufSchema> {
         let mut words_left = scan::WORDS_MAX;
         let parsed = source::parse(text, &mut words_left)?;
         let imports = Imports::load(&parsed.file, references, &mut words_left)?;

@@ -13,7 +13,7 @@ use crate::registry::{adoption, brokers, features, recovery};
 
 const BACKUP_MS: i64 = 1_900_000_000_000;
 const NOW: Timestamp = Timestamp(BACKUP_MS + 60_000);
-const SOURCE: Source = Source { index: 50, term: 1, time: Some(Timestamp(BACKUP_MS)) };
+const SOURCE: RecoverySource = RecoverySource { index: 50, term: 1, time: Some(Timestamp(BACKUP_MS)) };
 const ORDERS: TopicId = TopicId([1; 16]);
 const OTHER: TopicId = TopicId([2; 16]);
 

@@ -132,7 +132,7 @@ fn the_leader_refuses_a_bucket_below_level_12() {
 #[test]
 fn a_deleted_topic_that_returns_from_its_logs_keeps_its_objects() {
     let source = tiered(false);
-    let plan = plan(&source, Source::default(), NOW, &[]).unwrap();
+    let plan = plan(&source, RecoverySource::default(), NOW, &[]).unwrap();
     let mut state = replayed(records(&source, &plan, NOW).filter_map(|record| record.kind));
     assert!(state.tiering.deleted_topic(OTHER).is_some());
     apply(&mut state, &adoption_of(0, "other", OTHER, 0));
@@ -151,7 +151,7 @@ fn a_late_broker_makes_only_the_partitions_that_it_adds_unverified() {
 #[test]
 fn a_later_record_replaces_a_recovered_one_in_the_state_and_in_the_store() {
     let source = tiered(false);
-    let plan = plan(&source, Source::default(), NOW, &[]).unwrap();
+    let plan = plan(&source, RecoverySource::default(), NOW, &[]).unwrap();
     let claimed = BucketRecord { owner: 4, recovery_index: plan.index, is_read_only: false };
     let head = BucketHead { topic_id: id_bytes(TOPIC), commit: 9, ..Default::default() };
     let later = [Kind::BucketHead(head), Kind::Bucket(claimed)];

@@ -126,7 +126,7 @@ fn a_lost_marker_is_a_commit_only_if_no_abort_can_be_meant() {
 fn after_a_restore_decisions_stand_and_the_producer_id_is_not_used_again() {
     for (mut leader, decision) in [(opened(), ABORT), (decided(), COMMIT)] {
         let now = Timestamp(1_800_000_000_000);
-        let plan = recovery::plan(leader.machine.state(), recovery::Source::default(), now, &[]).unwrap();
+        let plan = recovery::plan(leader.machine.state(), recovery::RecoverySource::default(), now, &[]).unwrap();
         let mut state = State::default();
         recovery::records(leader.machine.state(), &plan, now).for_each(|record| state.replay_record(&record).unwrap());
         leader.machine = Machine::restored(state, leader.machine.progress());

@@ -21,7 +21,7 @@ use crate::registry::adoption::{
     awaited, complete_catalog, former_level, omit_deleted, omit_unstarted_copies, superseded, topic_ids,
 };
 use crate::registry::outcome::Outcome;
-use crate::registry::recovery::{Source, must_report};
+use crate::registry::recovery::{RecoverySource, must_report};
 use crate::registry::state::State;
 use crate::shell::backup::Registries;
 use crate::shell::grpc::access::require_broker;
@@ -67,7 +67,7 @@ pub(super) async fn backup(services: &Services) -> Result<BackupStream, Status> 
     services.barrier().await?;
     let Services { raft, shared, clock, .. } = services;
     let (term, view) = (raft.metrics().borrow_watched().current_term, shared.view());
-    let source = Source { index: view.progress().next_index.saturating_sub(1), term, time: Some(clock.wall()) };
+    let source = RecoverySource { index: view.progress().next_index.saturating_sub(1), term, time: Some(clock.wall()) };
     let registries = Registries { state: view.state().clone(), source };
     let parts = shared.queries.stream(registries, |registries| Box::new(registries.to_backup(PART_BYTES)));
     Ok(parts.map(|part| Ok(BackupPart { bytes: part? })).boxed())

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use thalweg_schema::limits::{REFERENCES_MAX, SOURCE_BYTES_MAX};
-use thalweg_schema::{Frame, Schema, Source};
+use thalweg_schema::{Frame, Schema, SchemaSource};
 use tokio::time::Instant;
 
 use super::{Client, Definition, Error, Reference, Result, Version};
@@ -99,7 +99,8 @@ impl Resolver {
         let bytes = definition.text.len() + sources.iter().map(|(_, text)| text.len()).sum::<usize>();
         let (format, text) = (definition.format, definition.text.clone());
         let parsed = threads::spawn(threads::weight(format, bytes), move || {
-            let sources: Vec<Source<'_>> = sources.iter().map(|(name, text)| Source::new(name, text)).collect();
+            let sources: Vec<SchemaSource<'_>> =
+                sources.iter().map(|(name, text)| SchemaSource::new(name, text)).collect();
             Schema::parse(format, &text, &sources).map_err(|error| error.to_string())
         });
         let schema = parsed.await.unwrap_or_else(|error| Err(error.to_string())).map_err(Error::Invalid)?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use thalweg_schema::limits::SCHEMA_BYTES_MAX;
-use thalweg_schema::{Format, Incompatibility, Schema, Source};
+use thalweg_schema::{Format, Incompatibility, Schema, SchemaSource};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::cache::Cache;
@@ -201,7 +201,8 @@ impl Parser {
 }
 
 fn parse(format: Format, text: &str, sources: &Sources) -> Result<Schema> {
-    let sources: Vec<Source<'_>> = sources.iter().map(|(name, content)| Source::new(name, &content.text)).collect();
+    let sources: Vec<SchemaSource<'_>> =
+        sources.iter().map(|(name, content)| SchemaSource::new(name, &content.text)).collect();
     Schema::parse(format, text, &sources).map_err(Error::invalid_schema)
 }
 

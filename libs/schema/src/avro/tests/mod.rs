@@ -3,7 +3,7 @@ mod generate;
 mod records;
 mod schemas;
 
-use crate::{Format, Schema, Source};
+use crate::{Format, Schema, SchemaSource};
 
 /// The texts of these tests have `'` for `"`.
 fn json(text: &str) -> String {
@@ -12,7 +12,7 @@ fn json(text: &str) -> String {
 
 fn parse_with(text: &str, references: &[&str]) -> crate::Result<Schema> {
     let texts: Vec<String> = references.iter().map(|text| json(text)).collect();
-    let sources: Vec<Source<'_>> = texts.iter().map(|text| Source::new("other", text)).collect();
+    let sources: Vec<SchemaSource<'_>> = texts.iter().map(|text| SchemaSource::new("other", text)).collect();
     Schema::parse(Format::Avro, &json(text), &sources)
 }
 

@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::{DRAFT_2020, JsonSchema, differences};
-use crate::Source;
+use crate::SchemaSource;
 
 fn object(properties: Value, rest: Value) -> Value {
     json!({"type": "object", "properties": properties, "additionalProperties": rest})
@@ -135,7 +135,8 @@ fn unchanged_parts_and_annotations_are_compatible() {
 
 #[test]
 fn a_change_in_a_reference_is_found() {
-    let with = |id| JsonSchema::parse(r#"{"properties":{"id":{"$ref":"id"}}}"#, &[Source::new("id", id)]).unwrap();
+    let with =
+        |id| JsonSchema::parse(r#"{"properties":{"id":{"$ref":"id"}}}"#, &[SchemaSource::new("id", id)]).unwrap();
     let found = with(r#"{"type":"string"}"#).incompatibilities(&with(r#"{"type":"integer"}"#));
     let expected =
         "TYPE_NARROWED at id: the writer allows integer and the reader does not; add that to the reader's types";

@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use super::{DRAFT_2020, JsonSchema, parse, refusal};
-use crate::Source;
+use crate::SchemaSource;
 
 #[test]
 fn the_text_keeps_the_key_order_and_the_identity_ignores_it() {
@@ -55,7 +55,7 @@ fn references_resolve_by_name_by_url_and_by_their_own_id() {
         ("https://example.com/order.json", "Id", "types/id.json#id"),
     ] {
         let text = json!({"$id": base, "items": {"$ref": reference}}).to_string();
-        let schema = JsonSchema::parse(&text, &[Source::new(name, id)]).unwrap();
+        let schema = JsonSchema::parse(&text, &[SchemaSource::new(name, id)]).unwrap();
         assert!(schema.encode("[1]").is_ok() && schema.encode("[true]").is_err(), "{text}");
     }
 }
@@ -63,9 +63,9 @@ fn references_resolve_by_name_by_url_and_by_their_own_id() {
 #[test]
 fn each_reference_gets_the_version_that_precedes_it() {
     let references = [
-        Source::new("id.json", r#"{"type":"integer"}"#),
-        Source::new("old/user.json", r#"{"$ref":"id.json"}"#),
-        Source::new("id.json", r#"{"type":"string"}"#),
+        SchemaSource::new("id.json", r#"{"type":"integer"}"#),
+        SchemaSource::new("old/user.json", r#"{"$ref":"id.json"}"#),
+        SchemaSource::new("id.json", r#"{"type":"string"}"#),
     ];
     let schema = JsonSchema::parse(r#"{"items":[{"$ref":"old/user.json"},{"$ref":"id.json"}]}"#, &references).unwrap();
     assert!(schema.encode(r#"[1,"a"]"#).is_ok());

@@ -7,7 +7,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::{library_pool, parse, parse_with, proto3};
-use crate::{Schema, Source};
+use crate::{Schema, SchemaSource};
 
 fn verdict(reader: &Schema, writer: &Schema) -> String {
     let found = reader.incompatibilities(writer);
@@ -60,7 +60,7 @@ fn each_rule_names_its_field() {
 fn a_change_in_a_reference_counts_if_a_field_uses_it() {
     let with = |used: &str, unused: &str| {
         let text = proto3(&format!("package q; message Used {{ {used} a = 1; }} message Unused {{ {unused} a = 1; }}"));
-        parse_with(&proto3("import 'q'; message A { map<bool, q.Used> m = 1; }"), &[Source::new("q", &text)])
+        parse_with(&proto3("import 'q'; message A { map<bool, q.Used> m = 1; }"), &[SchemaSource::new("q", &text)])
     };
     assert_eq!(verdict(&with("int32", "int32"), &with("int32", "string")), "");
     assert_eq!(verdict(&with("int32", "int32"), &with("string", "int32")), "FIELD_SCALAR_KIND_CHANGED q.Used.a");

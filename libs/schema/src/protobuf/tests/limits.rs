@@ -7,7 +7,7 @@ use prost_types::{Any, DescriptorProto, FileDescriptorProto};
 
 use super::{assert_refused, parse, parse_with, proto3};
 use crate::limits::DEPTH_MAX;
-use crate::{Source, Type};
+use crate::{SchemaSource, Type};
 
 fn numbered(count: usize, item: impl Fn(usize) -> String) -> String {
     (1..=count).map(item).collect()
@@ -63,13 +63,17 @@ fn declarations_are_counted_across_the_schema_and_its_references() {
     let half =
         |name: &str| format!("message {name} {{ {} }}", numbered(25_000, |n| format!("{name} f{n}={};", n + 20_000)));
     let (text, referenced) = (proto3(&format!("import 'b'; {}", half("A"))), proto3(&half("B")));
-    assert_refused(&text, &[Source::new("b", &referenced)], "more than 50000 declarations");
+    assert_refused(&text, &[SchemaSource::new("b", &referenced)], "more than 50000 declarations");
 }
 
 #[test]
 fn words_are_counted_across_the_schema_and_its_references() {
     let half = |name: &str| format!("message {name} {{ reserved 'a'{}; }}", "'a'".repeat(125_000));
-    assert_refused(&format!("import 'b'; {}", half("A")), &[Source::new("b", &half("B"))], "more than 250000 names");
+    assert_refused(
+        &format!("import 'b'; {}", half("A")),
+        &[SchemaSource::new("b", &half("B"))],
+        "more than 250000 names",
+    );
 }
 
 #[test]
@@ -84,7 +88,7 @@ fn long_and_dense_chains_of_imports_load() {
     let load = |count: usize, text: &dyn Fn(usize) -> String| {
         let files: Vec<_> =
             (0..count).map(|at| (format!("{at}"), format!("{} message M{at} {{}}", text(at)))).collect();
-        let references: Vec<_> = files.iter().map(|(name, text)| Source::new(name, text)).collect();
+        let references: Vec<_> = files.iter().map(|(name, text)| SchemaSource::new(name, text)).collect();
         parse_with(&format!("import '{}';", count - 1), &references);
     };
     load(1_000, &|at| if at == 0 { String::new() } else { format!("import '{}';", at - 1) });

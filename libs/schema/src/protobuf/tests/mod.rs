@@ -5,7 +5,7 @@ mod texts;
 
 use prost_reflect::DescriptorPool;
 
-use crate::{Format, Schema, Source};
+use crate::{Format, Schema, SchemaSource};
 
 const PROTO2: &str = include_str!("proto2.proto");
 const PROTO3: &str = include_str!("proto3.proto");
@@ -14,12 +14,12 @@ fn parse(text: &str) -> Schema {
     parse_with(text, &[])
 }
 
-fn parse_with(text: &str, references: &[Source]) -> Schema {
+fn parse_with(text: &str, references: &[SchemaSource]) -> Schema {
     Schema::parse(Format::Protobuf, text, references).unwrap_or_else(|error| panic!("{error}\n{text}"))
 }
 
 #[track_caller]
-fn assert_refused(text: &str, references: &[Source], reason: &str) {
+fn assert_refused(text: &str, references: &[SchemaSource], reason: &str) {
     let error = Schema::parse(Format::Protobuf, text, references).unwrap_err().to_string();
     assert!(error.contains(reason), "{error}");
 }

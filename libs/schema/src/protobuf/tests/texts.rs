@@ -7,7 +7,7 @@ use prost_types::FileDescriptorProto;
 
 use super::super::builtin;
 use super::{PROTO2, PROTO3, assert_refused, parse, parse_with, proto3};
-use crate::Source;
+use crate::SchemaSource;
 
 /// The descriptors are those in the code that `protoc --python_out` generates.
 const FILES: [(&str, &str); 2] = [(PROTO2, include_str!("proto2.base64")), (PROTO3, include_str!("proto3.base64"))];
@@ -64,15 +64,18 @@ fn normalizing_sorts_but_keeps_the_positions_of_messages() {
 fn references_may_be_descriptors_and_public_imports_reach_through_several_files() {
     let base = parse(&proto3("package p; message Base { int32 n = 1; }")).serialized().unwrap();
     let (first, second) = (proto3("import public 'x/base.proto';"), proto3("import public 'first.proto';"));
-    let references =
-        [Source::new("x/base.proto", &base), Source::new("first.proto", &first), Source::new("second.proto", &second)];
+    let references = [
+        SchemaSource::new("x/base.proto", &base),
+        SchemaSource::new("first.proto", &first),
+        SchemaSource::new("second.proto", &second),
+    ];
     let text = proto3("import 'second.proto'; package p; message A { Base base = 1; }");
     let serialized = descriptor(&parse_with(&text, &references).serialized().unwrap());
     assert_eq!(serialized.dependency, ["second.proto"]);
     assert_eq!(serialized.message_type[0].field[0].type_name(), ".p.Base");
 
     let private = proto3("import 'first.proto';");
-    assert_refused(&text, &[references[0], references[1], Source::new("second.proto", &private)], "p.Base");
+    assert_refused(&text, &[references[0], references[1], SchemaSource::new("second.proto", &private)], "p.Base");
 }
 
 #[test]
@@ -133,7 +136,11 @@ fn invalid_source_code_gets_its_place_and_reason() {
     ] {
         assert_refused(text, &[], reason);
     }
-    let references = [Source::new("a", "import 'b';"), Source::new("b", "import 'a';"), Source::new("c", "message")];
+    let references = [
+        SchemaSource::new("a", "import 'b';"),
+        SchemaSource::new("b", "import 'a';"),
+        SchemaSource::new("c", "message"),
+    ];
     assert_refused("import 'a';", &references, "imports itself");
     assert_refused("import 'c';", &references, "in the reference `c`");
 }

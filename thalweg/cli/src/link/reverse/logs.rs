@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use thalweg_admin::failure::Failure;
 use thalweg_calls::link::catalog::{LogBound, log_offsets};
-use thalweg_calls::link::fetch::Source;
+use thalweg_calls::link::fetch::LinkSource;
 use thalweg_client::raw::Connection;
 use thalweg_client::{Client, ClientError, TopicInfo};
 use thalweg_model::{ErrorCode, NodeId, Offset, ProducerId};
@@ -22,7 +22,7 @@ pub struct Site {
     pub client: Client,
     /// For messages.
     place: &'static str,
-    brokers: Source,
+    brokers: LinkSource,
     connections: BTreeMap<NodeId, Connection>,
 }
 
@@ -44,7 +44,7 @@ pub struct RemoteLog<'a> {
 
 impl Site {
     pub fn new(client: Client, place: &'static str) -> Site {
-        let brokers = Source::new(&client, client.metadata().cluster_id.as_deref().unwrap_or_default());
+        let brokers = LinkSource::new(&client, client.metadata().cluster_id.as_deref().unwrap_or_default());
         Site { client, place, brokers, connections: BTreeMap::new() }
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 use thalweg_schema::limits::REFERENCES_MAX;
-use thalweg_schema::{Schema, Source};
+use thalweg_schema::{Schema, SchemaSource};
 
 use super::snapshot::{Snapshot, is_set};
 use super::{Omission, Scope, VersionKey, scope_name};
@@ -205,7 +205,7 @@ fn is_same(theirs: &Definition, source: &Snapshot, ours: &Definition, target: &S
 fn parse(definition: &Definition, snapshot: &Snapshot) -> Result<Schema, String> {
     enum Step<'a> {
         Visit(&'a Reference),
-        Add(Source<'a>),
+        Add(SchemaSource<'a>),
     }
     let mut steps: Vec<Step> = definition.references.iter().rev().map(Step::Visit).collect();
     let (mut sources, mut seen) = (Vec::new(), BTreeSet::new());
@@ -219,7 +219,7 @@ fn parse(definition: &Definition, snapshot: &Snapshot) -> Result<Schema, String>
                 let key = key_of(reference);
                 let stored = snapshot.versions.get(&key).ok_or_else(|| format!("{key} is missing"))?;
                 let found = &snapshot.schemas[&stored.id];
-                steps.push(Step::Add(Source::new(&reference.name, &found.text)));
+                steps.push(Step::Add(SchemaSource::new(&reference.name, &found.text)));
                 steps.extend(found.references.iter().rev().map(Step::Visit));
             }
             Step::Visit(_) => {}
