@@ -97,20 +97,10 @@ pub const LEVEL_OF_OWN_NAMES: u32 = 13;
 /// From this level on, new replicas are spread evenly over racks of different sizes.
 pub const LEVEL_OF_EVEN_RACKS: u32 = 13;
 
-/// At which logs store when records with future or missing timestamps arrived.
-pub const LEVEL_OF_ARRIVAL_TIMES: u32 = 12;
 /// The level at which the brokers' catalogs hold the configuration of groups.
 pub const LEVEL_OF_GROUP_CATALOG: u32 = 12;
-/// The level at which a share partition's state counts the records that were deleted unprocessed.
-pub const LEVEL_OF_DELETED_JOBS: u32 = 12;
-/// The level at which a broker's catalog may continue in a file of changes.
-pub const LEVEL_OF_CATALOG_CHANGES: u32 = 12;
 /// The level at which the coordinators keep the ids of deleted topics.
 pub const LEVEL_OF_DELETED_TOPICS: u32 = 12;
-/// The level at which every coordinator has the `Lags` service.
-pub const LEVEL_OF_LAGS: u32 = 12;
-/// The level at which every coordinator has the `GroupChanges` service, and brokers serve `__consumer_offsets`.
-pub const LEVEL_OF_OFFSETS_TOPIC: u32 = 12;
 /// The level of tiered storage.
 pub const LEVEL_OF_TIERING: u32 = 12;
 /// From this level on, a topic accepts every configuration that Kafka 4.4 accepts.
@@ -140,8 +130,6 @@ pub const LEVEL_OF_SPREAD_SUCCESSORS: u32 = 12;
 pub const LEVEL_OF_NODE_IDENTITY: u32 = 11;
 /// The level of client quotas.
 pub const LEVEL_OF_QUOTAS: u32 = 11;
-/// The level at which log directories have a journal. Older binaries refuse such a directory.
-pub const LEVEL_OF_JOURNAL: u32 = 11;
 /// The level of consumer groups (KIP-848), share groups (KIP-932) and group configs.
 pub const LEVEL_OF_ASSIGNMENT: u32 = 11;
 

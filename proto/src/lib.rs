@@ -26,7 +26,7 @@ pub mod v1 {
 /// A reading of a clock that takes longer than this to reach a coordinator, or to be answered, is not used.
 pub const CLOCK_DELAY_MS_MAX: i64 = 2_000;
 
-/// The refusal of a change of schemas below that level.
+/// The refusal of a change of schemas below [`LEVEL_OF_SCHEMAS`].
 pub const SCHEMAS_NEED_LEVEL: &str =
     "schemas need level 12 of thalweg.version; upgrade every node, then run `thalweg cluster upgrade finalize`";
 
@@ -42,11 +42,8 @@ pub const DISK_REPORT_REPLICAS_MAX: usize = 2_000;
 /// The `log.flush.interval.ms` of a new cluster.
 pub const FOUNDING_FLUSH_INTERVAL_MS: &str = "250";
 
-/// Such ranges begin at or above this id. Kafka, and Thalweg up to release 0.2.0, count from 0.
+/// A cluster's own range of producer ids begins at or above this id. Kafka, and Thalweg up to release 0.2.0, count from 0.
 pub const OWN_PRODUCER_ID_MIN: i64 = 1 << 40;
-
-/// Below that level, the coordinators skip to a random id above this one.
-pub const SKIPPED_PRODUCER_ID_COUNT: i32 = 1 << 30;
 
 /// The most ACLs or credentials that one request changes.
 pub const SECURITY_CHANGES_MAX: usize = thalweg_model::limits::CHANGES_MAX;

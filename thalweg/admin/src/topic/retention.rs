@@ -11,8 +11,8 @@ use thalweg_client::consumer::topic_partition;
 use thalweg_inspect::compaction::ReplicaCompaction;
 use thalweg_inspect::holds::GroupHold;
 use thalweg_inspect::tiering::PartitionTier;
+use thalweg_model::NodeId;
 use thalweg_model::collect::CollectTree;
-use thalweg_model::{ErrorCode, NodeId};
 
 use super::holds;
 use super::tiers::Tiers;
@@ -82,8 +82,6 @@ async fn compaction(admin: &Admin, info: &TopicInfo, notes: &mut Notes) -> Resul
     for response in join_all(calls).await {
         match response {
             Ok(found) => replicas.extend(found),
-            // An earlier release, which has no cleaner.
-            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {}
             Err(error) => notes.push(format!("a broker's cleaner is not shown: {error}")),
         }
     }

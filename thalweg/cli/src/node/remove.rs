@@ -156,8 +156,7 @@ async fn list_coordinators(coordinators: &Coordinators) -> Result<Vec<Coordinato
     };
     let probe = async |node: CoordinatorNode| {
         let response = timeout(PROBE_TIMEOUT, coordinators.only(&node.address).call(describe)).await;
-        // Earlier versions do not send the responder's id.
-        let is_up = response.is_ok_and(|response| response.is_ok_and(|own| [0, node.id].contains(&own.responder_id)));
+        let is_up = response.is_ok_and(|response| response.is_ok_and(|own| own.responder_id == node.id));
         Coordinator { id: node.id, address: node.address, is_up }
     };
     // Only the leader validates a removal. A spare's list is empty or outdated.

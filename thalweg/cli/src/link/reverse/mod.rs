@@ -15,7 +15,6 @@ use thalweg_admin::failure::Failure;
 use thalweg_admin::link::{distribute_login, order};
 use thalweg_client::{Client, ClientConfig};
 use thalweg_inspect::link::{CreatedLink, LinkChanges, LinkOrder, LinkPlan, LinkSettings, LinkSummary};
-use thalweg_model::ErrorCode;
 
 use self::files::Folder;
 use self::logs::Site;
@@ -155,14 +154,12 @@ impl Reverse {
     }
 }
 
-/// A broker of release 0.4.0 makes no plan for a link that exists.
 async fn plan(local: &Client, dry_run: &LinkOrder, link: &LinkSummary) -> Result<LinkPlan, Failure> {
-    match order::<CreatedLink>(local, dry_run).await {
-        Ok(planned) if planned.link.source_cluster_id == link.source_cluster_id => Ok(planned.plan),
-        Ok(_) => Err(Failure::failed("the brokers find another cluster at --from than this command does")),
-        Err(failure) if failure.error_code() == Some(ErrorCode::DuplicateResource) => Ok(LinkPlan::default()),
-        Err(failure) => Err(failure),
+    let planned = order::<CreatedLink>(local, dry_run).await?;
+    if planned.link.source_cluster_id != link.source_cluster_id {
+        return Err(Failure::failed("the brokers find another cluster at --from than this command does"));
     }
+    Ok(planned.plan)
 }
 
 async fn preview(failback: &mut Failback, survey: &Survey, report: &mut Report) -> Result<(), Failure> {

@@ -194,7 +194,7 @@ impl Failback {
     }
 }
 
-const TIERED_REMEDY: &str = "the bucket can be rewound after `thalweg cluster upgrade finalize`, if `thalweg cluster health` \
+const TIERED_REMEDY: &str = "the bucket can be rewound once `thalweg cluster health` \
     shows that this cluster can write to it. Then run this command again";
 const PATIENCE: Duration = Duration::from_secs(90);
 const SUPERVISOR_WAIT: Duration = Duration::from_secs(15);

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use thalweg_client::admin::Admin;
-use thalweg_model::{ErrorCode, NodeId, Offset, TopicPartition};
+use thalweg_model::{NodeId, Offset, TopicPartition};
 
 use super::{Comparison, Problem};
 
@@ -18,8 +18,6 @@ impl Comparison {
         for (node, answer) in self.replicas.iter().zip(answers) {
             match answer {
                 Ok(state) => states.push((*node, state)),
-                // A broker of an earlier release.
-                Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {}
                 Err(error) => self.problems.push(error.into()),
             }
         }

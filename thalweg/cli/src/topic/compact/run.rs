@@ -190,10 +190,7 @@ impl Target {
 }
 
 fn explain(error: ClientError) -> String {
-    if error.code() == Some(ErrorCode::InvalidRequest) {
-        "the broker's release does not compact; upgrade every node, then run: thalweg cluster upgrade finalize"
-            .to_owned()
-    } else if error.code() == Some(ErrorCode::PolicyViolation) {
+    if error.code() == Some(ErrorCode::PolicyViolation) {
         Failure::from(error).message().to_owned()
     } else {
         error.to_string()
