@@ -85,8 +85,7 @@ impl PartitionLog {
     /// Writes the producer state at the log's end. It is verified by its checksum when it is read, so it is not synced here.
     pub(super) fn write_snapshot(&mut self, is_roll: bool) -> io::Result<Arc<dyn DiskFile>> {
         self.finish_rollback()?;
-        // Release 0.1.0 cannot read digests. The start marker shows that it can no longer return.
-        let file = self.snapshots.write(&self.producers, &self.segments, &self.active, self.start.has_marker())?;
+        let file = self.snapshots.write(&self.producers, &self.segments, &self.active)?;
         self.flush.names_changed();
         self.snapshots.prune(&self.segments, is_roll)?;
         Ok(file)

@@ -51,11 +51,10 @@ impl ProducerSnapshots {
         producers: &ProducerState,
         segments: &SegmentList,
         active: &ActiveSegment,
-        has_digests: bool,
     ) -> io::Result<Arc<dyn DiskFile>> {
         let offset = active.next_offset;
-        let digests = has_digests.then(|| self.sealed_digests.with_active(segments)).transpose()?;
-        let bytes = snapshot::encode(producers, &digests.unwrap_or_default());
+        let digests = self.sealed_digests.with_active(segments)?;
+        let bytes = snapshot::encode(producers, &digests);
         let file = self.partition_dir.open(offset, SNAPSHOT, OpenMode::CreateOrWrite)?;
         // Not truncated first: on a full disk an existing snapshot would not get its space back.
         if let Err(error) = file.write_at(&bytes, 0).and_then(|()| file.set_len(bytes.len() as u64)) {

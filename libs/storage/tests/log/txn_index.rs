@@ -155,19 +155,15 @@ fn a_refused_write_does_not_lower_the_last_stable_offset() {
 }
 
 #[test]
-fn a_snapshot_has_no_digests_while_the_released_binary_may_return() {
-    let snapshot_len = |is_finalized: bool, committed: bool| {
+fn a_snapshot_has_digests_only_if_a_transaction_was_aborted() {
+    let snapshot_len = |committed: bool| {
         let (disk, _dir, mut log) = new_log(small_config());
-        if is_finalized {
-            log.mark_log_start().unwrap();
-        }
         append(&mut log, transactional(1, 0, 0, 1)).unwrap();
         append(&mut log, marker(1, 0, committed)).unwrap();
         log.close().unwrap();
         disk.contents(&partition_path("00000000000000000002.snapshot")).unwrap().len()
     };
-    assert_eq!(snapshot_len(false, false), snapshot_len(false, true));
-    assert_eq!(snapshot_len(true, false), snapshot_len(true, true) + 16);
+    assert_eq!(snapshot_len(false), snapshot_len(true) + 16);
 }
 
 #[test]

@@ -144,9 +144,9 @@ impl World {
         Some(Claim { topic_id: part.topic, partition: part.index, leader_epoch: leader.epoch() })
     }
 
-    /// `None` for an older release, and in the worlds of other scenarios.
+    /// `None` for the silent broker, and in the worlds of other scenarios.
     fn grants(&mut self, broker: usize) -> Option<&mut Grants> {
-        self.outage.as_ref().filter(|outage| outage.old_broker != Some(broker))?;
+        self.outage.as_ref().filter(|outage| outage.silent_broker != Some(broker))?;
         Some(&mut self.brokers[broker].process.as_mut()?.grants)
     }
 }

@@ -26,7 +26,7 @@ pub fn run(seed: u64, reached: &mut Reached, trace: Option<&mut Vec<String>>) ->
     let plan = draw_plan(&mut rng);
     let outage = Outage {
         outage_max: Duration::from_millis(u64::from(plan.lease_ms) * rng.between(2, 12)),
-        old_broker: rng.chance(100).then(|| rng.index(plan.broker_count)),
+        silent_broker: rng.chance(100).then(|| rng.index(plan.broker_count)),
         takeovers: BTreeMap::new(),
         followed_at: BTreeMap::new(),
     };
@@ -44,8 +44,8 @@ pub fn run(seed: u64, reached: &mut Reached, trace: Option<&mut Vec<String>>) ->
 pub struct Outage {
     /// `metadata.max.lag.ms`
     outage_max: Duration,
-    /// It runs a release that neither claims nor grants.
-    old_broker: Option<usize>,
+    /// Its claims and grants never arrive.
+    silent_broker: Option<usize>,
     /// The broker that began to lead, by partition and epoch.
     takeovers: BTreeMap<(usize, LeaderEpoch), usize>,
     /// When a broker last got a claim of a partition while it was cut off and its replica was in this epoch.
