@@ -38,8 +38,6 @@ pub enum Reply {
     Frame(Bytes),
     /// A whole frame with record bytes that are still in files.
     Parts(Vec<Part>),
-    /// The client does not want an answer (acks=0).
-    Nothing,
 }
 
 /// Why the broker closes the connection instead of responding.

@@ -72,18 +72,8 @@ struct Waiting<T, R> {
 }
 
 impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
-    /// `size_bytes` gives about the encoded size of an item; `send` makes one call.
+    /// `pace` limits the rate of calls; `size_bytes` gives about the encoded size of an item; `send` makes one call.
     pub fn new(
-        items_max: usize,
-        bytes_max: usize,
-        size_bytes: fn(&T) -> usize,
-        send: impl Fn(Vec<T>) -> BatchCall<R> + Send + Sync + 'static,
-    ) -> Batcher<T, R> {
-        Batcher::paced(None, items_max, bytes_max, size_bytes, send)
-    }
-
-    /// As [`Batcher::new`], but with a limit on the rate of calls.
-    pub fn paced(
         pace: Option<Pace>,
         items_max: usize,
         bytes_max: usize,
@@ -291,7 +281,7 @@ mod tests {
         let (calls, seen) = mpsc::unbounded_channel();
         let gate = Arc::new(Semaphore::new(0));
         let permits = Arc::clone(&gate);
-        let batcher = Batcher::paced(
+        let batcher = Batcher::new(
             pace,
             items_max,
             bytes_max,
@@ -393,6 +383,7 @@ mod tests {
     #[tokio::test]
     async fn a_call_that_panics_or_is_dropped_fails_its_waiting_items() {
         let batcher: Batcher<usize, usize> = Batcher::new(
+            None,
             10,
             10,
             |_| 1,

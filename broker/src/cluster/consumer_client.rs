@@ -38,7 +38,7 @@ impl ConsumerCalls {
         let size = v1::ConsumerHeartbeat::encoded_len;
         ConsumerCalls {
             coordinators,
-            heartbeats: Batcher::paced(Some(HEARTBEAT_PACE), HEARTBEATS_MAX, BATCH_BYTES_MAX, size, send),
+            heartbeats: Batcher::new(Some(HEARTBEAT_PACE), HEARTBEATS_MAX, BATCH_BYTES_MAX, size, send),
         }
     }
 

@@ -42,14 +42,14 @@ impl GroupCalls {
     fn with_patience(coordinators: Arc<CoordinatorClient>, patience: Duration, has_lease: HasLease) -> GroupCalls {
         let heartbeats = {
             let coordinators = Arc::clone(&coordinators);
-            Batcher::paced(Some(HEARTBEAT_PACE), HEARTBEATS_MAX, BATCH_BYTES_MAX, heartbeat_bytes, move |members| {
+            Batcher::new(Some(HEARTBEAT_PACE), HEARTBEATS_MAX, BATCH_BYTES_MAX, heartbeat_bytes, move |members| {
                 let coordinators = Arc::clone(&coordinators);
                 Box::pin(send_heartbeats(coordinators, patience, v1::HeartbeatRequest { members, closed: Vec::new() }))
             })
         };
         let closes = {
             let coordinators = Arc::clone(&coordinators);
-            Batcher::new(HEARTBEATS_MAX, BATCH_BYTES_MAX, closed_bytes, move |closed| {
+            Batcher::new(None, HEARTBEATS_MAX, BATCH_BYTES_MAX, closed_bytes, move |closed| {
                 let (coordinators, count) = (Arc::clone(&coordinators), closed.len());
                 let request = v1::HeartbeatRequest { members: Vec::new(), closed };
                 Box::pin(async move { send_heartbeats(coordinators, patience, request).await.map(|_| vec![(); count]) })
@@ -57,7 +57,7 @@ impl GroupCalls {
         };
         let commits = {
             let coordinators = Arc::clone(&coordinators);
-            Batcher::new(COMMITS_MAX, BATCH_BYTES_MAX, commit_bytes, move |groups| {
+            Batcher::new(None, COMMITS_MAX, BATCH_BYTES_MAX, commit_bytes, move |groups| {
                 let coordinators = Arc::clone(&coordinators);
                 Box::pin(send_commits(coordinators, patience, Arc::clone(&has_lease), v1::CommitRequest { groups }))
             })

@@ -18,12 +18,8 @@ use crate::machine::cluster::quorum_survey::{Responses, Survey, members, respons
 
 /// Queries `seeds` (`host:port`) and the members that they name, until all are healthy or three seconds have passed.
 /// Takes at most about seven seconds. Responses of a cluster other than `cluster_id` are ignored, unless that is empty.
-pub async fn survey(seeds: Vec<String>, cluster_id: &str) -> QuorumReport {
-    survey_with_tls(seeds, cluster_id, None).await
-}
-
-/// [`survey`] with the identity of a node or an admin.
-pub async fn survey_with_tls(seeds: Vec<String>, cluster_id: &str, tls: Option<&Arc<NodeTls>>) -> QuorumReport {
+/// `tls` is the identity of a node or an admin.
+pub async fn survey(seeds: Vec<String>, cluster_id: &str, tls: Option<&Arc<NodeTls>>) -> QuorumReport {
     let started = Instant::now();
     let mut channels = connect(seeds, tls);
     let mut survey = Survey::default();

@@ -145,7 +145,7 @@ async fn connect_at(
     client_id: &str,
 ) -> Result<(Peer, Endpoint), ConnectError> {
     let tls = cluster.node_tls();
-    let mut peer = Peer::connect_to(id, &endpoint.host, endpoint.port, CONNECT_TIMEOUT, tls).await?;
+    let mut peer = Peer::connect(id, &endpoint.host, endpoint.port, CONNECT_TIMEOUT, tls).await?;
     let has_shown_certificate = tls.is_some_and(|tls| tls.mode() == Mode::Required);
     if endpoint.network.is_some() && !has_shown_certificate {
         verify(cluster, id, &mut peer, client_id).await?;

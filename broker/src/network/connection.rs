@@ -326,7 +326,7 @@ impl Connection {
             if bytes >= TAKEN_TOGETHER_MAX || began.elapsed() >= TAKING_TIME_MAX {
                 return Ok(());
             }
-            match self.input.next_arrived_from(&self.stream)? {
+            match self.input.next_arrived(&self.stream)? {
                 Some(next) => frame = next,
                 None => return Ok(()),
             }
@@ -449,7 +449,6 @@ impl Connection {
         let parts = match reply {
             Reply::Frame(frame) => return self.send_frame(frame).await,
             Reply::Parts(parts) => parts,
-            Reply::Nothing => return Ok(()),
         };
         let sent = in_time(self.idle_max, self.stream.send(&parts)).await?;
         self.count(sent);

@@ -395,7 +395,7 @@ impl<'a> Login<'a> {
     }
 
     async fn next_frame(&mut self) -> Result<Bytes, LoginError> {
-        let frame = self.input.next_from(&*self.socket).await?.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?;
+        let frame = self.input.next(&*self.socket).await?.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?;
         self.services.metrics.request_bytes.inc_by(frame.bytes.len() as u64 + 4);
         self.last_frame_at = Instant::now();
         Ok(frame.bytes)

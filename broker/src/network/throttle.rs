@@ -71,7 +71,6 @@ impl Throttle {
                 (total_bytes, Some(Part::Bytes(head))) => (total_bytes, head),
                 (_, Some(Part::File(_)) | None) => return,
             },
-            Reply::Nothing => return,
         };
         let muted_until = self.charge(services, cx, Some((QuotaKey::ConsumerByteRate, total_bytes)));
         // Version 0 of Fetch has no field for it.
@@ -88,7 +87,7 @@ impl Throttle {
         self.muted_until.is_some()
     }
 
-    /// As [`Input::next_from`], after the mute. Cancellation loses nothing.
+    /// As [`Input::next`], after the mute. Cancellation loses nothing.
     pub async fn next_frame(
         &mut self,
         services: &Services,
@@ -100,7 +99,7 @@ impl Throttle {
             Box::pin(self.wait(services, input, socket, end)).await?;
             (self.muted_until, self.has_left) = (None, input.has_ended());
         }
-        input.next_from(socket).await
+        input.next(socket).await
     }
 
     /// Ends early if the client leaves or the quotas change. The bucket keeps the debt.
@@ -110,7 +109,7 @@ impl Throttle {
             tokio::select! {
                 biased;
                 () = sleep_until(end.min(Instant::now() + RECHECK_INTERVAL)) => {}
-                ended = input.end_of(socket, &arrived), if !input.has_ended() => ended?,
+                ended = input.end(socket, &arrived), if !input.has_ended() => ended?,
             }
         }
         Ok(())

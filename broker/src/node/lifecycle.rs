@@ -265,7 +265,7 @@ impl BrokerLifecycle {
             let image = Arc::new(builder.image());
             check_level(image.level())?;
             self.services.set_next_image(Arc::clone(&image));
-            reconciler.apply_item(&image, &changes).await;
+            reconciler.apply(&image, &changes).await;
             if changes.brokers {
                 // The ISRs depend on which brokers are alive.
                 let now = self.services.clock.mono();

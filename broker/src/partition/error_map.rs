@@ -3,7 +3,7 @@
 //! Batches and frames have their codes in `thalweg_wire::error`; the coordinator answers in Kafka's codes itself.
 
 use thalweg_model::ErrorCode;
-use thalweg_storage::{AppendError, LogDirError, LogError, OpenError, ProducerError, ReadError};
+use thalweg_storage::{AppendError, LogError, OpenError, ProducerError, ReadError};
 
 pub fn append(error: &AppendError) -> ErrorCode {
     match error {
@@ -48,17 +48,5 @@ pub fn open(error: &OpenError) -> ErrorCode {
         OpenError::Exists { .. } | OpenError::NotFound { .. } | OpenError::AlreadyOpen { .. } => {
             ErrorCode::UnknownServerError
         }
-    }
-}
-
-pub fn log_dir(error: &LogDirError) -> ErrorCode {
-    match error {
-        LogDirError::InUse { .. }
-        | LogDirError::NewerVersion { .. }
-        | LogDirError::OtherCluster { .. }
-        | LogDirError::OtherNode { .. }
-        | LogDirError::Malformed { .. }
-        | LogDirError::Offline { .. }
-        | LogDirError::Io { .. } => ErrorCode::KafkaStorageError,
     }
 }

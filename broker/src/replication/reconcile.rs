@@ -92,16 +92,9 @@ impl Reconciler {
         }
     }
 
-    /// Returns when the partitions serve as the image says, also those whose logs had to be created.
-    pub async fn apply(&mut self, image: &Image, changes: &Changes) {
-        self.apply_item(image, changes).await;
-        self.await_openings().await;
-        self.publish();
-    }
-
     /// Puts the image into effect. Once the broker may lead, this waits for no log to be opened or deleted: the caller lets that
     /// work go on with [`Reconciler::run_until`].
-    pub(crate) async fn apply_item(&mut self, image: &Image, changes: &Changes) {
+    pub(crate) async fn apply(&mut self, image: &Image, changes: &Changes) {
         let before = std::mem::replace(&mut self.image, image.clone());
         self.remove(changes).await;
         let is_first = std::mem::take(&mut self.is_first);

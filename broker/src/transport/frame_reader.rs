@@ -85,11 +85,7 @@ impl Input {
     ///
     /// # Errors
     /// The connection must end.
-    pub async fn next(&mut self, stream: &TcpStream) -> Result<Option<Frame>, InputError> {
-        self.next_from(stream).await
-    }
-
-    pub(crate) async fn next_from(&mut self, stream: &impl ByteSource) -> Result<Option<Frame>, InputError> {
+    pub(crate) async fn next(&mut self, stream: &impl ByteSource) -> Result<Option<Frame>, InputError> {
         loop {
             let missing = self.decoder.missing(&self.buffer)?;
             let size = self.buffer.first_chunk::<4>().map(|prefix| u32::from_be_bytes(*prefix) as usize);
@@ -185,12 +181,8 @@ impl Input {
     ///
     /// # Errors
     /// The connection must end.
-    pub fn next_arrived(&mut self, stream: &TcpStream) -> Result<Option<Frame>, InputError> {
-        self.next_arrived_from(stream)
-    }
-
-    pub(crate) fn next_arrived_from(&mut self, stream: &impl ByteSource) -> Result<Option<Frame>, InputError> {
-        self.next_from(stream).now_or_never().transpose().map(Option::flatten)
+    pub(crate) fn next_arrived(&mut self, stream: &impl ByteSource) -> Result<Option<Frame>, InputError> {
+        self.next(stream).now_or_never().transpose().map(Option::flatten)
     }
 
     /// Waits, while a request is being answered, for the client to go away: resolves at the end of input, or with an
@@ -199,11 +191,7 @@ impl Input {
     ///
     /// # Errors
     /// The connection is gone.
-    pub async fn end(&mut self, stream: &TcpStream, arrived: &Notify) -> io::Result<()> {
-        self.end_of(stream, arrived).await
-    }
-
-    pub(crate) async fn end_of(&mut self, stream: &impl ByteSource, arrived: &Notify) -> io::Result<()> {
+    pub(crate) async fn end(&mut self, stream: &impl ByteSource, arrived: &Notify) -> io::Result<()> {
         while !self.ended && self.buffer.len() < READ_AHEAD_BYTES {
             if !self.buffer.is_empty() {
                 arrived.notify_one();

@@ -51,27 +51,18 @@ pub enum PeerError {
 }
 
 impl Peer {
+    /// With `tls`, both sides prove their ids, and the other must be `broker`.
+    ///
     /// # Errors
-    /// The broker cannot be reached in time.
-    pub async fn connect(host: &str, port: u16, timeout: Duration) -> Result<Peer, PeerError> {
-        let connecting = tokio::time::timeout(timeout, names::connect(host, port)).await;
-        let stream = connecting.map_err(|_| PeerError::TimedOut(timeout))??;
-        stream.set_nodelay(true)?;
-        end_after_silence(&stream, SILENCE_MAX)?;
-        // One batch may be larger than what was asked for (KIP-74), and is no larger than a request that brought it.
-        let input = Input::new(2 * FRAME_BYTES_MAX, ByteBudget::new(2 * FRAME_BYTES_MAX));
-        Ok(Peer { stream: Socket::new(stream), input, next_id: 0, first_byte_at: None })
-    }
-
-    /// As [`Peer::connect`]. With `tls`, both sides prove their ids, and the other must be `broker`.
-    pub(crate) async fn connect_to(
+    /// The broker cannot be reached in time, or fails that proof.
+    pub(crate) async fn connect(
         broker: NodeId,
         host: &str,
         port: u16,
         timeout: Duration,
         tls: Option<&Arc<NodeTls>>,
     ) -> Result<Peer, PeerError> {
-        let mut peer = Peer::connect(host, port, timeout).await?;
+        let mut peer = Peer::connect_plain(host, port, timeout).await?;
         let Some(tls) = tls else { return Ok(peer) };
         let outcome = tokio::time::timeout(timeout, peer.authenticate(broker, tls)).await;
         let Err(error) = outcome.map_err(|_| PeerError::TimedOut(timeout))? else { return Ok(peer) };
@@ -79,10 +70,20 @@ impl Peer {
         let is_closed =
             matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe);
         if is_closed && tls.mode() == Mode::Optional {
-            Peer::connect(host, port, timeout).await
+            Peer::connect_plain(host, port, timeout).await
         } else {
             Err(error.into())
         }
+    }
+
+    async fn connect_plain(host: &str, port: u16, timeout: Duration) -> Result<Peer, PeerError> {
+        let connecting = tokio::time::timeout(timeout, names::connect(host, port)).await;
+        let stream = connecting.map_err(|_| PeerError::TimedOut(timeout))??;
+        stream.set_nodelay(true)?;
+        end_after_silence(&stream, SILENCE_MAX)?;
+        // One batch may be larger than what was asked for (KIP-74), and is no larger than a request that brought it.
+        let input = Input::new(2 * FRAME_BYTES_MAX, ByteBudget::new(2 * FRAME_BYTES_MAX));
+        Ok(Peer { stream: Socket::new(stream), input, next_id: 0, first_byte_at: None })
     }
 
     async fn authenticate(&mut self, broker: NodeId, tls: &NodeTls) -> io::Result<()> {
@@ -127,7 +128,7 @@ impl Peer {
     /// # Errors
     /// The connection is broken.
     pub async fn next(&mut self) -> Result<Bytes, PeerError> {
-        match self.input.next_from(&self.stream).await? {
+        match self.input.next(&self.stream).await? {
             Some(frame) => Ok(frame.bytes),
             None => Err(PeerError::Ended),
         }

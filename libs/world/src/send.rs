@@ -1,7 +1,7 @@
 //! Sends parts, bytes or file slices, over a socket.
 //!
 //! File slices leave by sendfile, straight from the page cache. Small slices are copied, and so are those of a disk that the
-//! kernel does not know (the simulated one) and those for a stream that must see the bytes (TLS).
+//! kernel does not know (the simulated one).
 
 use std::io;
 use std::os::fd::AsFd;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rustix::net::SendFlags;
-use tokio::io::{AsyncWrite, AsyncWriteExt, Interest};
+use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use crate::disk::{self, DiskFile};
@@ -97,31 +97,6 @@ fn gather(parts: &[Part], bytes: usize, sent: &mut Sent) -> io::Result<Vec<u8>> 
         }
     }
     Ok(buffer)
-}
-
-/// Sends all parts in order through anything that takes bytes, copying file slices.
-///
-/// # Errors
-/// As [`send`].
-pub async fn send_copied<W: AsyncWrite + Unpin>(stream: &mut W, parts: &[Part]) -> io::Result<Sent> {
-    let mut sent = Sent::default();
-    for part in parts {
-        match part {
-            Part::Bytes(bytes) => stream.write_all(bytes).await?,
-            Part::File(slice) => {
-                let mut done = 0;
-                while done < slice.length {
-                    let chunk = read_chunk(slice, done)?;
-                    stream.write_all(&chunk).await?;
-                    done += chunk.len() as u64;
-                }
-                sent.copied_bytes += done;
-            }
-        }
-        sent.total_bytes += part.len();
-    }
-    stream.flush().await?;
-    Ok(sent)
 }
 
 /// Whether reading the slice would wait for the disk: its first or last page is not in the page cache.
@@ -278,16 +253,6 @@ mod tests {
         assert!(bytes == expected(&content));
         let total = bytes.len() as u64;
         assert_eq!(sent.unwrap(), Sent { sendfile_bytes: 0, copied_bytes: 2_000_001, total_bytes: total });
-    }
-
-    #[tokio::test]
-    async fn any_stream_gets_the_same_bytes_copied() {
-        let dir = tempfile::tempdir().unwrap();
-        let content = content();
-        let mut out = Vec::new();
-        let sent = send_copied(&mut out, &parts(&file(&RealDisk, &dir.path().join("f"), &content))).await.unwrap();
-        assert!(out == expected(&content));
-        assert_eq!((sent.sendfile_bytes, sent.copied_bytes), (0, 2_000_001));
     }
 
     #[tokio::test]

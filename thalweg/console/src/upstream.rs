@@ -175,7 +175,7 @@ impl Upstream {
     pub fn check_peer(&self, login: Option<&Login>, peer: IpAddr) -> Result<()> {
         let principal = format!("User:{}", login.map_or("ANONYMOUS", |login| &login.user));
         let groups = login.and_then(|login| login.groups.clone()).unwrap_or_default();
-        if self.own().is_some_and(|own| own.services.proxy_would_widen_access_of_member(&principal, &groups, peer)) {
+        if self.own().is_some_and(|own| own.services.proxy_would_widen_access(&principal, &groups, peer)) {
             return Err(ApiError::forbidden(format!(
                 "the ACLs of {principal} allow less from {peer} than from this node; use the command line"
             )));

@@ -22,13 +22,8 @@ impl Services {
         Arc::new(move || credentials() == present)
     }
 
-    /// Whether an ACL with a host could allow `principal` more from this machine than from `client`.
-    pub fn proxy_would_widen_access(&self, principal: &str, client: IpAddr) -> bool {
-        self.proxy_would_widen_access_of_member(principal, &Groups::default(), client)
-    }
-
-    /// As [`Services::proxy_would_widen_access`], for a user with `groups`.
-    pub fn proxy_would_widen_access_of_member(&self, principal: &str, groups: &Groups, client: IpAddr) -> bool {
+    /// Whether an ACL with a host could allow `principal`, with its `groups`, more from this machine than from `client`.
+    pub fn proxy_would_widen_access(&self, principal: &str, groups: &Groups, client: IpAddr) -> bool {
         if !self.authorizer.is_enabled || self.authorizer.is_super_user(principal) {
             return false;
         }

@@ -38,7 +38,7 @@ use thalweg_wire::records::{ProduceRules, TimestampWindow, check_produced, first
 use tokio::time::Instant;
 
 use self::response::respond;
-use super::recompress::{recompress_at, wanted_codec};
+use super::recompress::{recompress, wanted_codec};
 use super::schema_ids;
 use crate::api::access::Access;
 use crate::api::offsets_topic;
@@ -429,7 +429,7 @@ fn check(now: Timestamp, version: i16, partition: &Partition, mut batch: Bytes, 
 
     let codec = wanted_codec(config.compression_type).filter(|codec| checked.header.compression() != Some(*codec));
     if let Some(codec) = codec {
-        batch = recompress_at(&batch, codec, partition.codecs()).map_err(refused)?;
+        batch = recompress(&batch, codec, partition.codecs()).map_err(refused)?;
         // Consumers and followers rely on `max.message.bytes` for the stored batch.
         if batch.len() > rules.size_bytes_max {
             let (size, max) = (batch.len(), rules.size_bytes_max);

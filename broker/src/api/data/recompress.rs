@@ -20,16 +20,11 @@ pub fn wanted_codec(compression: CompressionType) -> Option<Compression> {
     }
 }
 
-/// Recompresses a validated batch. Records, timestamps and the producer's sequence stay; the batch's size changes.
+/// Recompresses a validated batch at a topic's levels. Records, timestamps and the producer's sequence stay; the batch's size changes.
 ///
 /// # Errors
 /// The records do not fit a batch of that codec; the producer's fault.
-pub fn recompress(batch: &Bytes, codec: Compression) -> Result<Bytes, BatchError> {
-    recompress_at(batch, codec, CodecConfig::default())
-}
-
-/// As [`recompress`], at a topic's levels.
-pub(crate) fn recompress_at(batch: &Bytes, codec: Compression, levels: CodecConfig) -> Result<Bytes, BatchError> {
+pub(crate) fn recompress(batch: &Bytes, codec: Compression, levels: CodecConfig) -> Result<Bytes, BatchError> {
     let mut header = BatchHeader::read(batch)?;
     let unknown = BatchError::UnknownCompression { id: header.attributes.compression_id() };
     let sent = batch.slice(BATCH_HEADER_BYTES..header.size_bytes());
@@ -107,8 +102,8 @@ mod tests {
         ] {
             let [low, high] = [low, high].map(|level| {
                 let levels = CodecConfig::from_overrides(&[(key.to_owned(), level.to_owned())].into()).unwrap();
-                let packed = recompress_at(&plain, codec, levels).unwrap();
-                assert_eq!(recompress(&packed, Compression::None).unwrap(), plain, "{key}={level}");
+                let packed = recompress(&plain, codec, levels).unwrap();
+                assert_eq!(recompress(&packed, Compression::None, levels).unwrap(), plain, "{key}={level}");
                 packed.len()
             });
             assert!(high < low, "{key}: {high} and {low} bytes");
@@ -119,7 +114,7 @@ mod tests {
     fn only_the_packing_changes() {
         for from in Compression::ALL {
             for to in Compression::ALL {
-                let packed = recompress(&batch(from), to).unwrap();
+                let packed = recompress(&batch(from), to, CodecConfig::default()).unwrap();
                 let header = BatchHeader::read(&packed).unwrap();
                 assert_eq!(header.compression(), Some(to));
                 thalweg_wire::batch::verify_crc(&packed).unwrap();

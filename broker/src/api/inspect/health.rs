@@ -19,7 +19,7 @@ use crate::partition::disk::log_dirs::LogDirs;
 
 pub async fn quorum(services: &Services) -> QuorumReport {
     let cluster_id = Arc::clone(&services.image().cluster_id);
-    quorum_probe::survey_with_tls(services.coordinators.addresses(), &cluster_id, services.node_tls()).await
+    quorum_probe::survey(services.coordinators.addresses(), &cluster_id, services.node_tls()).await
 }
 
 pub(super) async fn voter_racks(services: &Services) -> Result<Vec<VoterRack>, Refusal> {

@@ -111,19 +111,8 @@ impl MovePace {
         i64::try_from(bytes).unwrap_or(i64::MAX)
     }
 
-    /// Counts `bytes` as copied. Returns the pause before the next request, if one is needed.
-    pub fn copied(&mut self, now: MonoTime, bytes: u64, limit: Limit) -> Option<Duration> {
-        self.copied_over(Distance::default(), now, bytes, limit)
-    }
-
-    /// [`MovePace::copied`] from a leader that may be far away.
-    pub(crate) fn copied_over(
-        &mut self,
-        distance: Distance,
-        now: MonoTime,
-        bytes: u64,
-        limit: Limit,
-    ) -> Option<Duration> {
+    /// Counts `bytes` as copied from a leader at `distance`. Returns the pause before the next request, if one is needed.
+    pub(crate) fn copied(&mut self, distance: Distance, now: MonoTime, bytes: u64, limit: Limit) -> Option<Duration> {
         self.copied_bytes = self.copied_bytes.saturating_add(bytes);
         self.judge(now, limit);
         let rate = i64::try_from(self.rate).unwrap_or(i64::MAX).max(1);
@@ -268,7 +257,7 @@ mod tests {
         let (mut now, end, mut total) = (at(from_ms), at(from_ms + seconds * 1_000), 0);
         while now < end {
             total += answer;
-            let wait = pace.copied(now, answer, limit).unwrap_or_default();
+            let wait = pace.copied(Distance::default(), now, answer, limit).unwrap_or_default();
             now = now.plus(wait.max(Duration::from_micros(200)));
         }
         total
@@ -312,7 +301,7 @@ mod tests {
         while lag(now, have) > 0 {
             assert!(now < at(300_000), "{} records are lacking", lag(now, have));
             have += 100;
-            let wait = pace.copied(now, 100_000, limit).unwrap_or_default();
+            let wait = pace.copied(Distance::default(), now, 100_000, limit).unwrap_or_default();
             now = now.plus(wait.max(Duration::from_micros(200)));
             if progress.is_stuck(now, lag(now, have)) {
                 pace.give_way(now, limit);
@@ -346,7 +335,7 @@ mod tests {
             now = asked_at.plus(round_trip + Duration::from_nanos(bytes * 10 * asked.len() as u64));
             distance.observe(round_trip, false);
             for ready in asked {
-                *ready = now.plus(pace.copied_over(distance, now, bytes, limit).unwrap_or_default());
+                *ready = now.plus(pace.copied(distance, now, bytes, limit).unwrap_or_default());
                 total += bytes;
             }
         }
@@ -389,11 +378,11 @@ mod tests {
     fn a_lower_limit_holds_at_once_and_a_pause_saves_up_little() {
         let mut pace = MovePace::new(at(0), 400 << 20);
         let low = Limit { rate_max: 1_000, is_strained: false };
-        assert_eq!(pace.copied(at(60_000), 0, low), None);
-        assert!(pace.copied(at(60_000), 1_100, low).is_some());
+        assert_eq!(pace.copied(Distance::default(), at(60_000), 0, low), None);
+        assert!(pace.copied(Distance::default(), at(60_000), 1_100, low).is_some());
         assert_eq!(pace.rate(), 1_000);
         let none = Limit { rate_max: u64::MAX, is_strained: false };
-        assert_eq!(MovePace::new(at(0), u64::MAX).copied(at(9_000), 1 << 40, none), None);
+        assert_eq!(MovePace::new(at(0), u64::MAX).copied(Distance::default(), at(9_000), 1 << 40, none), None);
     }
 
     #[test]
@@ -404,7 +393,7 @@ mod tests {
         let mut second = |is_strained| {
             let (end, mut count) = (now.plus(Duration::from_secs(1)), 0);
             while now < end {
-                let wait = pace.copied(now, 1 << 20, Limit { rate_max: NO_LIMIT, is_strained });
+                let wait = pace.copied(Distance::default(), now, 1 << 20, Limit { rate_max: NO_LIMIT, is_strained });
                 (now, count) = (now.plus(wait.unwrap_or_default() + Duration::from_millis(2)), count + 1);
             }
             count

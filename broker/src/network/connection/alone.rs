@@ -100,7 +100,7 @@ impl Connection {
                     biased;
                     reply = &mut answer => break reply?,
                     // Dropping `answer` cancels the handler and its calls.
-                    ended = self.input.end_of(&self.stream, &arrived), if !self.input.has_ended() => {
+                    ended = self.input.end(&self.stream, &arrived), if !self.input.has_ended() => {
                         ended?;
                         if dispatch::ends_with_input(key) {
                             return Err(Ended::Left);

@@ -105,12 +105,7 @@ impl PartitionWriter {
         }
     }
 
-    /// Applies a leader's response, and tells the fetcher the next step.
-    pub fn fetch_answered(&mut self, copied: Copied) {
-        self.apply_fetch(copied, RemovalMark::default());
-    }
-
-    /// As [`PartitionWriter::fetch_answered`], with the mark that a leader sends for a compacted log.
+    /// Applies a leader's response, and gives the fetcher its next step. A leader sends `mark` for a compacted log.
     fn apply_fetch(&mut self, copied: Copied, mark: RemovalMark) {
         let Copied { answer, records, late, duty } = copied;
         let view = self.partition.view();

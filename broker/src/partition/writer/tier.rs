@@ -92,7 +92,7 @@ impl PartitionWriter {
         self.trim_to_head(is_leader);
         let high_watermark = self.replica.high_watermark();
         if is_leader && self.has_plain_retention() {
-            self.log.apply_retention_holding(now, high_watermark, read_end..)
+            self.log.apply_retention(now, high_watermark, read_end..)
         } else {
             self.log.delete_below_start(now, high_watermark)
         }

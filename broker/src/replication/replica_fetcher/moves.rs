@@ -43,7 +43,7 @@ impl ReplicaFetcher {
         let mut shared = manager.move_pace.lock().unwrap_or_else(PoisonError::into_inner);
         let mut pause = None;
         for (pace, limit) in [(&mut *shared, ours)].into_iter().chain(theirs.map(|limit| (&mut self.pace, limit))) {
-            pause = pause.max(pace.copied_over(self.distance, now, bytes as u64, limit));
+            pause = pause.max(pace.copied(self.distance, now, bytes as u64, limit));
             if is_stuck && let Some(rate) = pace.give_way(now, limit) {
                 warn!(tp = %partition.tp(), lag, rate, "a move made no progress under its limit, which gives way for a while");
             }

@@ -58,16 +58,6 @@ impl LogDir {
         Removal { renamed, result }
     }
 
-    /// Renames a partition's directory for deletion, durably. It is then one of [`LogDir::deleted`].
-    ///
-    /// Its log must be dropped before. Readers that hold a slice keep it.
-    ///
-    /// # Errors
-    /// [`OpenError::NotFound`]: it is not here.
-    pub fn delete_partition(&self, tp: &TopicPartition) -> Result<(), OpenError> {
-        self.remove_partition(tp, Disposal::Delete).map(drop)
-    }
-
     /// Sets aside the directory of a partition that no topic claims, durably, and keeps its files. Returns the
     /// directory's new name.
     ///
@@ -80,7 +70,11 @@ impl LogDir {
         Ok(path.file_name().unwrap_or_default().to_string_lossy().into_owned())
     }
 
-    pub(super) fn remove_partition(&self, tp: &TopicPartition, disposal: Disposal) -> Result<PathBuf, OpenError> {
+    /// [`LogDir::remove_partitions`] for one partition. Returns its directory's new path.
+    ///
+    /// # Errors
+    /// [`OpenError::NotFound`]: it is not here.
+    pub fn remove_partition(&self, tp: &TopicPartition, disposal: Disposal) -> Result<PathBuf, OpenError> {
         let (path, not_found) = (self.path().join(tp.to_string()), || OpenError::NotFound { partition: tp.clone() });
         self.state.disk.list(&path).map_err(|source| match source.kind() {
             io::ErrorKind::NotFound => not_found(),

@@ -53,7 +53,7 @@ impl PartitionLog {
     }
 
     /// Deletes the segments that exceed the retention by time or size, or lie below the log's start; none above
-    /// `high_watermark` (G9).
+    /// `high_watermark` (G9). No segment with `unread` records goes because of its age.
     ///
     /// An expired active segment is closed first, so an idle topic becomes empty too. Readers that hold a slice keep
     /// it. Files that take long to remove are left to [`PartitionLog::take_retired`]. Records with future or missing
@@ -61,15 +61,7 @@ impl PartitionLog {
     ///
     /// # Errors
     /// [`LogError::LogDirOffline`].
-    pub fn apply_retention(&mut self, now: Timestamp, high_watermark: Offset) -> Result<Vec<DeletedSegment>, LogError> {
-        self.apply_retention_holding(now, high_watermark, Offset::MAX..)
-    }
-
-    /// As [`PartitionLog::apply_retention`], but no segment with `unread` records goes because of its age.
-    ///
-    /// # Errors
-    /// [`LogError::LogDirOffline`].
-    pub fn apply_retention_holding(
+    pub fn apply_retention(
         &mut self,
         now: Timestamp,
         high_watermark: Offset,

@@ -348,7 +348,7 @@ impl Workload {
         self.checkpoint(dir, &mut log)?;
         self.promise.log_start = 33;
         let end = log.log_end_offset();
-        let deleted = log.apply_retention(Timestamp(1_000_000), end).map_err(drop)?;
+        let deleted = log.apply_retention(Timestamp(1_000_000), end, Offset::MAX..).map_err(drop)?;
         assert!(!deleted.is_empty());
         self.high_watermark(dir, end.0)?;
         self.append(&mut log, &[batch(9, 3)])?;

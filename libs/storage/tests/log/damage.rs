@@ -185,7 +185,7 @@ fn retention_is_no_damage_even_without_a_checkpoint() {
     let (disk, _dir, mut log) = filled();
     let snapshot = log.snapshot();
     log.set_config(LogConfig { retention_bytes: 1, ..small_config() });
-    assert!(!log.apply_retention(Timestamp(1000), Offset(60)).unwrap().is_empty());
+    assert!(!log.apply_retention(Timestamp(1000), Offset(60), Offset::MAX..).unwrap().is_empty());
     assert!(matches!(snapshot.check_files(), Err(ScrubError::Damaged(damage)) if !log.confirms(&damage)));
     let reopened = open_log(&open_dir(&disk.fork()).unwrap(), small_config()).unwrap();
     assert_eq!(reopened.log_start_offset(), log.log_start_offset());
@@ -241,9 +241,10 @@ fn no_power_cut_makes_a_log_with_a_start_marker_look_damaged() {
         log.advance_log_start(Offset(2)).unwrap();
         log.set_config(LogConfig { retention_bytes: 1500, ..small_config() });
         disk.power_off_after(stop);
-        let is_done = log.apply_retention(Timestamp(1000), Offset(60)).is_ok_and(|gone| !gone.is_empty())
-            && log.truncate_committed_to(Offset(40)).is_ok()
-            && log.truncate_fully_and_start_at(Offset(100)).is_ok();
+        let is_done =
+            log.apply_retention(Timestamp(1000), Offset(60), Offset::MAX..).is_ok_and(|gone| !gone.is_empty())
+                && log.truncate_committed_to(Offset(40)).is_ok()
+                && log.truncate_fully_and_start_at(Offset(100)).is_ok();
         for disk in power_cuts(&disk) {
             let log = open_log(&open_dir(&disk).unwrap(), small_config()).unwrap();
             log.snapshot().check_segment_ends().unwrap();

@@ -1,7 +1,7 @@
 //! Which epochs a log knows, whatever became of the file that they are in.
 
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
-use thalweg_storage::{AppendError, AppendOrigin, LogConfig, PartitionLog, ReadView};
+use thalweg_storage::{AppendError, AppendOrigin, Disposal, LogConfig, PartitionLog, ReadView};
 use thalweg_world::disk::{Fault, Operation, SimDisk, Survival};
 
 use crate::support::*;
@@ -66,7 +66,7 @@ fn a_flush_saves_no_epochs_of_before_a_cut() {
     append_in(&mut log, 3, 5);
     let ticket = log.flush_ticket().unwrap();
     drop(log);
-    dir.delete_partition(&tp()).unwrap();
+    dir.remove_partition(&tp(), Disposal::Delete).unwrap();
     let log = open_log(&dir, small_config()).unwrap();
     drop(ticket.sync());
     assert!(disk.contents(&file).is_err() && log.latest_epoch().is_none());

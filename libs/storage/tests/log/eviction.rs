@@ -133,7 +133,7 @@ fn a_roll_syncs_what_was_appended_after_an_interrupted_removal_of_the_marker() {
 fn expire(log: &mut PartitionLog) -> Option<Eviction> {
     log.set_config(LogConfig { retention_bytes: 1, ..config() });
     log.defer_removal();
-    assert!(log.apply_retention(Timestamp(1000), END).unwrap().len() > 1);
+    assert!(log.apply_retention(Timestamp(1000), END, Offset::MAX..).unwrap().len() > 1);
     log.take_removal()
 }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use thalweg_model::{LeaderEpoch, MonoTime, Offset, PartitionIndex, Timestamp, TopicPartition};
-use thalweg_storage::{AppendOrigin, FlushTicket, LogConfig, LogDir, OpenError, PartitionLog};
+use thalweg_storage::{AppendOrigin, Disposal, FlushTicket, LogConfig, LogDir, OpenError, PartitionLog};
 use thalweg_world::disk::{Disk, Fault, OpenMode, Operation, SimDisk, Survival};
 
 use crate::support::*;
@@ -111,7 +111,7 @@ impl Broker {
     fn recreate(&mut self, index: usize) -> Option<()> {
         drop(self.logs.remove(index));
         self.expected[index].durable = 0;
-        self.dir.delete_partition(&partition(index)).ok()?;
+        self.dir.remove_partition(&partition(index), Disposal::Delete).ok()?;
         self.expected[index].written.clear();
         self.logs.insert(index, self.dir.create_partition(&partition(index), TOPIC_ID, self.config.clone()).ok()?);
         Some(())

@@ -96,7 +96,7 @@ impl Replica {
         let (end, mono) = (self.log.log_end_offset(), MonoTime::ZERO.plus_ms(((hour - self.started_at) * HOUR) as u64));
         self.log.note_arrivals(TimeBounds::exact(now), mono, end);
         self.log.roll_if_due(now).unwrap();
-        self.log.apply_retention(now, end).unwrap();
+        self.log.apply_retention(now, end, Offset::MAX..).unwrap();
         self.log.log_start_offset().0
     }
 

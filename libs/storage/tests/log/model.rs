@@ -187,7 +187,7 @@ impl Run {
             }
             Step::Retain => {
                 let (now, end) = (Timestamp(self.model.now), Offset(self.model.end));
-                self.log().apply_retention(now, end).unwrap();
+                self.log().apply_retention(now, end, Offset::MAX..).unwrap();
                 let start = self.log().log_start_offset().0;
                 assert!(start >= self.model.start);
                 self.model.start = start;

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use thalweg_model::{LeaderEpoch, NodeId, Offset, ProducerId, Timestamp, TopicId};
 use thalweg_storage::checkpoint::OffsetCheckpoint;
 use thalweg_storage::retention::{DeleteReason, KeepReason};
-use thalweg_storage::{AppendError, AppendOrigin, LogConfig, LogDir, LogDirConfig, LogDirError, OpenError, ReadError};
+use thalweg_storage::{
+    AppendError, AppendOrigin, Disposal, LogConfig, LogDir, LogDirConfig, LogDirError, OpenError, ReadError,
+};
 use thalweg_world::disk::{Disk, Fault, OpenMode, Operation, SimDisk, Survival};
 
 use crate::support::*;
@@ -316,8 +318,11 @@ fn the_active_segment_rolls_by_time_and_retention_empties_a_silent_log() {
     append(&mut log, batch(1, 3)).unwrap();
     let kept = log.why_kept(Timestamp(6000), Offset(6)).unwrap();
     assert!(matches!(kept, Some(KeepReason::WithinLimits { age_ms: Some(5000), .. })), "{kept:?}");
-    assert!(log.apply_retention(Timestamp(9000), Offset(2)).unwrap().is_empty(), "not above the high watermark");
-    let deleted = log.apply_retention(Timestamp(9000), Offset(6)).unwrap();
+    assert!(
+        log.apply_retention(Timestamp(9000), Offset(2), Offset::MAX..).unwrap().is_empty(),
+        "not above the high watermark"
+    );
+    let deleted = log.apply_retention(Timestamp(9000), Offset(6), Offset::MAX..).unwrap();
     assert_eq!(deleted.len(), 2);
     assert!(matches!(deleted[0].reason, DeleteReason::RetentionMs { age_ms: 8000, limit_ms: 5000 }));
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(6), Offset(6)));
@@ -332,7 +337,7 @@ fn a_reader_keeps_a_slice_whose_segment_is_deleted() {
     }
     let slice = log.view().read(Offset(0), Offset::MAX, 300, true).unwrap();
     let before = slice.read().unwrap();
-    assert!(!log.apply_retention(Timestamp(0), Offset(30)).unwrap().is_empty());
+    assert!(!log.apply_retention(Timestamp(0), Offset(30), Offset::MAX..).unwrap().is_empty());
     assert_eq!(slice.read().unwrap(), before);
     assert!(matches!(log.view().read(Offset(0), Offset::MAX, 300, true), Err(ReadError::OutOfRange { .. })));
 }
@@ -404,7 +409,7 @@ fn a_deleted_prefix_stays_deleted_after_a_restart() {
     assert_eq!(log.advance_log_start(Offset(3)).unwrap(), Offset(31), "it never falls");
     assert!(log.advance_log_start(Offset(41)).is_err());
     dir.write_checkpoints().unwrap();
-    let deleted = log.apply_retention(Timestamp(0), Offset(40)).unwrap();
+    let deleted = log.apply_retention(Timestamp(0), Offset(40), Offset::MAX..).unwrap();
     assert!(deleted.iter().all(|d| matches!(d.reason, DeleteReason::LogStart { .. })) && !deleted.is_empty());
     drop((log, dir));
     let dir = open_dir(&disk).unwrap();
@@ -565,9 +570,9 @@ fn a_deleted_partitions_name_can_be_used_again() {
     drop(log);
     let other = TopicId([8; 16]);
     assert!(matches!(dir.open_partition(&tp(), other, small_config()), Err(OpenError::OtherTopicId { .. })));
-    dir.delete_partition(&tp()).unwrap();
+    dir.remove_partition(&tp(), Disposal::Delete).unwrap();
     assert!(dir.partitions().unwrap().is_empty());
-    assert!(matches!(dir.delete_partition(&tp()), Err(OpenError::NotFound { .. })));
+    assert!(matches!(dir.remove_partition(&tp(), Disposal::Delete), Err(OpenError::NotFound { .. })));
     let log = dir.create_partition(&tp(), other, small_config()).unwrap();
     assert_eq!(log.log_end_offset(), Offset(0));
     assert_eq!(dir.partitions().unwrap()[0].topic_id, Some(other));
@@ -591,7 +596,7 @@ fn a_new_partition_inherits_nothing_from_an_interrupted_deletion() {
         dir.write_checkpoints().unwrap();
         dir.write_high_watermarks(OffsetCheckpoint::from_iter([(tp(), Offset(5))])).unwrap();
         disk.power_off_after(steps);
-        let is_deleted = dir.delete_partition(&tp()).is_ok();
+        let is_deleted = dir.remove_partition(&tp(), Disposal::Delete).is_ok();
         let disk = disk.crash(&mut |_| Survival::Kept);
         let dir = open_dir(&disk).unwrap();
         if !dir.partitions().unwrap().is_empty() {
@@ -647,7 +652,7 @@ fn a_flush_that_outlasts_its_deleted_partition_does_no_harm_but_a_name_that_vani
     roll(&mut log);
     let ticket = log.flush_ticket().unwrap();
     drop(log);
-    dir.delete_partition(&tp()).unwrap();
+    dir.remove_partition(&tp(), Disposal::Delete).unwrap();
     disk.remove_dir_all(&dir.deleted().unwrap()[0]).unwrap();
     let _ = ticket.sync();
     assert!(!dir.is_offline());

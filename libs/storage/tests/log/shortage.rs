@@ -54,7 +54,7 @@ fn workload(disk: &SimDisk, dir: &LogDir) -> bool {
         assert_eq!(retries.until_ok(|| log.sync()), log.log_end_offset());
     }
     log.advance_log_start(Offset(50)).unwrap();
-    retries.until_ok(|| log.apply_retention(Timestamp(1000), Offset(72)));
+    retries.until_ok(|| log.apply_retention(Timestamp(1000), Offset(72), Offset::MAX..));
     retries.until_ok(|| log.prepare_checkpoint());
     retries.until_ok(|| dir.write_checkpoints());
     assert!(log.view().first_base_offset() > Offset(30) && !dir.is_offline());

@@ -62,7 +62,7 @@ impl Replica {
         let (end, log) = (self.log().log_end_offset(), self.log());
         log.note_arrivals(TimeBounds::exact(now), mono, end);
         log.roll_if_due(now).unwrap();
-        log.apply_retention(now, end).unwrap();
+        log.apply_retention(now, end, Offset::MAX..).unwrap();
         log.log_start_offset().0
     }
 }

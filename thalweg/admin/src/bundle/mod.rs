@@ -121,7 +121,7 @@ impl Bundle {
     pub async fn add_coordinators(&mut self, seeds: &[String], tls: Option<&Arc<NodeTls>>) {
         let mut quorum = self.quorum.take().filter(|report| !report.members.is_empty());
         if quorum.is_none() && !seeds.is_empty() {
-            quorum = Some(quorum_probe::survey_with_tls(seeds.to_vec(), "", tls).await);
+            quorum = Some(quorum_probe::survey(seeds.to_vec(), "", tls).await);
         }
         let Some(quorum) = quorum.filter(|report| !report.members.is_empty()) else {
             let remedy = "name them with --coordinators, and on a secured cluster add --identity-dir";

@@ -39,7 +39,7 @@ pub async fn survey_quorum(admin: &Admin, cluster: &Metadata) -> Option<QuorumRe
         return leaderless.into_iter().max_by_key(|report| running(report).count());
     }
     let addresses = admin.quorum().await.unwrap_or_default().into_iter().map(|member| member.address);
-    Some(quorum_probe::survey(addresses.collect(), cluster.cluster_id.as_deref().unwrap_or_default()).await)
+    Some(quorum_probe::survey(addresses.collect(), cluster.cluster_id.as_deref().unwrap_or_default(), None).await)
 }
 
 pub(super) fn checks(

@@ -26,7 +26,7 @@ impl List {
         };
         let coordinators = self.connect.find().await?;
         // Survey first: it has short timeouts, and shows which coordinator can give the current list.
-        let report = quorum_probe::survey_with_tls(coordinators.addresses().to_vec(), "", coordinators.tls()).await;
+        let report = quorum_probe::survey(coordinators.addresses().to_vec(), "", coordinators.tls()).await;
         let responding = || report.members.iter().find(|member| member.state != MemberState::Unreachable);
         let best = report.leader.and_then(|id| report.member(id)).or_else(responding);
         let mut answer = coordinators.preferring(best.map(|member| member.address.as_str())).call(describe).await?;

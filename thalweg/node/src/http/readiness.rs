@@ -45,7 +45,7 @@ impl CatchUpGate {
         is_behind.store(true, Ordering::Relaxed);
         tokio::spawn(async move {
             loop {
-                let report = quorum_probe::survey_with_tls(seeds.clone(), "", tls.as_ref()).await;
+                let report = quorum_probe::survey(seeds.clone(), "", tls.as_ref()).await;
                 if report.leader.is_none() || report.member(id).is_none_or(|own| own.state == MemberState::Ok) {
                     break;
                 }

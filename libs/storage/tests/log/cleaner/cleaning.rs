@@ -231,7 +231,7 @@ fn cleaning_does_not_postpone_retention() {
         replica.roll();
     }
     replica.clean().unwrap();
-    replica.log.apply_retention(Timestamp(5000), Offset::MAX).unwrap();
+    replica.log.apply_retention(Timestamp(5000), Offset::MAX, Offset::MAX..).unwrap();
     assert_eq!(replica.text(), "b3");
 }
 
@@ -257,7 +257,7 @@ fn emptied_segments_are_merged_in_the_same_pass_and_each_record_expires_on_time(
     let expected =
         [(11_299, "x3 y7 a10"), (11_301, "y7 a10"), (11_699, "y7 a10"), (11_701, "a10"), (11_999, "a10"), (12_001, "")];
     for (now, text) in expected {
-        replica.log.apply_retention(Timestamp(now), Offset::MAX).unwrap();
+        replica.log.apply_retention(Timestamp(now), Offset::MAX, Offset::MAX..).unwrap();
         assert_eq!(replica.text(), text, "at {now}");
     }
 }
@@ -278,7 +278,7 @@ fn segments_that_a_later_pass_empties_are_merged_and_tombstones_keep_theirs() {
 fn the_log_start_advances_through_emptied_segments() {
     let mut replica = timed_segments("a a a a a a a a a a", 500);
     replica.clean().unwrap();
-    replica.log.apply_retention(Timestamp(2000), Offset::MAX).unwrap();
+    replica.log.apply_retention(Timestamp(2000), Offset::MAX, Offset::MAX..).unwrap();
     assert_eq!((replica.log.log_start_offset(), replica.text().as_str()), (Offset(5), "a9"));
 }
 
@@ -316,7 +316,7 @@ fn cleaning_does_not_postpone_the_retention_of_a_backfill() {
         replica.roll();
     }
     replica.clean().unwrap();
-    replica.log.apply_retention(Timestamp(15_000), Offset::MAX).unwrap();
+    replica.log.apply_retention(Timestamp(15_000), Offset::MAX, Offset::MAX..).unwrap();
     assert_eq!(replica.text(), "b3");
 }
 
@@ -338,7 +338,7 @@ fn an_old_timestamp_does_not_expire_when_the_recent_record_of_its_batch_is_remov
     }
     replica.clean().unwrap();
     let kept = [11_000, 15_000].map(|now| {
-        replica.log.apply_retention(Timestamp(now), Offset::MAX).unwrap();
+        replica.log.apply_retention(Timestamp(now), Offset::MAX, Offset::MAX..).unwrap();
         replica.text()
     });
     assert_eq!(kept, ["b1 a2", "a2"]);

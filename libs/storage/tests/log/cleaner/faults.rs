@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_storage::cleaner::CleanError;
-use thalweg_storage::{LogConfig, LogDirConfig, OpenError};
+use thalweg_storage::{Disposal, LogConfig, LogDirConfig, OpenError};
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader};
 use thalweg_wire::compression::{Compression, compress};
 use thalweg_wire::records::{RecordBatchBuilder, replace_header};
@@ -266,7 +266,7 @@ fn a_job_is_void_after_the_log_has_changed() {
         (
             |mut replica| {
                 replica.log.advance_log_start(Offset(2)).unwrap();
-                replica.log.apply_retention(Timestamp(0), Offset::MAX).unwrap();
+                replica.log.apply_retention(Timestamp(0), Offset::MAX, Offset::MAX..).unwrap();
                 replica
             },
             "a2",
@@ -274,7 +274,7 @@ fn a_job_is_void_after_the_log_has_changed() {
         (
             |mut replica| {
                 drop(replica.log);
-                replica.dir.delete_partition(&tp()).unwrap();
+                replica.dir.remove_partition(&tp(), Disposal::Delete).unwrap();
                 replica.dir.deleted().unwrap().iter().for_each(|path| replica.disk.remove_dir_all(path).unwrap());
                 replica.log = open_log(&replica.dir, compacted()).unwrap();
                 replica.write("x");
