@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::{Backoff, ErrorCode, LeaderEpoch, NodeId};
 use thalweg_wire::codec::Request;
 use thalweg_wire::messages::FindCoordinatorRequest;
 use thalweg_world::Clock;
-use thalweg_world::sync::Mutex;
 use tracing::debug;
 
 use self::connections::Slots;
@@ -406,7 +406,7 @@ impl Client {
         Backoff::around(self.inner.config.backoff, self.inner.config.backoff_max)
     }
 
-    fn last_asked(&self) -> std::sync::MutexGuard<'_, Option<String>> {
+    fn last_asked(&self) -> MutexGuard<'_, Option<String>> {
         self.inner.last_asked.lock()
     }
 }

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use thalweg_model::NodeId;
-use thalweg_world::sync::Mutex;
 
 use super::request::RequestContext;
 use crate::machine::api::authorizer::Groups;

@@ -2,10 +2,11 @@
 
 use std::io;
 use std::ops::Deref;
-use std::sync::{Arc, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_inspect::clocks::ClockReport;
 use thalweg_inspect::health::MetadataLag;
 use thalweg_inspect::obstacles::RefusalCause;
@@ -13,7 +14,6 @@ use thalweg_inspect::report::ClientReport;
 use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, PartitionIndex};
 use thalweg_wire::message_set::Format;
 use thalweg_world::Clock;
-use thalweg_world::sync::Mutex;
 
 use super::request::RequestContext;
 use super::state::codec_pool::CodecPool;

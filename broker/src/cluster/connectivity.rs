@@ -1,10 +1,10 @@
 //! What this broker knows of the replication paths to and from other brokers, readable from any thread.
 
-use std::sync::{MutexGuard, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::{MonoTime, NodeId};
-use thalweg_world::sync::Mutex;
 
 use super::context::ClusterContext;
 use crate::config::keys;

@@ -6,11 +6,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
+use parking_lot::Mutex;
 use thalweg_inspect::obstacles::OverruledSetting;
 use thalweg_model::{ErrorCode, MonoTime, NodeId, PartitionIndex, TopicConfig, TopicPartition, file_defaults};
 use thalweg_node_tls::NodeTls;
 use thalweg_world::Clock;
-use thalweg_world::sync::Mutex;
 use tokio::sync::{Notify, watch};
 use tracing::{info, warn};
 

@@ -1,7 +1,6 @@
 //! Calls the leading coordinator, and follows redirects to it.
 
 use std::collections::{BTreeMap, HashMap};
-use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -25,8 +24,7 @@ pub struct CoordinatorClient {
     seeds: Vec<String>,
     /// Set before the first call, if the node has an identity.
     pub(crate) tls: OnceLock<Arc<NodeTls>>,
-    /// Wrapped so that this released type keeps its auto traits.
-    pub(crate) fencing: AssertUnwindSafe<FencingIndex>,
+    pub(crate) fencing: FencingIndex,
     state: Mutex<State>,
 }
 
@@ -117,7 +115,7 @@ impl CoordinatorError {
 impl CoordinatorClient {
     /// `seeds` as `host:port`; at least one.
     pub fn new(seeds: Vec<String>) -> CoordinatorClient {
-        CoordinatorClient { seeds, tls: OnceLock::new(), fencing: AssertUnwindSafe::default(), state: Mutex::default() }
+        CoordinatorClient { seeds, tls: OnceLock::new(), fencing: FencingIndex::default(), state: Mutex::default() }
     }
 
     /// Runs a call against the leader, following redirections and waiting out elections for as long as `patience`.

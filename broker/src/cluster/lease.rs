@@ -1,10 +1,9 @@
 //! The broker's lease, readable from any thread.
 
-use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::MonoTime;
-use thalweg_world::sync::Mutex;
 
 use crate::machine::replication::follower_lease::FollowerLease;
 

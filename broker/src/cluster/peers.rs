@@ -1,12 +1,11 @@
 //! Requests to other brokers, over reused connections.
 
 use std::error::Error;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::NodeId;
 use thalweg_wire::Request;
-use thalweg_world::sync::Mutex;
 
 use super::context::ClusterContext;
 use super::routes;

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all, select_ok};
+use parking_lot::Mutex;
 use thalweg_inspect::paths::BrokerIdentity;
 use thalweg_inspect::{TypedQuestion, typed};
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_node_tls::Mode;
-use thalweg_world::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::context::ClusterContext;

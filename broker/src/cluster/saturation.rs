@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_inspect::obstacles::{Resource, Saturated};
 use thalweg_world::Clock;
-use thalweg_world::sync::Mutex;
 
 use crate::machine::cluster::saturation::Contention;
 

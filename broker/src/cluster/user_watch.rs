@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use thalweg_world::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::machine::image::{Credentials, Image, SharedMap};

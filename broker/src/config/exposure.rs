@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use thalweg_inspect::exposure::{CertificateReport, ExposureReport, OpenPort};
 use thalweg_model::Timestamp;
 use thalweg_security::authority;
 use thalweg_security::tls::FileStatus;
-use thalweg_world::sync::Mutex;
 
 use super::security::{Protocol, authenticates, client_auth};
 use super::{ListenerConfig, Properties, authorizer, keys};

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
+use parking_lot::Mutex;
 use thalweg_model::NodeId;
 use thalweg_model::limits::prefix;
 use thalweg_proto::stamp::Stamp;
@@ -26,7 +27,6 @@ use thalweg_security::subject::Subject;
 use thalweg_wire::Api;
 use thalweg_wire::header::{self, Header};
 use thalweg_world::send::{Part, Sent};
-use thalweg_world::sync::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use thalweg_world::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::machine::network::connection_limits::{ConnectionRates, Holder};
 

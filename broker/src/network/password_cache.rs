@@ -1,13 +1,13 @@
 //! Remembers accepted passwords, because a check takes milliseconds. HTTP sends one with every request, and PLAIN with every connection.
 
 use std::collections::HashMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::{fmt, io};
 
+use parking_lot::{Mutex, MutexGuard};
 use siphasher::sip128::SipHasher24;
 use thalweg_security::sasl::{CredentialStore, PasswordCheck, SaslError};
 use thalweg_security::scram::{Credential, Mechanism};
-use thalweg_world::sync::Mutex;
 
 use super::users::Users;
 use crate::transport::crypto_pool::CryptoPool;

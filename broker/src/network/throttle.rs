@@ -4,14 +4,14 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::quota::QuotaKey;
 use thalweg_wire::Api;
 use thalweg_world::send::Part;
-use thalweg_world::sync::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_inspect::holds::GroupHold;
 use thalweg_model::{MonoTime, Offset, Timestamp};
 use thalweg_proto::v1::ObjectEntry;
 use thalweg_storage::PartitionLog;
-use thalweg_world::sync::Mutex;
 use tracing::warn;
 
 use super::manager::ReplicaManager;

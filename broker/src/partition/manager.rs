@@ -3,8 +3,9 @@
 use std::io;
 use std::ops::Deref;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
+use parking_lot::MutexGuard;
 use prometheus_client::metrics::counter::Counter;
 use thalweg_model::ErrorCode;
 use tokio::sync::mpsc;

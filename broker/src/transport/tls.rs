@@ -3,13 +3,13 @@
 //! A stream wrapper would need a read buffer for as long as it waits, and would sign handshakes on the network threads.
 
 use std::io::{self, BufRead, ErrorKind, IoSlice, Write};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use parking_lot::{Mutex, MutexGuard};
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use thalweg_world::send::{Part, Sent};
-use thalweg_world::sync::Mutex;
 use tokio::net::TcpStream;
 
 use super::crypto_pool::CryptoPool;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::MutexGuard;
 use thalweg_model::{Backoff, NodeId};
 use thalweg_world::race::{HANDSHAKE_HEAD_START, first_success};
 use tracing::debug;
@@ -231,7 +232,7 @@ impl Client {
         }
     }
 
-    fn slots(&self) -> std::sync::MutexGuard<'_, Slots> {
+    fn slots(&self) -> MutexGuard<'_, Slots> {
         self.inner.slots.lock()
     }
 }

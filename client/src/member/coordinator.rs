@@ -1,11 +1,10 @@
 //! The way to a group's coordinator.
 
-use std::sync::MutexGuard;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::codec::Request;
-use thalweg_world::sync::Mutex;
 
 use super::MemberConfig;
 use crate::client::{Client, Lane, OwnerId};

@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::ErrorCode;
 use thalweg_wire::api::Api;
 use thalweg_wire::codec::{Message, Reader, Request, Structure};
 use thalweg_wire::header::encode_request;
 use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use thalweg_world::sync::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -446,7 +446,7 @@ fn close(pending: &Mutex<Pending>, error: ClientError) {
     }
 }
 
-fn lock(pending: &Mutex<Pending>) -> std::sync::MutexGuard<'_, Pending> {
+fn lock(pending: &Mutex<Pending>) -> MutexGuard<'_, Pending> {
     pending.lock()
 }
 

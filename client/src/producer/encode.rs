@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use thalweg_model::topic_config::TimestampType;
 use thalweg_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use thalweg_wire::batch::{Attributes, BATCH_HEADER_BYTES, BatchHeader, LOG_OVERHEAD_BYTES};
 use thalweg_wire::compression::compress;
 use thalweg_wire::records::{Record, RecordHeader, Records, replace_header};
-use thalweg_world::sync::Mutex;
 
 use super::batch::Sequence;
 use super::record::{BatchRecord, Header};

@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::{NodeId, Timestamp, TopicName};
-use thalweg_world::sync::Mutex;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::task::JoinHandle;
 
@@ -363,7 +363,7 @@ impl Drop for Shared {
 
 impl Shared {
     /// Locks the state and brings it up to the latest snapshot.
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
         if let Some(metadata) = state.watch.try_changed() {
             self.apply_snapshot(&mut state, metadata);

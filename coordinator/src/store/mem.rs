@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound;
 
-use thalweg_world::sync::RwLock;
+use parking_lot::RwLock;
 
 use super::{Batch, KvStore, Op, Snapshots, Space, View, Visit};
 

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use self_cell::self_cell;
 use thalweg_model::Backoff;
 use thalweg_world::lasting::Lasting;
-use thalweg_world::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 

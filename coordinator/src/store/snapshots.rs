@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
+use parking_lot::Mutex;
 use thalweg_world::disk::create_dir_durable;
 use thalweg_world::fs;
-use thalweg_world::sync::Mutex;
 
 /// Holds the newest snapshot, and those that are being written.
 pub struct Snapshots(Place);

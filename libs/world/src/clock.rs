@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
+use parking_lot::RwLock;
 use rustix::time::{ClockId, clock_gettime};
 use thalweg_model::clock::{Estimate, Reading, TimeBounds};
 use thalweg_model::{MonoTime, Timestamp};
-
-use crate::sync::RwLock;
 
 /// Reads both clocks. Cheap to clone; clones read the same clocks.
 #[derive(Clone, Debug)]

@@ -4,12 +4,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_model::MonoTime;
 use thalweg_model::lasting::LastingCause;
 pub use thalweg_model::lasting::{LEADER_CHANGE, PLANNED_RESTART};
 
 use crate::Clock;
-use crate::sync::Mutex;
 
 /// One cause. Report every failure and every success to it.
 ///

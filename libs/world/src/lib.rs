@@ -19,7 +19,6 @@ pub mod send;
 mod shortage;
 #[cfg(target_os = "linux")]
 pub mod socket_owner;
-pub mod sync;
 pub mod text;
 pub mod whole_file;
 

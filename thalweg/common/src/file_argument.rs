@@ -6,10 +6,9 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
-use std::sync::MutexGuard;
 
+use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::{MemfdFlags, memfd_create};
-use thalweg_world::sync::Mutex;
 
 use crate::terminal::Escaping;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_model::MonoTime;
-use thalweg_world::sync::Mutex;
 
 /// Limits the logged denials, so that a client without permissions cannot fill the disk.
 #[derive(Debug, Default)]

@@ -1,10 +1,10 @@
 //! Which log directories are slow or stuck, and whether the broker has withdrawn because of one.
 
-use std::sync::{MutexGuard, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_inspect::obstacles::{DirWrites, DiskDelay};
-use thalweg_world::sync::Mutex;
 use tokio::sync::watch;
 
 use crate::machine::node::stuck_disk::SLOW_AFTER;

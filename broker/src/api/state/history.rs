@@ -1,8 +1,6 @@
 //! Samples of throughput and group lag.
 
-use std::sync::MutexGuard;
-
-use thalweg_world::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_inspect::limit::{LimitReport, LimitUsage};
 use thalweg_model::MonoTime;
-use thalweg_world::sync::Mutex;
 
 use crate::cluster::context::ClusterContext;
 use crate::machine::api::throttled::ThrottledUsers;

@@ -1,9 +1,9 @@
 //! The connections whose ApiVersions request named our own client library.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
-use thalweg_world::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::api::request::ConnectionInfo;
 

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use thalweg_model::TopicName;
 use thalweg_wire::re2::Alphabet;
-use thalweg_world::sync::Mutex;
 use tokio::sync::{OnceCell, Semaphore};
 
 use crate::api::re2;

@@ -1,9 +1,8 @@
 //! This broker's use of the client quotas, behind one lock that only clients with a quota take.
 
-use std::sync::MutexGuard;
 use std::time::Duration;
 
-use thalweg_world::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::config::{Properties, keys};
 use crate::machine::api::quota::QuotaBuckets;

@@ -1,7 +1,7 @@
 //! Reports refused connections and requests, in the log and to health checks.
 
+use parking_lot::Mutex;
 use thalweg_inspect::obstacles::{ReachedLimit, RefusalCause, RefusedRequests};
-use thalweg_world::sync::Mutex;
 use tracing::warn;
 
 use super::denial_limit::DenialLimit;

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use thalweg_inspect::Question;
 use thalweg_inspect::health::MetadataLag;
 use thalweg_wire::Api;
 use thalweg_wire::messages::MetadataRequest;
-use thalweg_world::sync::Mutex;
 
 use crate::api::request::{RequestContext, question_of};
 use crate::cluster::context::ClusterContext;

@@ -24,7 +24,7 @@ pub(crate) struct BucketAccess {
     /// The ownership under which this cluster was found to be an outdated copy.
     outdated: Mutex<Option<Ownership>>,
     status: Mutex<BucketStatus>,
-    failures: thalweg_world::sync::Mutex<BTreeMap<Duty, Lasting>>,
+    failures: parking_lot::Mutex<BTreeMap<Duty, Lasting>>,
 }
 
 /// The cluster's right to change a bucket, as one image has it.

@@ -7,12 +7,12 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use parking_lot::Mutex;
 use thalweg_inspect::link::LinkedPartitionStatus;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::link_change::Kind as Change;
 use thalweg_proto::v1::linked_partition_report::Kind;
 use thalweg_proto::v1::{ExpiredOffsets, LinkRecord, LinkedPartitionReport, LinkedPartitionReports};
-use thalweg_world::sync::Mutex;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tracing::{debug, warn};
 

@@ -10,8 +10,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use thalweg_inspect::link::LinkedPartitionStatus;
-use thalweg_world::sync::Mutex;
 use tokio::task::JoinSet;
 use tracing::error;
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_calls::link::fetch::LinkSource;
 use thalweg_client::raw::Connection;
 use thalweg_client::{ClientError, Metadata, TopicInfo};
@@ -11,7 +12,6 @@ use thalweg_model::{ErrorCode, NodeId, Offset, TopicName};
 use thalweg_proto::v1::LinkRecord;
 use thalweg_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use thalweg_wire::messages::{FetchRequest, ListOffsetsRequest};
-use thalweg_world::sync::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::link::Links;

@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use thalweg_inspect::link::SupervisorStatus;
 use thalweg_proto::v1;
 use thalweg_world::lasting::Lasting;
-use thalweg_world::sync::Mutex;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prost::Message;
 use thalweg_calls::link::catalog::LogBound;
 use thalweg_client::Client;
@@ -13,7 +14,6 @@ use thalweg_inspect::link::{LateWrite, LinkedTopic, RepeatedJobs};
 use thalweg_model::{ErrorCode, jittered};
 use thalweg_proto::v1::link_change::Kind;
 use thalweg_proto::v1::{self, LinkedTopicState};
-use thalweg_world::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 

@@ -1,11 +1,10 @@
 //! The cleaner's state that other threads read: per broker and per replica.
 
-use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, Ordering};
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_inspect::compaction::KeyDigest;
 use thalweg_model::Offset;
-use thalweg_world::sync::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_model::MonoTime;
-use thalweg_world::sync::Mutex;
 
 /// Counts in bytes, so that a changed rate applies at once, also to a thread that is waiting.
 #[derive(Debug, Default)]

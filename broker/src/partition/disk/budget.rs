@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use thalweg_model::{Durability, MonoTime, TopicConfig};
-use thalweg_world::sync::Mutex;
 use tokio::sync::oneshot;
 
 use crate::machine::partition::sync_budget::{Counts, RecentBytes, SyncBudget, Turn};

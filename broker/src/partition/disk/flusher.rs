@@ -37,7 +37,7 @@ struct Pool {
     work: Condvar,
     journal: JournalQueue,
     /// Locked before `state`.
-    route: thalweg_world::sync::Mutex<FlushRoute<Flush>>,
+    route: parking_lot::Mutex<FlushRoute<Flush>>,
     /// By [`Syncs`].
     budgets: [Arc<DirBudget>; 2],
     watch: OnceLock<Arc<Watch>>,
@@ -75,7 +75,7 @@ impl Flushers {
                 state: Mutex::default(),
                 work: Condvar::new(),
                 journal: JournalQueue::new(),
-                route: thalweg_world::sync::Mutex::new(FlushRoute::new()),
+                route: parking_lot::Mutex::new(FlushRoute::new()),
                 budgets: [Syncs::Prompt, Syncs::Late].map(DirBudget::new),
                 watch: OnceLock::new(),
                 created: Instant::now(),

@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_bucket::BucketError;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{PartitionIndex, TopicName, TopicPartition};
@@ -14,7 +15,6 @@ use thalweg_storage::OpenError;
 use thalweg_world::Shortage;
 use thalweg_world::descriptors::{Budget, Purpose};
 use thalweg_world::lasting::Lasting;
-use thalweg_world::sync::Mutex;
 use tracing::{info, warn};
 
 use super::log_dirs::LogDirs;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use thalweg_model::{MonoTime, NodeId};
-use thalweg_world::sync::Mutex;
 use tokio::sync::Notify;
 
 use crate::machine::partition::commit_budget::{CommitBudget, Ticket, Write};

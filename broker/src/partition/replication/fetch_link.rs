@@ -1,9 +1,9 @@
 //! Messages from partition writers to a replica fetcher.
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use futures_util::task::AtomicWaker;
-use thalweg_world::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::machine::replication::follower::{FetchId, FetchPosition};
 use crate::partition::partitions::Partition;

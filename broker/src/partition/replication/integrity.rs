@@ -3,14 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::{LeaderEpoch, NodeId, Offset, TopicId, TopicPartition};
 use thalweg_proto::v1::WithdrawnReplica;
 use thalweg_storage::{ReadError, Survey};
 use thalweg_world::lasting::Lasting;
-use thalweg_world::sync::Mutex;
 use tokio::sync::Notify;
 use tracing::error;
 

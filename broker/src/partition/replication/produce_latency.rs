@@ -1,11 +1,10 @@
 //! Collects the latency of produce requests, so that moves and readers that catch up can slow down for them.
 
-use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::MonoTime;
-use thalweg_world::sync::Mutex;
 
 use crate::machine::replication::catch_up_pace::{Backlog, BacklogReader, CatchUpPace};
 use crate::machine::replication::client_strain::ClientStrain;

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use thalweg_model::Timestamp;
 use thalweg_world::fs;
-use thalweg_world::sync::Mutex;
 use thalweg_world::whole_file::{self, Access};
 use tokio::task::spawn_blocking;
 use tracing::warn;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
 use thalweg_wire::frame::FrameDecoder;
 use thalweg_wire::header::read_response_header;
-use thalweg_world::sync::Mutex;
 use tokio::io::AsyncReadExt;
 
 use super::{Pending, Waiting, close, disconnected, lock, malformed};

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use thalweg_model::ErrorCode;
 use thalweg_security::Secret;
 use thalweg_security::oauth::TokenSource;
@@ -10,7 +11,6 @@ use thalweg_security::sasl::{ClientExchange, SaslMechanism};
 use thalweg_security::scram::random_nonce;
 use thalweg_wire::codec::Request;
 use thalweg_wire::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use thalweg_world::sync::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::{Backoff, ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, TopicPartition};
 use thalweg_wire::codec::Request;
 use thalweg_wire::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
@@ -12,7 +12,6 @@ use thalweg_wire::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition,
 use thalweg_wire::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TxnOffsetCommitRequest,
 };
-use thalweg_world::sync::Mutex;
 use tracing::debug;
 
 use super::TransactionConfig;

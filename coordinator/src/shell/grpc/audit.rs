@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use thalweg_world::sync::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 

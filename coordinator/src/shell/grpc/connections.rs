@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::stream::{self, Stream};
+use parking_lot::Mutex;
 use thalweg_world::descriptors::{BudgetedListener, ConnectionSlot, Purpose};
 use thalweg_world::net::canonical;
 use thalweg_world::socket_owner::is_own_user;
-use thalweg_world::sync::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::{CancellationToken, DropGuard};

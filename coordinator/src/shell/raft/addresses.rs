@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::OnceLock;
 
+use parking_lot::Mutex;
 use thalweg_model::TopicId;
 use thalweg_proto::v1::IdentifyResponse;
 use thalweg_world::names;
-use thalweg_world::sync::Mutex;
 use tokio::sync::Notify;
 use tonic::metadata::MetadataMap;
 use tracing::info;

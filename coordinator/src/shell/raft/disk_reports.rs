@@ -1,13 +1,12 @@
 //! The brokers' disk reports for `rebalance.auto` and drains. They are kept in memory only.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::NodeId;
 use thalweg_model::collect::CollectTree;
 use thalweg_proto::v1::DiskReport;
-use thalweg_world::sync::Mutex;
 use tokio::time::Instant;
 
 /// Each broker's latest report, and when it came.

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prost::Message;
 use thalweg_proto::v1::{FeedItem, Record};
-use thalweg_world::sync::Mutex;
 use tokio::sync::watch;
 
 use super::blocking::blocking_if;

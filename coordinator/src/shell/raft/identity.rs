@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use thalweg_model::{NodeId, TopicId};
 use thalweg_proto::dismissal::Dismissal;
 use thalweg_proto::v1::BrokerAccess;
 use thalweg_proto::v1::RaftParties;
-use thalweg_world::sync::Mutex;
 use tokio::sync::watch;
 
 use super::addresses::Addresses;

@@ -6,15 +6,15 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, MutexGuard};
 use std::thread::JoinHandle;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use thalweg_proto::v1;
-use thalweg_world::sync::Mutex;
 use tokio::sync::oneshot;
 
 use super::codec;

@@ -18,13 +18,13 @@ use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteR
 use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftNetworkFactory};
+use parking_lot::Mutex;
 use prost::Message;
 use thalweg_model::growing_timeout::GrowingTimeout;
 use thalweg_node_tls::{NodeTls, REVOKED_KEY};
 use thalweg_proto::v1;
 use thalweg_proto::v1::raft_client::RaftClient;
 use thalweg_world::lasting::{LEADER_CHANGE, Lasting, PLANNED_RESTART};
-use thalweg_world::sync::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;

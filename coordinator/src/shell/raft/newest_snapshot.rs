@@ -3,8 +3,8 @@
 use std::io::{self, BufReader, Seek};
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use thalweg_proto::v1::{Applied, LogId};
-use thalweg_world::sync::Mutex;
 use tracing::warn;
 
 use super::log_store::PURGED;

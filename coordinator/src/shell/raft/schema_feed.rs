@@ -1,13 +1,13 @@
 //! Recent changes of the schema registry, kept only while a node follows them.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{Record, SchemaEntry, SchemaPosition, SchemaUpdate};
-use thalweg_world::sync::Mutex;
 use tokio::sync::watch;
 
 use crate::registry::schemas;

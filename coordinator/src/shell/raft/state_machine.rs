@@ -1,18 +1,18 @@
 //! The registries under openraft: applied, stored, fed to brokers, snapshotted (REPLICATION R2, R7, R8).
 
 use std::io::{self, Seek, SeekFrom};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, RwLockReadGuard};
 
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{EntryPayload, OptionalSend};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use prost::Message;
 use thalweg_model::{MonoTime, NodeId, Timestamp};
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{Applied, CommandBatch, Record};
-use thalweg_world::sync::{Mutex, RwLock};
 
 use super::blocking::{blocking, blocking_if};
 use super::feed::{Feed, FeedLimits};
@@ -63,7 +63,7 @@ impl Shared {
     }
 
     /// Take it after [`Shared::machine`], never before.
-    pub(crate) fn stamps(&self) -> std::sync::MutexGuard<'_, Stamps> {
+    pub(crate) fn stamps(&self) -> MutexGuard<'_, Stamps> {
         self.stamps.lock()
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_world::sync::Mutex;
+use parking_lot::Mutex;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
 pub(crate) struct Stops {

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_client::raw::{Connection, ConnectionConfig};
 use thalweg_client::{BrokerInfo, Client, ClientError, ConnectionError, ConnectionFault, Metadata, Result};
 use thalweg_model::NodeId;
 use thalweg_wire::messages::MetadataRequest;
 use thalweg_wire::messages::metadata::MetadataRequestTopic;
 use thalweg_world::race::{HANDSHAKE_HEAD_START, first_success};
-use thalweg_world::sync::Mutex;
 
 /// A source cluster.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ impl LinkSource {
         Ok((connection, Metadata::from_answer(&response)))
     }
 
-    fn brokers(&self) -> std::sync::MutexGuard<'_, Vec<BrokerInfo>> {
+    fn brokers(&self) -> MutexGuard<'_, Vec<BrokerInfo>> {
         self.brokers.lock()
     }
 }

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use parking_lot::RwLock;
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
@@ -18,7 +19,6 @@ use rustls::{ClientConfig, ServerConfig};
 use thalweg_security::authority::Authority;
 use thalweg_security::certified::{Certified, Trust};
 use thalweg_security::subject::{Claims, Role, Subject};
-use thalweg_world::sync::RwLock;
 use tokio::sync::watch;
 
 pub use dial::{channel, channel_to, is_refusal, pinned_channel, server_name};

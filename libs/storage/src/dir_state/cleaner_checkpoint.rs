@@ -6,12 +6,12 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::{Offset, TopicPartition};
 use thalweg_world::disk::Disk;
-use thalweg_world::sync::Mutex;
 
 use crate::checkpoint::{self, OffsetCheckpoint};
 use crate::partition_dir::{self, CLEAN_MARKER};

@@ -10,14 +10,14 @@ pub(crate) mod space;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::{Offset, TopicName, TopicPartition};
 use thalweg_world::Shortage;
 use thalweg_world::disk::{Disk, DiskLock};
 use thalweg_world::fs::PinnedDir;
-use thalweg_world::sync::Mutex;
 use tracing::error;
 
 use crate::checkpoint::{self, HIGH_WATERMARK, LOG_START, OffsetCheckpoint, RECOVERY_POINT};

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use thalweg_world::Shortage;
 use thalweg_world::disk::{Disk, OpenMode};
-use thalweg_world::sync::Mutex;
 
 use crate::error::AppendError;
 

@@ -1,9 +1,9 @@
 //! Serializes writes to a log's `leader-epoch-checkpoint`.
 
 use std::io;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
-use thalweg_world::sync::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::epochs::{self, LeaderEpochs};
 use crate::partition_dir::PartitionDir;

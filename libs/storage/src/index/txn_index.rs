@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use thalweg_model::{Offset, ProducerId};
-use thalweg_world::sync::Mutex;
 
 use crate::index::entry_file::EntryFile;
 use crate::partition_dir::{PartitionDir, TXN_INDEX};

@@ -8,9 +8,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use thalweg_model::{Offset, mutant};
 use thalweg_world::disk::{DiskFile, OpenMode};
-use thalweg_world::sync::Mutex;
 
 use super::{Journal, found};
 use crate::partition_dir::{self, LOG, PartitionDir};

@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_model::MonoTime;
 use thalweg_world::disk::Disk;
-use thalweg_world::sync::Mutex;
 
 use self::marker::{JournaledSegment, PendingEntry};
 use self::writer::Writer;

@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use parking_lot::Mutex;
 use thalweg_model::{Offset, Timestamp};
 use thalweg_world::disk::DiskFile;
-use thalweg_world::sync::Mutex;
 use tracing::warn;
 
 use super::PartitionLog;

@@ -6,14 +6,14 @@
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
-use std::sync::{Arc, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwapOption;
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::{Offset, Timestamp};
 use thalweg_world::Shortage;
 use thalweg_world::descriptors::{Budget, Purpose};
 use thalweg_world::disk::{DiskFile, OpenMode};
-use thalweg_world::sync::Mutex;
 
 use crate::partition_dir::PartitionDir;
 

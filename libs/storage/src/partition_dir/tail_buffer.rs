@@ -8,14 +8,14 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use std::{fmt, iter};
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::{MonoTime, Timestamp};
 use thalweg_world::disk::DiskFile;
-use thalweg_world::sync::Mutex;
 
 /// Takes nothing before [`TailBuffer::open`]. The oldest appends are evicted first.
 #[derive(Default)]

@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use parking_lot::Mutex;
 use thalweg_model::late::{self, LateRange};
 use thalweg_model::{Offset, Timestamp};
-use thalweg_world::sync::Mutex;
 
 use super::ReadView;
 

@@ -5,9 +5,10 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use parking_lot::{Mutex, MutexGuard};
 use rustix::fs::{FallocateFlags, FlockOperation, OFlags, StatVfs};
 use rustix::io::{Errno, ReadWriteFlags};
 use rustix::mm;
@@ -18,7 +19,6 @@ use super::waiting::may_wait;
 use super::{DirEntry, Disk, DiskFile, DiskLock, OpenMode};
 use crate::fs::{self, PinnedDir};
 use crate::shortage::sync_failure;
-use crate::sync::Mutex;
 
 /// Plain files through the kernel's page cache.
 #[derive(Clone, Copy, Debug, Default)]

@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::Timestamp;
 
 use super::{DirEntry, Disk, DiskFile, DiskLock, OpenMode};
 use crate::shortage::sync_failure;
-use crate::sync::Mutex;
 
 mod crash;
 mod tree;

@@ -8,10 +8,11 @@ use std::io::{self, IoSlice};
 use std::ops::Deref;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::Timestamp;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
@@ -19,7 +20,6 @@ use tokio::task::block_in_place;
 use super::{DirEntry, Disk, DiskFile, DiskLock, OpenMode};
 
 use crate::fs::PinnedDir;
-use crate::sync::Mutex;
 
 /// Records each operation in the [`Watch`] of the directory that it concerns.
 #[derive(Debug)]

@@ -4,10 +4,10 @@
 //! ones are dropped and counted.
 
 use std::io::{self, Write};
-use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use thalweg_world::sync::Mutex;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 #[derive(Default)]
 pub(super) struct OutputQueue {
@@ -67,10 +67,9 @@ impl OutputQueue {
         self.wait(self.state(), DRAIN_WAIT);
     }
 
-    fn wait(&self, state: MutexGuard<'_, State>, patience: Duration) {
+    fn wait(&self, mut state: MutexGuard<'_, State>, patience: Duration) {
         let number = state.queued_count;
-        let waited = self.written.wait_timeout_while(state, patience, |state| state.written_count < number);
-        let (mut state, outcome) = waited.unwrap_or_else(PoisonError::into_inner);
+        let outcome = self.written.wait_while_for(&mut state, |state| state.written_count < number, patience);
         if outcome.timed_out() {
             state.overdue = Some((number, Instant::now()));
         }
@@ -78,8 +77,11 @@ impl OutputQueue {
 
     /// Returns how many dropped entries are to be reported.
     fn write_next(&self, stream: &mut impl Write) -> u64 {
-        let waited = self.queued.wait_while(self.state(), |state| state.entries.is_empty());
-        let entries = std::mem::take(&mut waited.unwrap_or_else(PoisonError::into_inner).entries);
+        let entries = {
+            let mut state = self.state();
+            self.queued.wait_while(&mut state, |state| state.entries.is_empty());
+            std::mem::take(&mut state.entries)
+        };
         for entry in &entries {
             // A reader that has gone away, or a full disk, is no reason to stop serving.
             let _ = stream.write_all(entry).and_then(|()| stream.flush());

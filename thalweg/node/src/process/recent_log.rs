@@ -1,12 +1,11 @@
 //! Keeps the latest log entries in memory, for `thalweg debug bundle`.
 
 use std::collections::VecDeque;
-use std::sync::MutexGuard;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use thalweg_common::time;
 use thalweg_model::Timestamp;
-use thalweg_world::sync::Mutex;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};

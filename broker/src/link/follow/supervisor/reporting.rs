@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use parking_lot::Mutex;
 use prost::Message;
 use thalweg_calls::link::catalog::LogBound;
 use thalweg_inspect::link::SupervisorStatus;
 use thalweg_proto::v1;
 use thalweg_proto::v1::link_change::Kind;
 use thalweg_world::lasting::LEADER_CHANGE;
-use thalweg_world::sync::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 

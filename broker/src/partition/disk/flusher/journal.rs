@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use thalweg_model::TopicId;
 use thalweg_storage::{FlushOutcome, FlushTicket};
-use thalweg_world::sync::Mutex;
 
 use super::{Done, Job, Pool};
 use crate::machine::partition::flush_route::{Commit, FlushRoute, Pending, QUEUED_COMMIT_BYTES, Route};

@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use thalweg_model::Timestamp;
 use thalweg_world::descriptors::{Budget, Purpose};
 use thalweg_world::disk::{DiskFile, OpenMode};
-use thalweg_world::sync::Mutex;
 
 use crate::config::keys;
 use crate::partition::disk::log_dirs::LogDirs;

@@ -1,7 +1,6 @@
 //! Passes the brokers' security settings to [`crate::registry::admission`].
 
-use std::sync::MutexGuard;
-
+use parking_lot::MutexGuard;
 use thalweg_model::ErrorCode;
 use thalweg_proto::headers::access_of;
 use thalweg_proto::v1::{BrokerAccess, KafkaError};

@@ -1,8 +1,8 @@
 //! The gRPC service through which nodes compare their wall clocks (REPLICATION W2).
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::Timestamp;
 use thalweg_model::clock::{ClockSurvey, NodeClock, TOLERANCE_MS};
 use thalweg_proto::CLOCK_DELAY_MS_MAX;
@@ -10,7 +10,6 @@ use thalweg_proto::v1::clocks_server::Clocks;
 use thalweg_proto::v1::{
     AcceptClocksRequest, AcceptClocksResponse, ClockDoubt, ClockNode, CompareClocksRequest, CompareClocksResponse,
 };
-use thalweg_world::sync::Mutex;
 use tonic::{Request, Response, Status};
 
 use super::Services;

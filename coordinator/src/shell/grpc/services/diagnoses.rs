@@ -1,11 +1,9 @@
 //! The gRPC service with the diagnoses and timelines of groups.
 
-use std::sync::MutexGuard;
-
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_model::MonoTime;
 use thalweg_proto::v1::group_diagnoses_server::GroupDiagnoses;
 use thalweg_proto::v1::{BoundsReport, DiagnoseGroupsRequest, DiagnoseGroupsResponse, TimelineUpdate};
-use thalweg_world::sync::Mutex;
 use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch};

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::stream::{BoxStream, StreamExt};
 use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
 use thalweg_model::{NodeId, TopicId};
 use thalweg_proto::headers::access_of;
 use thalweg_proto::v1::command::Kind;
@@ -11,7 +12,6 @@ use thalweg_proto::v1::recovery_server::Recovery;
 use thalweg_proto::v1::{
     AdoptLogs, BackupPart, BackupRequest, Catalog, LogReport, ReportLogsRequest, ReportLogsResponse,
 };
-use thalweg_world::sync::Mutex;
 use tonic::{Request, Response, Status};
 use tracing::warn;
 
