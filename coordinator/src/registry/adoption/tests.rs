@@ -3,6 +3,7 @@ use thalweg_proto::v1::{CatalogPartition, CatalogTopic, ReportedLog, TopicLogs};
 
 use super::*;
 use crate::registry::context::Seed;
+use crate::registry::joins;
 use crate::registry::recovery::{self, RecoverySource};
 
 const OLD: TopicId = TopicId([1; 16]);
