@@ -14,7 +14,7 @@ impl From<Standing> for ClockStanding {
             Standing::Steady => ClockStanding::Steady,
             Standing::Rebooted => ClockStanding::Rebooted,
             Standing::Disagrees => ClockStanding::Disagrees,
-            _ => ClockStanding::Jumped,
+            Standing::Jumped => ClockStanding::Jumped,
         }
     }
 }
@@ -46,13 +46,13 @@ impl From<Comparison> for CompareClocksResponse {
 
 impl From<&CompareClocksResponse> for Comparison {
     fn from(response: &CompareClocksResponse) -> Comparison {
-        let mut comparison = Comparison::default();
-        comparison.confirmed = response.confirmed_ms.map(Timestamp);
-        comparison.earliest = response.earliest_ms.map(Timestamp);
-        comparison.latest = response.latest_ms.map(Timestamp);
-        comparison.node_count = response.node_count;
-        comparison.is_only_node = response.is_only_node;
-        comparison
+        Comparison {
+            confirmed: response.confirmed_ms.map(Timestamp),
+            earliest: response.earliest_ms.map(Timestamp),
+            latest: response.latest_ms.map(Timestamp),
+            node_count: response.node_count,
+            is_only_node: response.is_only_node,
+        }
     }
 }
 

@@ -25,7 +25,6 @@ use crate::Timestamp;
 
 /// Both clocks of a machine, read together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Reading {
     pub wall: Timestamp,
     /// The time since the machine booted. Unlike the wall clock, it cannot be set.
@@ -47,7 +46,6 @@ impl Reading {
 ///
 /// Data is dated with `latest` and expires by `earliest`, so uncertainty can only make it last longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TimeBounds {
     pub earliest: Timestamp,
     pub latest: Timestamp,
@@ -65,7 +63,6 @@ impl TimeBounds {
 
 /// How a node's wall clock compares with its own estimate, or with the other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Standing {
     /// The node has no history, and no comparison has confirmed its clock yet.
     New,

@@ -16,7 +16,6 @@ use crate::config::{ListenerConfig, Properties, authorizer};
 use crate::machine::api::authorizer::{Groups, Query};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SchemaOperation {
     Read,
     Register,

@@ -45,7 +45,6 @@ enum Origin {
 
 /// The part of a [`ClockGuard`] that is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SavedClock {
     pub estimate: Timestamp,
     /// When the estimate was made.

@@ -22,7 +22,6 @@ pub struct ClockSurvey<K> {
 
 /// One node's wall clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NodeClock {
     pub wall: Timestamp,
     pub standing: Standing,
@@ -45,7 +44,6 @@ struct Entry {
 
 /// The result of comparing the nodes' clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Comparison {
     /// The median, if a majority of at least two nodes agrees with it and has a witness.
     pub confirmed: Option<Timestamp>,

@@ -7,7 +7,6 @@ use super::{TopicConfigError, Values};
 
 /// The levels at which a broker compresses, and its limit on what it decompresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CodecConfig {
     /// From 1 to 9.
     pub gzip_level: u32,

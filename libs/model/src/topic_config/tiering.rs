@@ -6,7 +6,6 @@ use super::{TopicConfigError, Values, parse_bool};
 
 /// Sizes in bytes, durations in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TierConfig {
     pub is_enabled: bool,
     pub is_copy_disabled: bool,

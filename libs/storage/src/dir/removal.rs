@@ -12,7 +12,6 @@ use crate::error::OpenError;
 
 /// What becomes of the files of a partition that leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Disposal {
     /// They join [`LogDir::deleted`].
     Delete,
@@ -24,7 +23,6 @@ pub enum Disposal {
 
 /// The outcome of [`LogDir::remove_partitions`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Removal {
     /// Each directory that was renamed, with its new path. Some may have been renamed before an error.
     pub renamed: Vec<(TopicPartition, PathBuf)>,

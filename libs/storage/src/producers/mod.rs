@@ -91,7 +91,6 @@ pub struct ProducedBatch {
 
 /// The part of a producer's state that decides on its transactional batches and markers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TransactionState {
     pub epoch: ProducerEpoch,
     /// The highest coordinator epoch of its markers; `-1` without a marker.

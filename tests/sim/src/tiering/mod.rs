@@ -119,9 +119,11 @@ impl World {
             message_faults_per_mille: [3, 15, 60][rng.index(3)],
             evictions_per_mille: std::array::from_fn(|_| [30, 150, 500][rng.index(3)]),
         };
-        let mut tier = TierConfig::default();
-        tier.local_retention_bytes = [0, 0, 12 * RECORD_BYTES][rng.index(3)];
-        tier.upload_interval_ms = [200, 1_000, 3_000][rng.index(3)];
+        let tier = TierConfig {
+            local_retention_bytes: [0, 0, 12 * RECORD_BYTES][rng.index(3)],
+            upload_interval_ms: [200, 1_000, 3_000][rng.index(3)],
+            ..TierConfig::default()
+        };
         let mut registry = Registry::new(tier);
         registry.configure(&[(ENABLE, !plan.faults.contains(&Fault::Switch) || rng.chance(500))]);
         World {

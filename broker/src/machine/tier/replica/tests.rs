@@ -10,8 +10,7 @@ fn head() -> BucketHead {
 }
 
 fn view(head: &BucketHead) -> TierView<'_> {
-    let mut config = TierConfig::default();
-    config.is_enabled = true;
+    let config = TierConfig { is_enabled: true, ..TierConfig::default() };
     TierView { config, head: Some(head), is_read_only: false }
 }
 
