@@ -58,7 +58,7 @@ enum Event {
     /// Sends the request unless it was answered.
     Send(RequestId),
     Response(RequestId, Outcome),
-    Call(Caller, Call),
+    Call(Caller, Box<Call>),
     /// Raft applies the queued commands as one entry.
     Apply,
     /// The session learns the outcomes of applied commands.
@@ -125,7 +125,7 @@ impl<'a> Scenario<'a> {
             Event::StartProducer { id } => self.start_producer(id),
             Event::Send(request) => self.send_request(request),
             Event::Response(request, outcome) => self.receive_response(request, &outcome),
-            Event::Call(caller, call) => self.call(caller, call),
+            Event::Call(caller, call) => self.call(caller, *call),
             Event::Apply => self.apply(),
             Event::Settle => self.settle(),
             Event::Produce(batch) => self.produce(batch, None),

@@ -126,7 +126,8 @@ impl Scenario<'_> {
                     group_id: None,
                     verify_only: batch.verify_only,
                 };
-                return self.transmit(Event::Call(Caller::Verifier(batch), Call::Transaction(Action::Add(request))));
+                return self
+                    .transmit(Event::Call(Caller::Verifier(batch), Box::new(Call::Transaction(Action::Add(request)))));
             }
         }
         let header = partition.header(producer_id, epoch, batch.sequence);
@@ -153,7 +154,7 @@ impl Scenario<'_> {
 
     pub(super) fn write_marker(&mut self, broker: usize, marker: &TransactionMarker) {
         let report = |written, failed| {
-            Event::Call(Caller::Nobody, Call::ReportMarkers(ReportMarkersRequest { written, failed }))
+            Event::Call(Caller::Nobody, Box::new(Call::ReportMarkers(ReportMarkersRequest { written, failed })))
         };
         for target in &marker.partitions {
             let index = target.partition as usize;
@@ -245,7 +246,7 @@ impl Scenario<'_> {
         let poll = self.polls[broker].0 + 1;
         self.polls[broker] = (poll, self.now_ms);
         let call = Call::PollMarkers { broker: NodeId(broker as i32), stream };
-        self.within(8, Event::Call(Caller::Poller { broker, poll }, call));
+        self.within(8, Event::Call(Caller::Poller { broker, poll }, Box::new(call)));
     }
 
     /// Asks about every open transaction, however young: safety must not depend on its age.

@@ -92,7 +92,7 @@ impl Scenario<'_> {
 
     pub(super) fn abort_as_operator(&mut self, id: usize) {
         let abort = Action::Abort(AbortTransactionRequest { producer: Some(Identity::new(id).to_proto()) });
-        self.transmit(Event::Call(Caller::Nobody, Call::Transaction(abort)));
+        self.transmit(Event::Call(Caller::Nobody, Box::new(Call::Transaction(abort))));
     }
 
     /// In the older protocol, no server can tell a late EndTxn or TxnOffsetCommit from one of the next transaction in the same
@@ -159,7 +159,7 @@ impl Scenario<'_> {
                 Action::End(EndTransactionRequest { producer, commit, bumps_epoch: is_v2 })
             }
         };
-        self.transmit(Event::Call(Caller::Producer(request), Call::Transaction(action)));
+        self.transmit(Event::Call(Caller::Producer(request), Box::new(Call::Transaction(action))));
     }
 
     pub(super) fn receive_response(&mut self, request: RequestId, outcome: &Outcome) {
