@@ -16,7 +16,7 @@ OTHER_ID = 1_000_680_000
 
 
 def install() -> None:
-    """Install, evictions, a lost volume, and a rolling update with a new volume size."""
+    """Install, a refused rename, evictions, a lost volume, and a rolling update with a new volume size."""
     release = Release()
     kubernetes.resolve_cluster_names()
     properties = {"log.retention.bytes": 10 << 30, "auto.create.topics.enable": False}
@@ -29,6 +29,8 @@ def install() -> None:
     service = kubernetes.get("service/thalweg-bootstrap")["spec"]["clusterIP"]
     check(call("curl", "--silent", "--fail", f"http://{service}:8081/subjects").strip() == "[]", "the schema registry is on")
     thalweg("rebalance", "plan")
+    renamed = attempt("helm", "upgrade", "thalweg", ROOT / "deploy/helm/thalweg", "--reuse-values", "--set=fullnameOverride=other")
+    check("Set fullnameOverride: thalweg" in renamed.stderr, f"another name is refused: {renamed.stderr}")
 
     wait_for(lambda: evictions_allowed() == 1, "the budget allows one eviction")
     # On a cordoned machine, the evicted pod cannot return.

@@ -1,4 +1,4 @@
-# Replaces RELEASE in the names of all objects. Set it before the installation: under another name, an empty cluster starts on new volumes.
+# Replaces RELEASE in the names of all objects. Set it before the installation: the volumes belong to the name, so Helm refuses a change.
 fullnameOverride: ""
 # Nodes that are both broker and coordinator: 1, 3 or 5. They are the pods RELEASE-1 and up.
 replicas: 3

@@ -5,6 +5,21 @@
 {{ .Values.fullnameOverride | default .Release.Name }}
 {{- end }}
 
+{{- /* Fails if this upgrade would replace the release's StatefulSet by one of another name, whose volumes are new. */}}
+{{- define "thalweg.refuseRename" -}}
+{{- if .Release.IsUpgrade }}
+  {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+    {{- $isCluster := eq (dig "labels" "app.kubernetes.io/name" "" .metadata) "thalweg" }}
+    {{- $isInRelease := eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name }}
+    {{- /* The chart of 0.7.0 wrote no such annotation. */}}
+    {{- $isOwn := eq (dig "annotations" "thalweg/templates" $.Template.BasePath .metadata) $.Template.BasePath }}
+    {{- if and $isCluster $isInRelease $isOwn }}
+      {{- fail (printf "this upgrade would replace the cluster %s by an empty one named %s. Set fullnameOverride: %s, or uninstall the release first. To add a second cluster, first upgrade without it" .metadata.name (include "thalweg.name" $) .metadata.name) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
 {{- /* The labels that select the nodes. They are immutable. */}}
 {{- define "thalweg.labels" -}}
 {{ dict "app.kubernetes.io/name" "thalweg" "app.kubernetes.io/instance" (include "thalweg.name" .) | toJson }}

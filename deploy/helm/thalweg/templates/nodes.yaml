@@ -22,6 +22,8 @@
 {{- $size := include "thalweg.text" .Values.storage.size }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $size = (first .spec.volumeClaimTemplates).spec.resources.requests.storage }}
+{{- else }}
+{{- include "thalweg.refuseRename" . }}
 {{- end -}}
 # All nodes are in one StatefulSet, because two would be updated at the same time and take two replicas away.
 apiVersion: apps/v1
@@ -29,8 +31,11 @@ kind: StatefulSet
 metadata:
   name: {{ quote $name }}
   labels: {{ $labels }}
-  # The scale guard admits a change to this number.
-  annotations: {thalweg/nodes: {{ include "thalweg.nodeCount" . | quote }}}
+  annotations:
+    # The scale guard admits a change to this number.
+    thalweg/nodes: {{ include "thalweg.nodeCount" . | quote }}
+    # An upgrade tells a renamed cluster from another dependency of the same release by this.
+    thalweg/templates: {{ quote .Template.BasePath }}
 spec:
   serviceName: {{ quote $name }}
   replicas: {{ include "thalweg.nodeCount" . }}
