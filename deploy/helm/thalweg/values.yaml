@@ -65,7 +65,7 @@ bucket:
   allTopics: false
 
 console:
-  # Left out: on with security.secretName. Without that Secret it has no login, and the NetworkPolicy treats it like the Kafka port.
+  # Left out: on with security.secretName. Without that Secret it has no login, and is open to networkPolicy.clients and monitoring.
   # enabled: true
   # Host names that browsers may use over plain HTTP, besides localhost and IP addresses.
   hosts: []
@@ -100,7 +100,8 @@ networkPolicy:
   # enabled: true
   # NetworkPolicy peers that reach the Kafka port; by default, the pods of this namespace.
   clients: [{podSelector: {}}]
-  # Those that reach the HTTP port; by default, the pods of all namespaces. With a console without logins, that default is `clients`.
+  # Those that reach the HTTP port; by default, the pods of all namespaces. Without logins, `clients` reach it and this default
+  # does not apply; {namespaceSelector: {}, podSelector: {}} then admits all pods.
   monitoring: [{namespaceSelector: {}}]
 
 # Create a PodMonitor for the Prometheus Operator, with the labels that your Prometheus selects monitors by.

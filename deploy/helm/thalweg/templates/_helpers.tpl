@@ -139,16 +139,7 @@ copy of their values, or `--reuse-values`, names no client. */}}
 {{- end }}
 
 {{- define "thalweg.policyRefusal" -}}
-this upgrade adds a NetworkPolicy, which would cut off all clients in other namespaces. List the clients in networkPolicy.clients, or set networkPolicy.enabled: true if all are in this namespace, or false to stay open to every pod
-{{- end }}
-
-{{- /* Not empty if the HTTP port serves a console without logins. */}}
-{{- define "thalweg.hasOpenConsole" -}}
-{{- $isOn := (.Values.console).enabled }}
-{{- range .Values.env }}
-  {{- $isOn = or $isOn (and (eq .name "THALWEG_CONSOLE") (not (has (toString .value) (list "off" "false" "auto")))) }}
-{{- end }}
-{{- if and $isOn (not (.Values.security).secretName) }}true{{ end }}
+this upgrade adds a NetworkPolicy, which would cut off all clients in other namespaces. List the clients in networkPolicy.clients and Prometheus in networkPolicy.monitoring, or set networkPolicy.enabled: true if all are in this namespace, or false to stay open to every pod
 {{- end }}
 
 {{- /* Not empty if nothing but external.sourceRanges protects the outside listener. Fails if nothing does. */}}

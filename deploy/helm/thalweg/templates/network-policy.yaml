@@ -39,8 +39,13 @@ spec:
       ports: [{port: 9092}{{ if ($.Values.schemaRegistry).enabled }}, {port: 8081}{{ end }}]
     {{- end }}
     {{- $http := $policy.monitoring | default list }}
-    {{- if include "thalweg.hasOpenConsole" . }}
-      {{- $http = concat ($policy.clients | default list) (without $http (dict "namespaceSelector" dict)) }}
+    {{- /* Metrics name topics, groups and clients, so the default of all namespaces holds only behind a login. */}}
+    {{- if not (.Values.security).secretName }}
+      {{- $default := dict "namespaceSelector" dict }}
+      {{- if and .Values.podMonitor (deepEqual $http (list $default)) }}
+        {{- fail "podMonitor: without logins, the NetworkPolicy admits only networkPolicy.clients to the metrics. Name Prometheus in networkPolicy.monitoring, or set that to [] if it is among the clients" }}
+      {{- end }}
+      {{- $http = concat ($policy.clients | default list) (without $http $default) }}
     {{- end }}
     {{- with $http }}
     - from: {{ toJson . }}
