@@ -9,6 +9,7 @@ import shlex
 import signal
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -40,7 +41,8 @@ def run(state: Path, command: list[str], variables: dict[str, str]) -> int:
         "HOME": str(state / "home"),
         "XDG_CACHE_HOME": str(tools.DIRECTORY.parent.parent),
         "LANG": "C.UTF-8",
-        "PATH": f"{state}/bin:{tools.BIN}:/usr/sbin:/usr/bin:/sbin:/bin",
+        # The system's Python may be too old for the scripts that a scenario starts.
+        "PATH": f"{state}/bin:{tools.BIN}:{Path(sys.executable).parent}:/usr/sbin:/usr/bin:/sbin:/bin",
     }
     cgroups = [_own_cgroup(mount, controllers) / state.name for mount, controllers in cgroup_mounts() if controllers & WRITABLE_CONTROLLERS]
 
