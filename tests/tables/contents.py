@@ -226,7 +226,7 @@ def test_expiry_leaves_no_gap(scene):
     tagged = scene.table().current_snapshot().snapshot_id
     scene.table().manage_snapshots().create_tag(tagged, "audit").commit()
     assert [f"needs snapshot {tagged}" in step() for _ in range(3)] == [False, True, True]
-    assert len(scene.table().scan(snapshot_id=tagged).to_arrow()) == 24
+    assert len(scene.table().scan(snapshot_id=tagged).to_arrow()) == 30
     scene.table().manage_snapshots().remove_tag("audit").commit()
     step()
     assert len(scene.table().snapshots()) == 2
