@@ -182,7 +182,7 @@ class Records(unittest.TestCase):
 
         page.press("Edit deletion.protection")
         page.type(value="true")
-        page.see("inherits cleanup.policy=delete, retention.bytes=-1;", within="dialog")
+        page.see("deletion.protection=true", within="dialog")
         page.check("protect")
         page.confirm("Change")
         page.press("Delete topic")
