@@ -112,6 +112,8 @@ class Groups(unittest.TestCase):
         # An automatic commit of the end must not follow the rewind, because librdkafka would commit no lower offset after it.
         until(lambda: consumer.committed([TopicPartition(rewound, 0)])[0].offset == 2_000)
         consumer.seek(TopicPartition(rewound, 0, 0))
+        # librdkafka keeps the end as the offset to commit until it has returned a record.
+        until(lambda: consumer.poll(0.2))
         consumer.commit(offsets=[TopicPartition(rewound, 0, 0)], asynchronous=False)
         self.keep_polling(consumer, pause=0.5)
         self.fed.append(rewound)
