@@ -37,8 +37,8 @@ fn a_broker_that_is_down_is_awaited_until_the_operator_goes_on_without_it() {
     cluster.start_first(2);
     until("the remedy", || cluster.log().contains("finalize --without-brokers 3 --coordinators"));
     let finalize = format!("cluster upgrade finalize --coordinators {}", cluster.coordinator());
-    for flags in ["", "--level 16", "--without-brokers 2"] {
-        cluster.cli.run_until(&format!("{finalize} {flags}"), |ran| {
+    for flags in ["", " --level 16", " --without-brokers 2"] {
+        cluster.cli.run_until(&format!("{finalize}{flags}"), |ran| {
             assert_ne!(ran.code, 0, "{ran:?}");
             ran.err.contains("start brokers 3.")
         });

@@ -107,8 +107,7 @@ impl BrokerLifecycle {
                                 wanted.metadata_index = wanted.metadata_index.max(answer.index)
                             }
                             code => {
-                                if let Some(lasted_seconds) = failures.failed_as(code.code(), std::time::Duration::ZERO)
-                                {
+                                if let Some(lasted_seconds) = failures.failed_as(&reason, std::time::Duration::ZERO) {
                                     warn!(%code, reason, lasted_seconds, "registration refused, trying again");
                                 }
                             }
