@@ -19,7 +19,7 @@ pub(crate) enum Obstacle {
     Recovery,
     #[error(
         "the cluster has older data, and serves once every broker has started with this version; start brokers {ids}. If they \
-         cannot be started, run `thalweg cluster upgrade finalize --without-brokers {ids} --coordinators HOST:PORT`",
+         cannot be started, run `thalweg cluster upgrade finalize --without-brokers {ids}`, with a gRPC address in --coordinators",
         ids = list(.0)
     )]
     Awaited(Vec<NodeId>),

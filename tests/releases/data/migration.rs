@@ -35,7 +35,7 @@ fn the_oldest_data_has_the_later_features_without_finalize() {
 fn a_broker_that_is_down_is_awaited_until_the_operator_goes_on_without_it() {
     let mut cluster = Released::unpack(SIXTH, "three-nodes-stopped");
     cluster.start_first(2);
-    until("the remedy", || cluster.log().contains("finalize --without-brokers 3 --coordinators"));
+    until("the remedy", || cluster.log().contains("finalize --without-brokers 3`"));
     let finalize = format!("cluster upgrade finalize --coordinators {}", cluster.coordinator());
     for flags in ["", " --level 16", " --without-brokers 2"] {
         cluster.cli.run_until(&format!("{finalize}{flags}"), |ran| {
